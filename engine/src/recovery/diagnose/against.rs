@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{
     Way,
-    damaged_log::{find_changed_records, is_same_on_all_servers},
+    damaged_log::{find_records_differing_from_wal_prefix, is_replay_deterministic},
     key_differences::{
         KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
     },
@@ -26,6 +26,8 @@ use crate::{
     keyspace::schema::{MetaRecords, Store, bucket, meta},
     keyspace::snapshot::Image,
 };
+
+const EITHER_DB_OR_WAL_MAY_BE_RIGHT: [Way; 2] = [Way::Plain, Way::FromWal];
 
 /// Why a db could not be compared with its log.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +54,15 @@ pub struct Against {
 }
 
 impl Against {
+    fn full_comparison(findings: Vec<Finding>) -> Self {
+        let ways = trustworthy_sources_if_damaged(&findings);
+        Self { is_whole: true, findings, ways }
+    }
+
+    pub(crate) fn has_compared_all_records(&self) -> bool {
+        self.is_whole
+    }
+
     pub(super) fn partial_comparison(findings: Vec<Finding>) -> Self {
         Self { is_whole: false, findings, ways: None }
     }
@@ -77,15 +88,14 @@ pub fn against_log(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let Some(replay) = opened.report() else { return Ok(None) };
+    let Some(replay) = opened.wal_replay() else { return Ok(None) };
     let Some(wal) = opened.wal() else { return Ok(None) };
     let db_has_applied_entries = replay.base == Base::Db && replay.consistent_index > 0;
     if !db_has_applied_entries || !has_intact_db(opened) {
         return Ok(None);
     }
     // Nothing shows which of its entries the server skipped.
-    let was_wal_recreated_for_existing_db = wal.was_recreated_for_existing_db;
-    if was_wal_recreated_for_existing_db {
+    if wal.was_recreated_for_existing_db {
         return Ok(None);
     }
 
@@ -93,14 +103,18 @@ pub fn against_log(
     if is_wal_damaged {
         return compare_with_wal_before_damage(opened, options, progress);
     }
-    let comparison = if wal.is_complete() {
+    let comparison = if wal.can_rebuild_db() {
         compare_with_complete_wal(opened, replay, options, progress)?
     } else {
         compare_newest_records(opened, replay)?
     };
 
     if let Some(comparison) = &comparison {
-        let extent = if comparison.is_whole { WalComparison::Whole } else { WalComparison::Newest };
+        let extent = if comparison.has_compared_all_records() {
+            WalComparison::Whole
+        } else {
+            WalComparison::Newest
+        };
         opened.wal_comparison.get_or_init(|| extent);
     }
     Ok(comparison)
@@ -111,7 +125,7 @@ fn compare_with_wal_before_damage(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let changed = find_changed_records(opened, options, progress)?;
+    let changed = find_records_differing_from_wal_prefix(opened, options, progress)?;
     if changed.is_empty() {
         return Ok(None);
     }
@@ -120,7 +134,7 @@ fn compare_with_wal_before_damage(
     let first_records: Vec<String> = changed
         .iter()
         .take(MAX_LISTED_RECORDS)
-        .map(|record| describe_record(&record.key, record.record_key.revision.main))
+        .map(|record| describe_record(&record.key, record.revision_key.revision.main))
         .collect();
     let message = format!(
         "{} from the intact beginning of the WAL: {}",
@@ -140,9 +154,8 @@ fn compare_newest_records(
     let Ok(db) = opened.database() else { return Ok(None) };
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
-    let is_only_voter = replay.target.alone;
-    if let Some(forced_start) = wal.position_of_last_forced_override(is_only_voter) {
-        let last_skipped_index = wal.last_index_overridden_by_force(is_only_voter);
+    if let Some(forced_start) = force_new_cluster_position(opened, replay) {
+        let last_skipped_index = wal.last_index_overridden_by_force(replay.is_member_only_voter());
         wal.to_mut().entries.drain(..forced_start);
         wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
     }
@@ -163,16 +176,16 @@ fn compare_with_complete_wal(
 ) -> Result<Option<Against>, AgainstError> {
     let rebuilt = opened.rebuild_from_wal(replay.applied_to(), options, progress)?;
     let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
-    rebuilt.check()?;
+    rebuilt.check_files_unchanged()?;
     let mut comparison = comparison?;
 
     if let Some(comparison) = &mut comparison
         && !comparison.findings.is_empty()
     {
-        if do_overridden_entries_explain_db(opened, replay, progress)? {
+        if did_db_apply_entries_discarded_by_force_new_cluster(opened, replay, progress)? {
             return compare_newest_records(opened, replay);
         }
-        turn_unconfirmed_notes_into_damage(comparison, opened, replay, progress)?;
+        report_damage_unless_replay_explains_differences(comparison, opened, replay, progress)?;
     }
 
     let db_may_have_extra_writes = opened.known_current_revision()
@@ -185,15 +198,14 @@ fn compare_with_complete_wal(
 }
 
 /// The position among the WAL's entries at which a forced start overrode earlier ones.
-fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
-    let is_only_voter = replay.target.alone;
-    opened.raft_files()?.as_log().position_of_last_forced_override(is_only_voter)
+pub(super) fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
+    opened.raft_files()?.as_log().position_of_last_forced_override(replay.is_member_only_voter())
 }
 
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
 /// are left out.
 fn are_leases_comparable(replay: &Report) -> bool {
-    let stores_leases_with_consistent_index = replay.line > Line::V3_4;
+    let stores_leases_with_consistent_index = replay.etcd_release_line() > Line::V3_4;
     stores_leases_with_consistent_index || replay.has_applied_whole_wal()
 }
 
@@ -215,7 +227,7 @@ fn can_entries_reproduce_db(
         restored_start_revision: None,
         entries,
         log: raft_files.as_log(),
-        line: replay.line,
+        line: replay.etcd_release_line(),
         with_values: true,
     };
     let checked_db = CheckedDb {
@@ -237,7 +249,7 @@ fn applied_entries<'o>(opened: &'o Opened, replay: &Report) -> Vec<EntryRef<'o>>
 
 /// Whether the db differs from its WAL only because it had applied entries before a forced start
 /// overrode them.
-fn do_overridden_entries_explain_db(
+fn did_db_apply_entries_discarded_by_force_new_cluster(
     opened: &Opened,
     replay: &Report,
     progress: &dyn Progress,
@@ -276,14 +288,14 @@ fn do_overridden_entries_explain_db(
 
 /// A difference that the rules of another server might explain only stays a note if a replay shows
 /// that they do.
-fn turn_unconfirmed_notes_into_damage(
+fn report_damage_unless_replay_explains_differences(
     comparison: &mut Against,
     opened: &Opened,
     replay: &Report,
     progress: &dyn Progress,
 ) -> Result<(), AgainstError> {
-    let is_note = |finding: &Finding| finding.severity == Severity::Note;
-    if !comparison.findings.iter().any(is_note) {
+    let is_presumed_harmless = |finding: &Finding| finding.severity == Severity::Note;
+    if !comparison.findings.iter().any(is_presumed_harmless) {
         return Ok(());
     }
     if can_entries_reproduce_db(&applied_entries(opened, replay), opened, replay, progress)? {
@@ -293,9 +305,9 @@ fn turn_unconfirmed_notes_into_damage(
     let message = "the db differs from the data rebuilt from its WAL. Some WAL entries can have \
         more than one valid result, but replaying the WAL does not confirm that those entries \
         explain the difference";
-    comparison.findings.retain(|finding| !is_note(finding));
+    comparison.findings.retain(|finding| !is_presumed_harmless(finding));
     comparison.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
-    comparison.ways = Some(vec![Way::Plain, Way::FromWal]);
+    comparison.ways = Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec());
     Ok(())
 }
 
@@ -304,34 +316,34 @@ fn compare_with_rebuilt_db(
     rebuilt: &Opened,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let Some(rebuild) = rebuilt.report() else { return Ok(None) };
+    let Some(rebuild_report) = rebuilt.wal_replay() else { return Ok(None) };
     let Ok(from_db) = opened.database().map(Store::new) else { return Ok(None) };
     let Ok(from_wal) = rebuilt.database().map(Store::new) else { return Ok(None) };
-    let explainer = DifferenceExplainer { opened, rebuilt, rebuild };
+    let explainer = DifferenceExplainer { opened, rebuilt, rebuild_report };
 
     let mut findings = Vec::new();
     if let Some(difference) = find_key_space_difference(&from_db, &from_wal, progress)? {
         findings.push(explainer.explain_key_difference(difference));
-    } else if opened.report().is_some_and(Report::has_applied_whole_wal)
-        && is_same_on_all_servers(rebuild)
+    } else if opened.wal_replay().is_some_and(Report::has_applied_whole_wal)
+        && is_replay_deterministic(rebuild_report)
     {
         findings
             .extend(find_unrequested_compaction(&from_db, &from_wal).map_err(mvcc::Error::from)?);
     }
 
+    let users_with_new_password_salt = &rebuild_report.resalted;
     let bucket_findings =
-        records::compare_with_rebuilt_buckets(&from_db, &from_wal, &rebuild.resalted)
+        records::compare_with_rebuilt_buckets(&from_db, &from_wal, users_with_new_password_salt)
             .map_err(mvcc::Error::from)?;
     for finding in bucket_findings {
         findings.push(explainer.explain_bucket_difference(finding));
     }
     findings.dedup();
 
-    let ways = ways_to_read_despite(&findings);
-    Ok(Some(Against { is_whole: true, findings, ways }))
+    Ok(Some(Against::full_comparison(findings)))
 }
 
-fn ways_to_read_despite(findings: &[Finding]) -> Option<Vec<Way>> {
+fn trustworthy_sources_if_damaged(findings: &[Finding]) -> Option<Vec<Way>> {
     let damage =
         Vec::from_iter(findings.iter().filter(|finding| finding.severity == Severity::Damage));
     if damage.is_empty() {
@@ -339,7 +351,7 @@ fn ways_to_read_despite(findings: &[Finding]) -> Option<Vec<Way>> {
     }
 
     let may_db_be_right = damage.iter().all(|finding| finding.code == Code::LogDiffers);
-    Some(if may_db_be_right { vec![Way::Plain, Way::FromWal] } else { vec![Way::FromWal] })
+    Some(if may_db_be_right { EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec() } else { vec![Way::FromWal] })
 }
 
 /// Finds a pending compaction that no entry of the whole log asked for. A server would delete that
@@ -367,31 +379,36 @@ fn find_unrequested_compaction(
 struct DifferenceExplainer<'e> {
     opened: &'e Opened,
     rebuilt: &'e Opened,
-    rebuild: &'e Report,
+    rebuild_report: &'e Report,
 }
 
 impl DifferenceExplainer<'_> {
     fn explain_key_difference(&self, difference: KeySpaceDifference) -> Finding {
         let KeySpaceDifference { first_revision, finding } = difference;
-        self.member_dependent_txn_note(first_revision)
-            .or_else(|| self.restart_dependent_entry_note(&finding, first_revision))
+        self.note_if_txn_varies_between_members(first_revision)
+            .or_else(|| self.note_if_entry_varies_after_restart(&finding, first_revision))
             .unwrap_or(finding)
     }
 
     fn explain_bucket_difference(&self, finding: Finding) -> Finding {
         // Who may revoke a lease depends on its keys.
         let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
-        let depends_on_keys = is_lease && finding.code == Code::LogDiffers;
+        let may_follow_from_differing_keys = is_lease && finding.code == Code::LogDiffers;
         let unknown_revision = None;
-        if depends_on_keys && let Some(note) = self.member_dependent_txn_note(unknown_revision) {
+        if may_follow_from_differing_keys
+            && let Some(note) = self.note_if_txn_varies_between_members(unknown_revision)
+        {
             return note;
         }
 
-        self.restart_dependent_entry_note(&finding, unknown_revision).unwrap_or(finding)
+        self.note_if_entry_varies_after_restart(&finding, unknown_revision).unwrap_or(finding)
     }
 
-    fn member_dependent_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
-        let ambiguous_txns = &self.rebuild.divergent_transactions;
+    fn note_if_txn_varies_between_members(
+        &self,
+        first_differing_revision: Option<i64>,
+    ) -> Option<Finding> {
+        let ambiguous_txns = &self.rebuild_report.divergent_transactions;
         let precedes_difference = |txn: &&DivergentTransaction| {
             first_differing_revision.is_none_or(|revision| txn.revision < revision)
         };
@@ -407,12 +424,12 @@ impl DifferenceExplainer<'_> {
     }
 
     /// An upgrade of the member has the same effect as a restart.
-    fn restart_dependent_entry_note(
+    fn note_if_entry_varies_after_restart(
         &self,
         finding: &Finding,
         first_differing_revision: Option<i64>,
     ) -> Option<Finding> {
-        let restart_dependent_entry = self.rebuild.first_server_dependent_request?;
+        let restart_dependent_entry = self.rebuild_report.first_server_dependent_request?;
         if first_differing_revision
             .is_some_and(|revision| revision <= restart_dependent_entry.revision)
         {

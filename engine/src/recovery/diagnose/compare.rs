@@ -81,7 +81,7 @@ pub fn compare(
         keys_at: keys_revision,
         keys: differing.first_keys,
         count: differing.count,
-        other_revisions: differing.differ_beyond_values,
+        other_revisions: differing.differ_in_metadata_or_existence,
     }))
 }
 
@@ -121,21 +121,21 @@ fn is_same_record(
 }
 
 struct DifferingKeys {
-    left_value_form: ValueForm,
-    right_value_form: ValueForm,
+    left_value_encoding: ValueForm,
+    right_value_encoding: ValueForm,
     first_keys: Vec<Vec<u8>>,
     count: u64,
-    differ_beyond_values: bool,
+    differ_in_metadata_or_existence: bool,
 }
 
 impl DifferingKeys {
     fn new(left: &KeySpace<'_>, right: &KeySpace<'_>) -> Self {
         Self {
-            left_value_form: left.value_form(),
-            right_value_form: right.value_form(),
+            left_value_encoding: left.value_form(),
+            right_value_encoding: right.value_form(),
             first_keys: Vec::new(),
             count: 0,
-            differ_beyond_values: false,
+            differ_in_metadata_or_existence: false,
         }
     }
 
@@ -145,14 +145,14 @@ impl DifferingKeys {
         left: Option<Record<'_>>,
         right: Option<Record<'_>>,
     ) {
-        let left_content = left.map(|record| self.left_value_form.comparable(record.kv));
-        let right_content = right.map(|record| self.right_value_form.comparable(record.kv));
+        let left_content = left.map(|record| self.left_value_encoding.comparable(record.kv));
+        let right_content = right.map(|record| self.right_value_encoding.comparable(record.kv));
         if left_content == right_content {
             return;
         }
 
         self.count += 1;
-        self.differ_beyond_values |= match (left, right) {
+        self.differ_in_metadata_or_existence |= match (left, right) {
             (Some(left), Some(right)) => !are_equal_except_value(&left.kv, &right.kv),
             (None, _) | (_, None) => true,
         };

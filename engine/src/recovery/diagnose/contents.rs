@@ -83,7 +83,7 @@ fn check_local_member(
         diagnosis.add_warning(Verdict::Recoverable, Code::Removed, message);
     }
 
-    if opened.report().is_some_and(|replay| replay.conf().learners.contains(&member_id.0)) {
+    if opened.wal_replay().is_some_and(|replay| replay.conf().learners.contains(&member_id.0)) {
         diagnosis
             .add_note(Code::Learner, "this member is a learner, so it may be behind the voters");
     }
@@ -94,7 +94,7 @@ fn check_members_against_raft(
     db_members: &BTreeSet<MemberId>,
     diagnosis: &mut DiagnosisBuilder,
 ) {
-    let Some(replay) = opened.report() else { return };
+    let Some(replay) = opened.wal_replay() else { return };
     let raft_members = raft_members_after_replay(opened, replay);
     // The lost entries may have changed the membership.
     let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| damage.missing > 0);

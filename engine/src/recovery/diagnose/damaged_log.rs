@@ -1,6 +1,6 @@
 //! Finds the changed values of a db with the entries before the damage of its WAL.
 
-use super::{AgainstError, compare::are_equal_except_value};
+use super::{AgainstError, against::force_new_cluster_position, compare::are_equal_except_value};
 use crate::{
     base::progress::Progress,
     input::member::{Opened, Options, WalComparison},
@@ -10,48 +10,46 @@ use crate::{
 };
 
 /// A record of the db that the WAL wrote differently.
-pub(super) struct ChangedRecord {
-    pub record_key: RecordKey,
+pub(super) struct RecordDifferingFromWal {
+    pub revision_key: RecordKey,
     pub key: Vec<u8>,
     /// Set if only the value differs. Repairing a key here and not after the damage would split
     /// its history.
-    pub correct_record: Option<Vec<u8>>,
+    pub with_repaired_value: Option<Vec<u8>>,
 }
 
 /// Also returns no records if the WAL cannot show a change, as without its beginning.
-pub(super) fn find_changed_records(
+pub(super) fn find_records_differing_from_wal_prefix(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Vec<ChangedRecord>, AgainstError> {
+) -> Result<Vec<RecordDifferingFromWal>, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
-    let rebuilt = last_comparable_index(opened)
+    let rebuilt = last_index_in_both_db_and_intact_wal(opened)
         .and_then(|index| opened.rebuild_from_wal(index, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
     let Some(rebuilt) = rebuilt else { return Ok(Vec::new()) };
-    if !rebuilt.report().is_some_and(is_same_on_all_servers) {
+    if !rebuilt.wal_replay().is_some_and(is_replay_deterministic) {
         return Ok(Vec::new());
     }
 
     let changed = compare_common_records(opened, &rebuilt);
-    rebuilt.check()?;
+    rebuilt.check_files_unchanged()?;
     opened.wal_comparison.get_or_init(|| WalComparison::Oldest);
     Ok(changed?)
 }
 
-pub(super) fn is_same_on_all_servers(replay: &Report) -> bool {
+pub(super) fn is_replay_deterministic(replay: &Report) -> bool {
     let has_member_dependent_txn = !replay.divergent_transactions.is_empty();
     let has_restart_dependent_entry = replay.first_server_dependent_request.is_some();
     !has_member_dependent_txn && !has_restart_dependent_entry
 }
 
 /// The last committed entry of the db up to which the WAL has all since the first.
-fn last_comparable_index(opened: &Opened) -> Option<u64> {
+fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
-    let replay = opened.report()?;
-    let is_only_voter = replay.target.alone;
-    if !opened.wal()?.is_complete() || wal.position_of_last_forced_override(is_only_voter).is_some()
-    {
+    let replay = opened.wal_replay()?;
+    if !opened.wal()?.is_complete() || force_new_cluster_position(opened, replay).is_some() {
         return None;
     }
 
@@ -65,7 +63,7 @@ fn last_comparable_index(opened: &Opened) -> Option<u64> {
 fn compare_common_records(
     opened: &Opened,
     rebuilt: &Opened,
-) -> Result<Vec<ChangedRecord>, mvcc::Error> {
+) -> Result<Vec<RecordDifferingFromWal>, mvcc::Error> {
     let db_keys = KeySpace::open(&Store::new(opened.database()?))?;
     let wal_keys = KeySpace::open(&Store::new(rebuilt.database()?))?;
     let Some(db_bucket) = db_keys.bucket() else { return Ok(Vec::new()) };
@@ -73,7 +71,7 @@ fn compare_common_records(
 
     let mut changed = Vec::new();
     let mut confirmed_changes = 0;
-    let mut matches_needed_to_rule_out_revision_shift = 0_usize;
+    let mut mismatches_not_outweighed_by_later_matches = 0_usize;
     for from_wal in wal_bucket.items() {
         let from_wal = from_wal?;
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
@@ -82,22 +80,27 @@ fn compare_common_records(
             .value_form()
             .are_records_equal(from_db.value, (wal_keys.value_form(), from_wal.value));
         if !is_same_write {
-            let Record { key: record_key, kv } = Record::decode(&from_wal)?;
+            let Record { key: revision_key, kv } = Record::decode(&from_wal)?;
             is_same_write = Record::decode(&from_db)
                 .is_ok_and(|stored| are_equal_except_value(&stored.kv, &kv));
-            let correct_record = is_same_write.then(|| from_wal.value.to_vec());
-            changed.push(ChangedRecord { record_key, key: kv.key.to_vec(), correct_record });
+            let with_repaired_value = is_same_write.then(|| from_wal.value.to_vec());
+            changed.push(RecordDifferingFromWal {
+                revision_key,
+                key: kv.key.to_vec(),
+                with_repaired_value,
+            });
         }
 
         // Another write at this revision may mean that the server numbered its writes differently
         // from here on. As many matching writes after it rule that out.
         if is_same_write {
-            matches_needed_to_rule_out_revision_shift =
-                matches_needed_to_rule_out_revision_shift.saturating_sub(1);
+            mismatches_not_outweighed_by_later_matches =
+                mismatches_not_outweighed_by_later_matches.saturating_sub(1);
         } else {
-            matches_needed_to_rule_out_revision_shift += 1;
+            mismatches_not_outweighed_by_later_matches += 1;
         }
-        if matches_needed_to_rule_out_revision_shift == 0 {
+        let do_db_and_wal_number_writes_alike = mismatches_not_outweighed_by_later_matches == 0;
+        if do_db_and_wal_number_writes_alike {
             confirmed_changes = changed.len();
         }
     }

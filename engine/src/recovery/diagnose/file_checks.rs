@@ -62,9 +62,9 @@ pub(crate) fn check_files(
     }
 
     // Damaged records cannot be compared.
-    let comparison =
+    let record_comparison =
         if is_data_usable { find_logical_damage(opened, options, progress)? } else { None };
-    add_db_against_wal_check(opened, comparison, db_wal_mismatches, &mut checks);
+    add_db_against_wal_check(opened, record_comparison, db_wal_mismatches, &mut checks);
     Ok(checks)
 }
 
@@ -92,24 +92,24 @@ fn add_wal_check(
 
 fn add_db_against_wal_check(
     opened: &Opened,
-    comparison: Option<Against>,
-    mut mismatches: Vec<Finding>,
+    record_comparison: Option<Against>,
+    mut continuity_problems: Vec<Finding>,
     checks: &mut Verification,
 ) {
-    if !mismatches.is_empty() {
-        if let Some(comparison) = comparison {
-            mismatches.extend(comparison.findings);
+    if !continuity_problems.is_empty() {
+        if let Some(record_comparison) = record_comparison {
+            continuity_problems.extend(record_comparison.findings);
         }
-        let was_wal_applied = opened.report().is_some();
+        let was_wal_applied = opened.wal_replay().is_some();
         let detail = if was_wal_applied {
             "the db is older than the newest raft snapshot"
         } else {
             "the WAL entries do not continue from where this db ends"
         };
-        checks.add(AGAINST_WAL, detail.to_owned(), mismatches);
-    } else if let Some(comparison) = comparison {
-        let detail = describe_comparison(opened, &comparison);
-        checks.add(AGAINST_WAL, detail.to_owned(), comparison.findings);
+        checks.add(AGAINST_WAL, detail.to_owned(), continuity_problems);
+    } else if let Some(record_comparison) = record_comparison {
+        let detail = describe_comparison(opened, &record_comparison);
+        checks.add(AGAINST_WAL, detail.to_owned(), record_comparison.findings);
     } else if is_intact_db_ignored(opened) {
         checks
             .add_skipped_check(AGAINST_WAL, "not compared: the data was built from the WAL alone");
@@ -124,8 +124,10 @@ fn check_db_file(
 ) -> Result<Verification, AgainstError> {
     let file = match opened.db_on_disk() {
         DbOnDisk::Unchanged => return Ok(checks),
-        DbOnDisk::Replaced(bytes) => return check_replaced_db(opened, bytes, checks, progress),
-        DbOnDisk::Continued(file) => file,
+        DbOnDisk::Replaced(unused_db_bytes) => {
+            return check_replaced_db(opened, unused_db_bytes, checks, progress);
+        }
+        DbOnDisk::Continued(file_before_replay) => file_before_replay,
     };
 
     if let Some(checksum) = file.sha256 {
@@ -214,9 +216,8 @@ fn verify_unused_db(
 /// Says why a member's db cannot be opened, if the member still has a WAL to examine.
 pub(crate) fn unopenable_db_beside_wal(opened: &Opened) -> Option<Finding> {
     let has_wal = opened.located().member.is_some() && opened.wal()?.segments > 0;
-    // Such a db is intact.
-    let is_big_endian = matches!(opened.db_error(), Some(bolt::Error::BigEndian { .. }));
-    if !has_wal || is_big_endian {
+    let is_intact_but_big_endian = matches!(opened.db_error(), Some(bolt::Error::BigEndian { .. }));
+    if !has_wal || is_intact_but_big_endian {
         return None;
     }
 
@@ -250,7 +251,7 @@ struct RaftFindings {
 
 impl RaftFindings {
     fn collect(opened: &Opened) -> Self {
-        let was_wal_applied = opened.report().is_some();
+        let was_wal_applied = opened.wal_replay().is_some();
         let lacks_raft_snapshot = was_wal_applied && missing_raft_snapshot_index(opened).is_some();
         let is_wal_truncated = is_wal_visibly_truncated(opened);
 
@@ -285,7 +286,8 @@ fn is_wal_visibly_truncated(opened: &Opened) -> bool {
 /// Describes a WAL that has these `findings`, or returns `None` if no WAL was read.
 pub(crate) fn describe_wal(opened: &Opened, findings: &[Finding]) -> Option<String> {
     let wal = opened.wal()?;
-    let after_damage = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
+    let after_damage =
+        opened.raft_files().and_then(|files| files.as_log().detached_records_after_gap());
     let indexes_after_damage = after_damage
         .and_then(|rest| rest.facts().indexes)
         .filter(|(_, last)| Some(*last) > wal.last_index);
@@ -321,7 +323,7 @@ pub(crate) fn describe_wal(opened: &Opened, findings: &[Finding]) -> Option<Stri
 }
 
 fn describe_replay(opened: &Opened) -> String {
-    let Some(replay) = opened.report() else {
+    let Some(replay) = opened.wal_replay() else {
         return ". The WAL was not applied to the db".to_owned();
     };
 
@@ -377,16 +379,18 @@ fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut
     }
 }
 
-fn describe_comparison(opened: &Opened, comparison: &Against) -> &'static str {
-    if comparison.findings.iter().any(|finding| finding.code == Code::StrayData) {
+fn describe_comparison(opened: &Opened, record_comparison: &Against) -> &'static str {
+    if record_comparison.findings.iter().any(|finding| finding.code == Code::StrayData) {
         "part of the WAL was moved away, and those entries are missing from the data"
-    } else if opened.report().is_some_and(|replay| replay.broken.is_some()) {
+    } else if opened.wal_replay().is_some_and(|replay| replay.broken.is_some()) {
         "the WAL is damaged, and the db differs from the intact part of the WAL"
-    } else if comparison.is_whole && comparison.findings.is_empty() {
+    } else if record_comparison.has_compared_all_records() && record_comparison.findings.is_empty()
+    {
         "the db matches the data rebuilt from the WAL"
-    } else if comparison.is_whole {
+    } else if record_comparison.has_compared_all_records() {
         "the db differs from the data rebuilt from the WAL"
-    } else if comparison.findings.iter().any(|finding| finding.severity == Severity::Damage) {
+    } else if record_comparison.findings.iter().any(|finding| finding.severity == Severity::Damage)
+    {
         "the db does not match the writes that are still recorded in the WAL"
     } else if opened.wal().is_some_and(|wal| wal.first_index == Some(1)) {
         "the WAL does not contain the whole history, so only the newest records were compared"

@@ -34,20 +34,22 @@ pub(super) fn recent_bootstrap_finding(
 /// Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
 fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
     let wal = opened.wal()?;
-    if !wal.is_complete() || wal.segments != 1 {
+    if !wal.can_rebuild_db() || wal.segments != 1 {
         return None;
     }
 
-    let first_start = clock.starts().first()?.time;
-    let last_start = clock.starts().last()?.time;
+    let server_starts = clock.starts();
+    let first_start = server_starts.first()?.time;
+    let last_start = server_starts.last()?.time;
     if last_start.since(first_start).as_secs() > MAX_NEW_CLUSTER_AGE_SECONDS {
         return None;
     }
 
+    let time_in_whole_seconds = first_start.whole();
     let message = format!(
         "this cluster was bootstrapped at {}. If you expected older data, look for its earlier \
          volume or a backup",
-        first_start.whole()
+        time_in_whole_seconds
     );
     Some(Finding::note(Code::NewlyFounded, Place::File, message))
 }
@@ -74,9 +76,9 @@ fn unexpected_kubernetes_bootstrap_warning(
     }
 
     let latest_revision = None;
-    let was_set_up_by_kubeadm =
+    let was_bootstrapped_on_purpose =
         !View::at(&key_space, latest_revision, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
-    if was_set_up_by_kubeadm {
+    if was_bootstrapped_on_purpose {
         return Ok(None);
     }
 

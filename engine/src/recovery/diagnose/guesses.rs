@@ -13,45 +13,52 @@ const MAX_SUSPECTS: usize = 16;
 
 /// When a replay accepts a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum AcceptanceRule {
+enum AssumeEtcdApplied {
     #[default]
-    IfRecordMatchesOrLikely,
+    IfDbHasItsRecordOrLikely,
     IfLikely,
-    IfRecordMatches,
+    IfDbHasItsRecord,
     Always,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct AcceptanceHints {
+pub(super) struct SignsOfBeingApplied {
     /// A later request may still have written that record.
     pub matches_db_record: bool,
-    pub is_likely_accepted: bool,
+    pub is_likely_applied: bool,
 }
 
 /// The outcomes for one replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct OutcomeGuesses {
-    rule: AcceptanceRule,
+pub(super) struct AppliedOrRefusedGuesses {
+    rule: AssumeEtcdApplied,
     /// The entries that get the opposite outcome.
-    flipped_indexes: BTreeSet<u64>,
+    indexes_with_opposite_guess: BTreeSet<u64>,
 }
 
-impl OutcomeGuesses {
-    pub fn accepts_entry(&self, index: u64, hints: AcceptanceHints) -> bool {
-        let rule_accepts = match self.rule {
-            AcceptanceRule::IfRecordMatchesOrLikely => {
-                hints.matches_db_record || hints.is_likely_accepted
+impl AppliedOrRefusedGuesses {
+    pub fn assumes_etcd_applied(&self, index: u64, signs: SignsOfBeingApplied) -> bool {
+        let is_applied_by_rule = match self.rule {
+            AssumeEtcdApplied::IfDbHasItsRecordOrLikely => {
+                signs.matches_db_record || signs.is_likely_applied
             }
-            AcceptanceRule::IfLikely => hints.is_likely_accepted,
-            AcceptanceRule::IfRecordMatches => hints.matches_db_record,
-            AcceptanceRule::Always => true,
+            AssumeEtcdApplied::IfLikely => signs.is_likely_applied,
+            AssumeEtcdApplied::IfDbHasItsRecord => signs.matches_db_record,
+            AssumeEtcdApplied::Always => true,
         };
 
-        if self.flipped_indexes.contains(&index) { !rule_accepts } else { rule_accepts }
+        if self.indexes_with_opposite_guess.contains(&index) {
+            !is_applied_by_rule
+        } else {
+            is_applied_by_rule
+        }
     }
 
-    fn with_flipped(&self, indexes: &BTreeSet<u64>) -> Self {
-        Self { rule: self.rule, flipped_indexes: &self.flipped_indexes ^ indexes }
+    fn with_opposite_guess_for(&self, indexes: &BTreeSet<u64>) -> Self {
+        Self {
+            rule: self.rule,
+            indexes_with_opposite_guess: &self.indexes_with_opposite_guess ^ indexes,
+        }
     }
 }
 
@@ -67,23 +74,23 @@ pub(super) struct ReplayScore {
     pub difference_count: Reverse<usize>,
 }
 
-/// The search begins with the default [`OutcomeGuesses`].
+/// The search begins with the default [`AppliedOrRefusedGuesses`].
 #[derive(Default)]
-pub(super) struct OutcomeSearch {
-    tried: BTreeSet<OutcomeGuesses>,
-    pending_stack: Vec<OutcomeGuesses>,
+pub(super) struct AppliedOrRefusedSearch {
+    tried: BTreeSet<AppliedOrRefusedGuesses>,
+    pending_stack: Vec<AppliedOrRefusedGuesses>,
     /// The entries for which flips have become pending.
     suspected_indexes: BTreeSet<u64>,
     best_score: Option<ReplayScore>,
 }
 
-impl OutcomeSearch {
+impl AppliedOrRefusedSearch {
     pub fn next_guesses_after(
         &mut self,
-        failed: OutcomeGuesses,
+        failed: AppliedOrRefusedGuesses,
         guessed_entries: &[GuessedEntry],
         score: ReplayScore,
-    ) -> Option<OutcomeGuesses> {
+    ) -> Option<AppliedOrRefusedGuesses> {
         let possibly_misguessed: Vec<u64> = guessed_entries
             .iter()
             .rev()
@@ -100,7 +107,7 @@ impl OutcomeSearch {
         if is_promising {
             self.best_score = Some(score);
             for indexes in index_sets_to_flip(&possibly_misguessed).iter().rev() {
-                self.pending_stack.push(failed.with_flipped(indexes));
+                self.pending_stack.push(failed.with_opposite_guess_for(indexes));
             }
             self.suspected_indexes.extend(possibly_misguessed);
         }
@@ -112,11 +119,16 @@ impl OutcomeSearch {
         self.next_untried_guesses()
     }
 
-    fn next_untried_guesses(&mut self) -> Option<OutcomeGuesses> {
-        let rules =
-            [AcceptanceRule::IfLikely, AcceptanceRule::IfRecordMatches, AcceptanceRule::Always];
-        let without_flips =
-            rules.map(|rule| OutcomeGuesses { rule, flipped_indexes: BTreeSet::new() });
+    fn next_untried_guesses(&mut self) -> Option<AppliedOrRefusedGuesses> {
+        let rules = [
+            AssumeEtcdApplied::IfLikely,
+            AssumeEtcdApplied::IfDbHasItsRecord,
+            AssumeEtcdApplied::Always,
+        ];
+        let without_flips = rules.map(|rule| AppliedOrRefusedGuesses {
+            rule,
+            indexes_with_opposite_guess: BTreeSet::new(),
+        });
         let pending = std::iter::from_fn(|| self.pending_stack.pop());
 
         without_flips.into_iter().chain(pending).find(|guesses| !self.tried.contains(guesses))

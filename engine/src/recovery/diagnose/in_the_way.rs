@@ -13,12 +13,12 @@ const BACKUP_NAME_PARTS: [&str; 6] = ["bak", "back", "bkp", "old", "orig", "save
 
 /// The files to move away before a server starts on this dir, or `None` if no server can.
 ///
-/// `discard_db` means that the WAL gives better data than the db. If there is no db, a server
-/// creates a new one and applies its WAL from the raft snapshot on. Up to 3.6 that snapshot is a
-/// file, which can be moved away. 3.7 reads it from the WAL, so nothing can be done.
-pub fn files_blocking_start(opened: &Opened, discard_db: bool) -> Option<Vec<PathBuf>> {
-    let files = opened.files()?;
-    let replay = opened.report()?;
+/// `should_etcd_rebuild_db` means that the WAL gives better data than the db. If there is no db, a
+/// server creates a new one and applies its WAL from the raft snapshot on. Up to 3.6 that snapshot
+/// is a file, which can be moved away. 3.7 reads it from the WAL, so nothing can be done.
+pub fn files_blocking_start(opened: &Opened, should_etcd_rebuild_db: bool) -> Option<Vec<PathBuf>> {
+    let files = opened.member_files()?;
+    let replay = opened.wal_replay()?;
 
     // Only later releases start on such a WAL, and it is unknown which one will.
     let has_oversized_record = opened.wal().is_some_and(|wal| wal.oversized.is_some());
@@ -31,15 +31,15 @@ pub fn files_blocking_start(opened: &Opened, discard_db: bool) -> Option<Vec<Pat
     }
 
     let mut files_to_move = opened.foreign_files().to_vec();
-    let must_rebuild_db = replay.base == Base::Empty || discard_db;
+    let must_rebuild_db = replay.base == Base::Empty || should_etcd_rebuild_db;
     // A server refuses a symlink without a target, too.
     if must_rebuild_db && (opened.db_state() != Some(DbState::Missing) || files.db.is_symlink()) {
         files_to_move.push(files.db.clone());
     }
 
     let db_index = if must_rebuild_db { 0 } else { replay.consistent_index };
-    let is_db_behind_snapshot = replay.refused_at.is_some();
-    let reads_raft_snapshot_from_wal = replay.line >= Line::V3_7;
+    let is_db_behind_snapshot = replay.raft_snapshot_index_ahead_of_db().is_some();
+    let reads_raft_snapshot_from_wal = replay.etcd_release_line() >= Line::V3_7;
     if reads_raft_snapshot_from_wal {
         let wal = opened.raft_files()?.as_log();
         let wal_has_later_snapshot =
@@ -65,7 +65,7 @@ pub fn files_blocking_start(opened: &Opened, discard_db: bool) -> Option<Vec<Pat
 /// Whether the member dir or its log has a name such as `member.bak` or `member/wal.old`. A server
 /// on its node would start on other files, or empty.
 pub(super) fn has_renamed_member_or_wal_dir(opened: &Opened) -> bool {
-    let Some(files) = opened.files() else { return false };
+    let Some(files) = opened.member_files() else { return false };
 
     let wal_dir_name =
         files.wal_dir.strip_prefix(&files.member).ok().and_then(|name| name.to_str());

@@ -21,7 +21,7 @@ pub(super) fn check_locks_and_extra_files(
         diagnosis.add_warning(Verdict::Healthy, Code::Running, RUNNING);
     }
 
-    let Some(files) = evidence.opened.files() else { return };
+    let Some(files) = evidence.opened.member_files() else { return };
     if let Some(process) = foreign_lock(files) {
         let message = format!(
             "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and \
@@ -47,7 +47,7 @@ fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
     };
 
     let is_used =
-        opened.report().is_some_and(|replay| replay.base == Base::Received(received.index));
+        opened.wal_replay().is_some_and(|replay| replay.base == Base::Received(received.index));
     let consequence = if is_used && has_intact_db(opened) {
         "etcd will use this db at startup, and etcdsnap also uses it"
     } else if is_used {
@@ -95,8 +95,9 @@ pub(super) fn unused_data_finding(opened: &Opened, unused_file: &Stray) -> Findi
     );
 
     // A leader sends a follower what it has lost.
-    let may_be_only_voter = opened.report().is_none_or(|replay| replay.target.alone);
-    let are_writes_lost = may_be_only_voter && matches!(unused_file.kind, StrayKind::Log { .. });
+    let may_be_only_voter = opened.wal_replay().is_none_or(|replay| replay.is_member_only_voter());
+    let has_entries_missing_from_wal = matches!(unused_file.kind, StrayKind::Log { .. });
+    let are_writes_lost = may_be_only_voter && has_entries_missing_from_wal;
     let severity = if are_writes_lost { Severity::Damage } else { Severity::Warning };
     Finding::new(severity, Code::StrayData, Place::File, message)
 }
@@ -132,16 +133,17 @@ pub(super) fn describe_unused_files(
     examined_files: &[Stray],
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Interrupted> {
-    let mut reported_paths = Vec::new();
-    if let Some(files) = opened.files() {
-        reported_paths.extend(files.received.iter().map(|(_, path)| path));
+    let mut paths_with_own_finding = Vec::new();
+    if let Some(files) = opened.member_files() {
+        paths_with_own_finding
+            .extend(files.received.iter().map(|(_, db_from_leader)| db_from_leader));
     }
-    reported_paths
+    paths_with_own_finding
         .extend(examined_files.iter().filter(|file| file.is_needed).map(|file| &file.path));
 
     let mut findings = Vec::new();
     for entry in opened.inventory(progress)? {
-        if !reported_paths.contains(&&entry.path) {
+        if !paths_with_own_finding.contains(&&entry.path) {
             findings.extend(unused_file_finding(opened, &entry));
         }
     }
@@ -188,7 +190,7 @@ pub(crate) fn unused_data_warnings(
 
 /// Whether `path` lies in the member dir, or directly in its WAL dir.
 pub(super) fn is_in_member_or_wal_dir(opened: &Opened, path: &Path) -> bool {
-    let Some(files) = opened.files() else { return false };
+    let Some(files) = opened.member_files() else { return false };
     path.starts_with(&files.member) || path.parent() == Some(&files.wal_dir)
 }
 

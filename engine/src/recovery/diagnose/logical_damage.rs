@@ -14,21 +14,21 @@ pub(crate) fn find_logical_damage(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let mut comparison = against_log(opened, options, progress)?;
+    let mut wal_comparison = against_log(opened, options, progress)?;
 
-    let is_data_dir = opened.located().member.is_some() && opened.files().is_some();
+    let is_data_dir = opened.located().member.is_some() && opened.member_files().is_some();
     let are_later_entries_unwanted = options.to.is_some();
     if !is_data_dir || are_later_entries_unwanted {
-        return Ok(comparison);
+        return Ok(wal_comparison);
     }
 
     let unused_files = opened.strays(options.access)?;
     for finding in leftovers::unused_data_findings(opened, &unused_files) {
         if finding.severity == Severity::Damage {
-            let comparison =
-                comparison.get_or_insert_with(|| Against::partial_comparison(Vec::new()));
-            comparison.findings.push(finding);
+            let wal_comparison =
+                wal_comparison.get_or_insert_with(|| Against::partial_comparison(Vec::new()));
+            wal_comparison.findings.push(finding);
         }
     }
-    Ok(comparison)
+    Ok(wal_comparison)
 }

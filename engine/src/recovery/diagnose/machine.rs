@@ -18,7 +18,7 @@ use crate::{
 
 /// The file that a server prepared as its next segment, if it did not get its space.
 pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
-    let wal_dir = &opened.files()?.wal_dir;
+    let wal_dir = &opened.member_files()?.wal_dir;
 
     let mut first_undersized = None;
     let preallocated_segment_names = ["0.tmp", "1.tmp"];
@@ -34,7 +34,7 @@ pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
 }
 
 pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    let Some(files) = opened.files() else { return };
+    let Some(files) = opened.member_files() else { return };
 
     if let Some(message) = describe_full_disk(files) {
         diagnosis.add_warning(Verdict::Recoverable, Code::DiskFull, message);
@@ -72,7 +72,10 @@ fn db_and_segment_paths(files: &MemberFiles) -> impl Iterator<Item = &Path> {
 }
 
 pub(super) fn missing_permission(opened: &Opened) -> Option<MissingPermission> {
-    MissingPermission::find_for_dir_owner(&opened.located().path, Some(&opened.files()?.wal_dir))
+    MissingPermission::find_for_dir_owner(
+        &opened.located().path,
+        Some(&opened.member_files()?.wal_dir),
+    )
 }
 
 fn describe_mixed_owners(files: &MemberFiles) -> Option<String> {

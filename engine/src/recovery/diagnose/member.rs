@@ -62,7 +62,7 @@ pub(super) fn diagnose_without_unused_files(
         membership::check_member_roles_and_urls(evidence.opened, store, &mut diagnosis)?;
     }
 
-    fall_back_to_db_from_leader(evidence, &mut diagnosis);
+    offer_leader_db_if_nothing_else_is_readable(evidence, &mut diagnosis);
     Ok(diagnosis.finish())
 }
 
@@ -70,8 +70,8 @@ pub(super) fn diagnose_without_unused_files(
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
-        DbOnDisk::Replaced(_) => findings.extend(unusable_db_finding(opened)),
-        DbOnDisk::Unchanged | DbOnDisk::Continued(_) => {
+        DbOnDisk::Replaced(_unused_db) => findings.extend(unusable_db_finding(opened)),
+        DbOnDisk::Unchanged | DbOnDisk::Continued(_file_before_replay) => {
             findings.extend_from_slice(opened.file_findings());
         }
     }
@@ -120,7 +120,7 @@ fn has_never_stored_data(evidence: &Evidence<'_>) -> bool {
 
 /// Returns 0 if there is none.
 fn newest_raft_snapshot_index(opened: &Opened) -> u64 {
-    let snapfiles = opened.files().map_or(&[][..], |files| &files.snapfiles);
+    let snapfiles = opened.member_files().map_or(&[][..], |files| &files.snapfiles);
     snapfiles.iter().map(|(name, _)| name.index).max().unwrap_or_default()
 }
 
@@ -147,18 +147,21 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
         "nothing was ever stored here: the db has no records, and the WAL has no entries",
     );
 
-    if evidence.opened.files().is_some_and(|files| files.segments.is_empty()) {
+    if evidence.opened.member_files().is_some_and(|files| files.segments.is_empty()) {
         let message = "no WAL was found. This is normal if etcd never joined a cluster, but a WAL \
             with entries may exist in a separate directory";
         diagnosis.add_note(Code::WalMissing, message);
     }
 
     leftovers::check_locks_and_extra_files(evidence, &mut diagnosis);
-    fall_back_to_db_from_leader(evidence, &mut diagnosis);
+    offer_leader_db_if_nothing_else_is_readable(evidence, &mut diagnosis);
     diagnosis.finish()
 }
 
-fn fall_back_to_db_from_leader(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
+fn offer_leader_db_if_nothing_else_is_readable(
+    evidence: &Evidence<'_>,
+    diagnosis: &mut DiagnosisBuilder,
+) {
     let is_nothing_else_readable =
         diagnosis.ways_to_read.is_empty() && diagnosis.verdict >= Verdict::SalvageOnly;
     let newest_readable = evidence.received.iter().rev().find(|db| db.contents.is_some());
@@ -170,7 +173,7 @@ fn fall_back_to_db_from_leader(evidence: &Evidence<'_>, diagnosis: &mut Diagnosi
 
 fn check_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     let opened = evidence.opened;
-    let is_db_replaced = opened.report().is_some_and(|replay| replay.base != Base::Db);
+    let is_db_replaced = opened.wal_replay().is_some_and(|replay| replay.base != Base::Db);
     if is_db_replaced && let Some(finding) = unusable_db_finding(opened) {
         diagnosis.add(Verdict::Recoverable, finding);
     }
@@ -189,10 +192,12 @@ fn check_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
 fn report_unopenable_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     diagnosis.ways_to_read.clear();
 
-    // If a restore created the WAL, the entries written since can still be read.
-    let is_wal_from_restore = opened.wal().is_some_and(|wal| wal.restored.is_some());
-    let verdict =
-        if is_wal_from_restore { Verdict::RecoverableWithLoss } else { Verdict::SalvageOnly };
+    let can_read_writes_since_restore = opened.wal().is_some_and(|wal| wal.restored.is_some());
+    let verdict = if can_read_writes_since_restore {
+        Verdict::RecoverableWithLoss
+    } else {
+        Verdict::SalvageOnly
+    };
 
     let snapshot_index = newest_raft_snapshot_index(opened);
     let is_wal_empty = opened.wal().is_some_and(|wal| wal.last_index.is_none());

@@ -20,7 +20,7 @@ pub(super) fn check_member_roles_and_urls(
     store: &Store<'_>,
     diagnosis: &mut DiagnosisBuilder,
 ) -> Result<(), bolt::Error> {
-    let Some(replay) = opened.report() else { return Ok(()) };
+    let Some(replay) = opened.wal_replay() else { return Ok(()) };
     if opened.raft_files().is_none() {
         return Ok(());
     }
@@ -37,7 +37,7 @@ pub(super) fn check_member_roles_and_urls(
 }
 
 pub(super) fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
-    let applied_index = opened.report()?.applied_to();
+    let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
     members_at_index(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
 }
@@ -91,7 +91,8 @@ impl MemberDifferences {
         }
 
         // Releases that lost a promotion also lost names and URLs.
-        if self.attribute_messages.is_empty() || has_lost_promotion {
+        let does_same_etcd_bug_explain_attributes = has_lost_promotion;
+        if self.attribute_messages.is_empty() || does_same_etcd_bug_explain_attributes {
             return;
         }
 

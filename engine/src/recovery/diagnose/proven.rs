@@ -31,10 +31,10 @@ impl RepairedMember {
         mut options: Options,
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
-        let is_wal_damaged = unrepaired.report().is_some_and(|replay| replay.broken.is_some());
+        let is_wal_damaged = unrepaired.wal_replay().is_some_and(|replay| replay.broken.is_some());
         let repairs = if is_wal_damaged {
             override_values_from_damaged_wal(unrepaired, &mut options, progress)?
-        } else if unrepaired.wal().is_some_and(|wal| wal.is_complete()) {
+        } else if unrepaired.wal().is_some_and(|wal| wal.can_rebuild_db()) {
             options.from_wal = true;
             Vec::new()
         } else {
@@ -55,11 +55,12 @@ fn override_values_from_damaged_wal(
     options: &mut Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, AgainstError> {
+    let wal_part = "the intact beginning";
     let mut repairs = Vec::new();
-    for changed in damaged_log::find_changed_records(opened, options, progress)? {
-        let Some(correct_record) = changed.correct_record else { continue };
-        repairs.push(repair_finding(&changed.key, changed.record_key, "the intact beginning"));
-        options.replaced_values.push((changed.record_key.encode().to_vec(), correct_record));
+    for changed in damaged_log::find_records_differing_from_wal_prefix(opened, options, progress)? {
+        let Some(with_repaired_value) = changed.with_repaired_value else { continue };
+        repairs.push(repair_finding(&changed.key, changed.revision_key, wal_part));
+        options.replaced_values.push((changed.revision_key.encode().to_vec(), with_repaired_value));
     }
     Ok(repairs)
 }
@@ -69,23 +70,23 @@ fn override_values_from_partial_wal(
     options: &mut Options,
 ) -> Result<Vec<Finding>, AgainstError> {
     let Some(raft_files) = opened.raft_files() else { return Ok(Vec::new()) };
-    let Some(replay) = opened.report() else { return Ok(Vec::new()) };
+    let Some(replay) = opened.wal_replay() else { return Ok(Vec::new()) };
     let Ok(db) = opened.database() else { return Ok(Vec::new()) };
     let corrections =
         differences::right_values(&Store::new(db), raft_files.as_log(), replay.applied_to())?;
 
     let mut repairs = Vec::new();
     for correction in corrections {
-        let record_key = correction.at;
+        let revision_key = correction.at;
         let wal_part = format!("entry {}", correction.entry);
-        repairs.push(repair_finding(&correction.key, record_key, &wal_part));
-        options.replaced_values.push((record_key.encode().to_vec(), correction.record));
+        repairs.push(repair_finding(&correction.key, revision_key, &wal_part));
+        options.replaced_values.push((revision_key.encode().to_vec(), correction.record));
     }
     Ok(repairs)
 }
 
-fn repair_finding(key: &[u8], record_key: RecordKey, wal_part: &str) -> Finding {
-    let revision = record_key.revision;
+fn repair_finding(key: &[u8], revision_key: RecordKey, wal_part: &str) -> Finding {
+    let revision = revision_key.revision;
     let message = format!(
         "the value of {} at revision {} is repaired using {wal_part} of the WAL",
         key.escape_ascii(),

@@ -3,7 +3,10 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{
-    guesses::{AcceptanceHints, GuessedEntry, OutcomeGuesses, OutcomeSearch, ReplayScore},
+    guesses::{
+        AppliedOrRefusedGuesses, AppliedOrRefusedSearch, GuessedEntry, ReplayScore,
+        SignsOfBeingApplied,
+    },
     records::compare_bucket_with_replay,
 };
 use crate::{
@@ -65,42 +68,43 @@ impl ReplayMismatch {
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        match Self::find_unless_any_replay_matches(replay, checked_db, progress) {
-            Err(Error::KeySpace(mvcc::Error::Value { .. })) if !replay.with_values => {
-                Self::find_unless_any_replay_matches(
-                    InMemoryReplay { with_values: true, ..replay },
-                    checked_db,
-                    progress,
-                )
-            }
-            result => result,
+        let result = Self::replay_with_varied_guesses(replay, checked_db, progress);
+
+        let may_need_omitted_values = !replay.with_values
+            && matches!(result, Err(Error::KeySpace(mvcc::Error::Value { .. })));
+        if may_need_omitted_values {
+            let replay_with_values = InMemoryReplay { with_values: true, ..replay };
+            return Self::replay_with_varied_guesses(replay_with_values, checked_db, progress);
         }
+        result
     }
 
-    fn find_unless_any_replay_matches(
+    fn replay_with_varied_guesses(
         replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let db_keys = KeySpace::open(checked_db.store)?;
-        let mut search = OutcomeSearch::default();
-        let mut guesses = OutcomeGuesses::default();
+        let mut search = AppliedOrRefusedSearch::default();
+        let mut guesses = AppliedOrRefusedGuesses::default();
         let mut first_mismatch = None;
 
         for _ in 0..=max_retries(replay, checked_db) {
-            let mut decider =
-                AmbiguousRequestDecider::new(&db_keys, checked_db.last_index_in_file, &guesses);
-            let replayed = replay.run(&mut |entry| decider.accepts(entry), progress)?;
-            let AmbiguousRequestDecider { guessed_entries, first_unconfirmed_index, .. } = decider;
+            let mut guesser =
+                AppliedOrRefusedGuesser::new(&db_keys, checked_db.last_index_in_file, &guesses);
+            let replayed =
+                replay.run(&mut |entry| guesser.guess_whether_etcd_applied(entry), progress)?;
+            let AppliedOrRefusedGuesser { guessed_entries, first_index_without_db_record, .. } =
+                guesser;
 
             let mut mismatch = Self {
                 db_revision: db_keys.current_revision(),
                 replayed_revision: replayed.keys().revision(),
-                first_ambiguous_index: first_unconfirmed_index,
+                first_ambiguous_index: first_index_without_db_record,
                 ..Self::default()
             };
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
-            mismatch.compare_live_keys(replay, &replayed, &db_keys, progress)?;
+            mismatch.find_live_keys_only_in_db(replay, &replayed, &db_keys, progress)?;
             // Hashing the passwords of a replay takes long.
             let is_first_attempt = first_mismatch.is_none();
             if is_first_attempt || mismatch.keys.is_empty() {
@@ -201,7 +205,7 @@ impl ReplayMismatch {
                         replay.with_values && revision.main > base_keys.current_revision();
                     without_value(expected) != without_value(stored)
                         || (is_value_replayed
-                            && !db_keys.value_form().value(stored.value).is(expected.value))
+                            && !stored_value_equals(&db_keys, stored.value, expected.value))
                 }
                 (Some(expected), None) => {
                     revision.main > db_keys.compact_revision()
@@ -236,7 +240,7 @@ impl ReplayMismatch {
 
     /// Finds the keys that only the db has. If a page is back from before a compaction, no deletion
     /// follows its records.
-    fn compare_live_keys(
+    fn find_live_keys_only_in_db(
         &mut self,
         replay: InMemoryReplay<'_>,
         replayed: &State<'_>,
@@ -245,7 +249,10 @@ impl ReplayMismatch {
     ) -> Result<(), mvcc::Error> {
         let no_revision_limit = i64::MAX;
         let db_index = KeyIndex::build(db_keys.bucket(), no_revision_limit, progress)?;
-        if self.keys.is_empty() && db_index.readable_keys()? == replayed.keys().readable_keys()? {
+        let has_db_all_replayed_keys = self.keys.is_empty();
+        let are_extra_keys_ruled_out = has_db_all_replayed_keys
+            && db_index.readable_keys()? == replayed.keys().readable_keys()?;
+        if are_extra_keys_ruled_out {
             return Ok(());
         }
 
@@ -306,54 +313,54 @@ fn max_retries(replay: InMemoryReplay<'_>, checked_db: &CheckedDb<'_>) -> u64 {
 }
 
 /// Decides the requests on which servers disagree, for one replay.
-struct AmbiguousRequestDecider<'d, 'a> {
+struct AppliedOrRefusedGuesser<'d, 'a> {
     db_keys: &'d KeySpace<'a>,
     last_index_in_db_file: u64,
-    guesses: &'d OutcomeGuesses,
+    guesses: &'d AppliedOrRefusedGuesses,
     guessed_entries: Vec<GuessedEntry>,
-    first_unconfirmed_index: Option<u64>,
+    first_index_without_db_record: Option<u64>,
 }
 
-impl<'d, 'a> AmbiguousRequestDecider<'d, 'a> {
+impl<'d, 'a> AppliedOrRefusedGuesser<'d, 'a> {
     fn new(
         db_keys: &'d KeySpace<'a>,
         last_index_in_db_file: u64,
-        guesses: &'d OutcomeGuesses,
+        guesses: &'d AppliedOrRefusedGuesses,
     ) -> Self {
         Self {
             db_keys,
             last_index_in_db_file,
             guesses,
             guessed_entries: Vec::new(),
-            first_unconfirmed_index: None,
+            first_index_without_db_record: None,
         }
     }
 
-    fn accepts(&mut self, entry: &ServerDependentRequest<'_>) -> bool {
+    fn guess_whether_etcd_applied(&mut self, entry: &ServerDependentRequest<'_>) -> bool {
         let record_match = match_with_next_db_record(self.db_keys, entry);
         if record_match != RecordMatch::Matches {
-            self.first_unconfirmed_index.get_or_insert(entry.index);
+            self.first_index_without_db_record.get_or_insert(entry.index);
         }
         if record_match == RecordMatch::Contradicts {
             return false;
         }
 
         let is_applied_as_after_crash = entry.index > self.last_index_in_db_file;
-        let hints = if is_applied_as_after_crash {
-            AcceptanceHints {
+        let signs = if is_applied_as_after_crash {
+            SignsOfBeingApplied {
                 matches_db_record: false,
-                is_likely_accepted: entry.is_accepted_after_crash,
+                is_likely_applied: entry.is_accepted_after_crash,
             }
         } else {
-            AcceptanceHints {
+            SignsOfBeingApplied {
                 matches_db_record: record_match == RecordMatch::Matches,
-                is_likely_accepted: entry.is_accepted_while_running,
+                is_likely_applied: entry.is_accepted_while_running,
             }
         };
 
         self.guessed_entries
             .push(GuessedEntry { index: entry.index, revision_before: entry.revision });
-        self.guesses.accepts_entry(entry.index, hints)
+        self.guesses.assumes_etcd_applied(entry.index, signs)
     }
 }
 
@@ -373,7 +380,8 @@ fn match_with_next_db_record(
         return RecordMatch::Unknown;
     }
 
-    let revision = Revision { main: entry.revision.saturating_add(1), sub: 0 };
+    let revision_before_entry = entry.revision;
+    let revision = Revision { main: revision_before_entry.saturating_add(1), sub: 0 };
     let next_record = [false, true]
         .into_iter()
         .find_map(|tombstone| find_record(db_keys, RecordKey { revision, tombstone }).ok()?);
@@ -386,7 +394,7 @@ fn match_with_next_db_record(
         KeyWrite::Put(put) => {
             !key.tombstone
                 && put.key == kv.key
-                && (put.ignore_value || db_keys.value_form().value(kv.value).is(&put.value))
+                && (put.ignore_value || stored_value_equals(db_keys, kv.value, &put.value))
         }
         KeyWrite::Delete(delete) => {
             key.tombstone && Interval::new(&delete.key, &delete.range_end).contains(kv.key)
@@ -417,6 +425,11 @@ pub(super) fn none_if_wal_unusable<T>(result: Result<T, Error>) -> Result<Option
         Err(Error::KeySpace(error)) => Err(error),
         result => Ok(result.ok()),
     }
+}
+
+fn stored_value_equals(key_space: &KeySpace<'_>, stored: &[u8], expected: &[u8]) -> bool {
+    let value_encoding = key_space.value_form();
+    value_encoding.value(stored).is(expected)
 }
 
 fn without_value(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {

@@ -71,49 +71,53 @@ fn outcome_unknown(why: impl ToString) -> Option<StartProblem> {
 }
 
 impl ServerStart {
-    /// Predicts the start of `server` on a member's files. `findings` must be those of all checks
-    /// of these files.
-    pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], server: Server) -> Self {
-        let problem = find_db_open_problem(opened, server)
-            .or_else(|| opened.start_obstacle(server).and_then(start_fails))
-            .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, server))
-            .or_else(|| find_wal_problem(opened, server))
-            .or_else(|| find_db_wal_mismatch(opened, server))
+    /// Predicts the start of `etcd_release` on a member's files. `findings` must be those of all
+    /// checks of these files.
+    pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], etcd_release: Server) -> Self {
+        let problem = find_db_open_problem(opened, etcd_release)
+            .or_else(|| opened.start_obstacle(etcd_release).and_then(start_fails))
+            .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, etcd_release))
+            .or_else(|| find_wal_problem(opened, etcd_release))
+            .or_else(|| find_db_wal_mismatch(opened, etcd_release))
             .or_else(|| find_problem_in_findings(findings))
             .or_else(|| outcome_unknown(missing_permission(opened)?.describe_for_owner()));
 
         // Only the node's settings show whether the limit was raised from its default of 1.
         const DEFAULT_MAX_LEARNERS: usize = 1;
         let learners = opened.learners_on_disk();
-        if problem.is_none() && server >= Server::V3_6 && learners > DEFAULT_MAX_LEARNERS {
+        if problem.is_none() && etcd_release >= Server::V3_6 && learners > DEFAULT_MAX_LEARNERS {
             let why = format!(
                 "the db lists {learners} learners, so etcd only starts with \
                  --max-learners={learners} or higher"
             );
             return Self {
                 max_learners: Some(learners),
-                ..Self::new(server, outcome_unknown(why))
+                ..Self::new(etcd_release, outcome_unknown(why))
             };
         }
 
         let has_wrong_member_list = matches!(
-            opened.start_obstacle(server),
+            opened.start_obstacle(etcd_release),
             Some(Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters)
         );
-        Self { has_wrong_member_list, ..Self::new(server, problem) }
+        Self { has_wrong_member_list, ..Self::new(etcd_release, problem) }
     }
 
-    /// Predicts the start of `server` on a data dir that is restored from a file with these
+    /// Predicts the start of `etcd_release` on a data dir that is restored from a file with these
     /// settings and `findings`.
-    pub(crate) fn after_restore(meta: &MetaRecords, findings: &[Finding], server: Server) -> Self {
-        let problem = match server.starts_on_restored(meta) {
+    pub(crate) fn after_restore(
+        meta: &MetaRecords,
+        findings: &[Finding],
+        etcd_release: Server,
+    ) -> Self {
+        let problem = match etcd_release.starts_on_restored(meta) {
             Err(obstacle) => start_fails(obstacle),
             Ok(()) if findings.iter().any(|finding| finding.hinders(Purpose::Serving)) => {
                 outcome_unknown("the file is damaged")
             }
-            Ok(()) => find_unsupported_downgrade(meta, server),
+            Ok(()) => find_unsupported_downgrade(meta, etcd_release),
         };
-        Self::new(server, problem)
+        Self::new(etcd_release, problem)
     }
 
     /// The answer for a release that is newer than the tested ones.
@@ -136,8 +140,8 @@ impl ServerStart {
         self.outcome == StartOutcome::Starts || self.max_learners.is_some()
     }
 
-    fn new(server: Server, problem: Option<StartProblem>) -> Self {
-        Self::for_version(server.version().to_owned(), problem)
+    fn new(etcd_release: Server, problem: Option<StartProblem>) -> Self {
+        Self::for_version(etcd_release.version().to_owned(), problem)
     }
 
     fn for_version(version: String, problem: Option<StartProblem>) -> Self {
@@ -152,8 +156,8 @@ impl ServerStart {
 }
 
 /// Finds damage on which bbolt gives up when it opens the db.
-fn find_db_open_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
-    let db_path = &opened.files()?.db;
+fn find_db_open_problem(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+    let db_path = &opened.member_files()?.db;
     match opened.db_state()? {
         DbState::Missing if db_path.is_symlink() => start_fails("the db is a broken symlink"),
         DbState::Blank if opened.size_of(db_path) != Some(0) => start_fails("the db is all zeros"),
@@ -163,7 +167,7 @@ fn find_db_open_problem(opened: &Opened, server: Server) -> Option<StartProblem>
             }
             _ => start_fails("the db cannot be opened"),
         },
-        DbState::Damaged if would_bbolt_panic_on_open(opened, server) => {
+        DbState::Damaged if would_bbolt_panic_on_open(opened, etcd_release) => {
             start_fails("the db has damaged pages")
         }
         DbState::Sound | DbState::Missing | DbState::Blank | DbState::Damaged => None,
@@ -173,8 +177,8 @@ fn find_db_open_problem(opened: &Opened, server: Server) -> Option<StartProblem>
 /// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics
 /// on a page of the wrong type. The bbolt of etcd 3.4 does not compare page ids, and accepts a page
 /// with further flags.
-fn would_bbolt_panic_on_open(opened: &Opened, server: Server) -> bool {
-    let validates_page_headers = server > Server::V3_4;
+fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
+    let validates_page_headers = etcd_release > Server::V3_4;
     let is_fatal = |finding: &Finding| match finding.code {
         Code::PageType | Code::PageId => validates_page_headers,
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
@@ -184,12 +188,12 @@ fn would_bbolt_panic_on_open(opened: &Opened, server: Server) -> bool {
     findings_in_pages_read_on_open.iter().any(is_fatal)
 }
 
-fn find_unsupported_downgrade(meta: &MetaRecords, server: Server) -> Option<StartProblem> {
-    let why = server.unsupported_downgrade(meta)?;
+fn find_unsupported_downgrade(meta: &MetaRecords, etcd_release: Server) -> Option<StartProblem> {
+    let why = etcd_release.unsupported_downgrade(meta)?;
     Some(StartProblem { outcome: StartOutcome::Unsupported, why })
 }
 
-fn find_wal_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
+fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
     let Some(wal) = opened.wal() else { return outcome_unknown("the WAL was not read") };
     if wal.segments == 0 {
         return outcome_unknown("there is no WAL, so etcd would start as a new member");
@@ -206,13 +210,13 @@ fn find_wal_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
             outcome_unknown(why)
         };
     }
-    if wal.oversized.is_some() && server == Server::V3_4 {
+    if wal.oversized.is_some() && etcd_release == Server::V3_4 {
         return start_fails("the WAL contains a record of 10 MiB or more");
     }
     None
 }
 
-fn find_db_wal_mismatch(opened: &Opened, server: Server) -> Option<StartProblem> {
+fn find_db_wal_mismatch(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
     let uses_leader_db = uses_db_from_leader(opened);
     let db_state = opened.db_state()?;
     if db_state == DbState::Damaged || (uses_leader_db && db_state != DbState::Sound) {
@@ -220,7 +224,7 @@ fn find_db_wal_mismatch(opened: &Opened, server: Server) -> Option<StartProblem>
     }
 
     let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index).unwrap_or_default();
-    if !uses_leader_db && opened.startup_raft_snapshot_index(server) > db_index {
+    if !uses_leader_db && opened.startup_raft_snapshot_index(etcd_release) > db_index {
         return start_fails(match db_state {
             DbState::Sound => "the db is older than the newest raft snapshot".to_owned(),
             _ => format!(
@@ -230,7 +234,7 @@ fn find_db_wal_mismatch(opened: &Opened, server: Server) -> Option<StartProblem>
         });
     }
 
-    if let Some(failure) = opened.not_replayed() {
+    if let Some(failure) = opened.wal_replay_failure() {
         return outcome_unknown(match failure.boot() {
             Some(BootError::LogBehind { .. }) => "the end of the WAL is missing",
             _ => "the WAL cannot be applied to the db",
@@ -253,10 +257,11 @@ fn find_problem_in_findings(findings: &[Finding]) -> Option<StartProblem> {
 }
 
 fn shows_wrong_data(finding: &Finding) -> bool {
+    // A finding with a narrower place is about a compaction mark or a sub revision, which need not
+    // change any answer.
+    let is_about_values_of_keys = finding.place == Place::File;
     let affects_clients = match finding.code {
-        // A finding with a narrower place is about a compaction mark or a sub revision, which need
-        // not change any answer.
-        Code::ValueChanged => finding.place == Place::File,
+        Code::ValueChanged => is_about_values_of_keys,
         Code::WriteNotInDb | Code::RevisionsLost => true,
         _ => false,
     };
@@ -264,10 +269,14 @@ fn shows_wrong_data(finding: &Finding) -> bool {
 }
 
 fn start_problem_for(finding: &Finding) -> Option<StartProblem> {
+    // A server creates the db again from a complete WAL, and rewrites the header of a meta page.
+    let does_etcd_repair_it_itself =
+        matches!(finding.code, Code::DbMissing | Code::DbBlank | Code::MetaHeader);
+    if does_etcd_repair_it_itself {
+        return None;
+    }
+
     match finding.code {
-        // A server creates the db again from a complete WAL, and rewrites the header of a meta
-        // page.
-        Code::DbMissing | Code::DbBlank | Code::MetaHeader => None,
         Code::TornWal | Code::UnsyncedWal | Code::NextSegmentMissing => {
             outcome_unknown("the end of the WAL may be missing")
         }

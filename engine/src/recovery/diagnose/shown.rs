@@ -27,12 +27,13 @@ pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt
 
     let (meta, meta_findings) = MetaRecords::read(&Store::new(*db))?;
     findings.extend(meta_findings);
-    findings.extend(downgrade(&meta));
+    let etcd_downgrade_in_progress = downgrade(&meta);
+    findings.extend(etcd_downgrade_in_progress);
     Ok(findings)
 }
 
 fn serious_wal_findings(opened: &Opened) -> Vec<Finding> {
-    if let Some(failure) = opened.not_replayed() {
+    if let Some(failure) = opened.wal_replay_failure() {
         let severity = if failure.damage { Severity::Damage } else { Severity::Warning };
         let message = format!("the WAL was not applied, so only the db is shown: {failure}");
         return vec![Finding::new(severity, replay_failure_code(failure), Place::File, message)];

@@ -10,11 +10,11 @@ use crate::{
 const MAX_LISTED_PAGES: usize = 5;
 
 pub(super) fn uses_db_from_leader(opened: &Opened) -> bool {
-    opened.report().is_some_and(|replay| matches!(replay.base, Base::Received(_)))
+    opened.wal_replay().is_some_and(|replay| matches!(replay.base, Base::Received(_)))
 }
 
 pub(super) fn is_built_from_wal_alone(opened: &Opened) -> bool {
-    opened.report().is_some_and(|replay| replay.base == Base::Empty)
+    opened.wal_replay().is_some_and(|replay| replay.base == Base::Empty)
 }
 
 pub(super) fn has_intact_db(opened: &Opened) -> bool {
@@ -37,7 +37,7 @@ pub(super) fn unusable_db_finding(opened: &Opened) -> Option<Finding> {
 }
 
 pub(super) fn missing_db_finding(opened: &Opened) -> Finding {
-    let symlink_target = opened.files().and_then(|files| std::fs::read_link(&files.db).ok());
+    let symlink_target = opened.member_files().and_then(|files| std::fs::read_link(&files.db).ok());
     let message = match symlink_target {
         Some(target) => format!(
             "the db is a symlink to {}, which does not exist. If the target is on another disk, \
@@ -50,7 +50,7 @@ pub(super) fn missing_db_finding(opened: &Opened) -> Finding {
 }
 
 pub(super) fn blank_db_finding(opened: &Opened) -> Finding {
-    let is_empty = opened.files().is_some_and(|files| opened.size_of(&files.db) == Some(0));
+    let is_empty = opened.member_files().is_some_and(|files| opened.size_of(&files.db) == Some(0));
     let message = if is_empty { "the db is empty (0 bytes)" } else { "the db is all zeros" };
     Finding::damage(Code::DbBlank, Place::File, message)
 }
@@ -88,9 +88,13 @@ fn summarize_damage(damage: &[&Finding]) -> String {
         );
     }
 
-    let first_damage = damage.first().map(|finding| match finding.plain_message() {
-        Some(_) => format!(", the first at {}", finding.place),
-        None => format!(", the first at {}: {}", finding.place, finding.message),
+    let first_damage = damage.first().map(|finding| {
+        let is_cryptic_bbolt_message = finding.plain_message().is_some();
+        if is_cryptic_bbolt_message {
+            format!(", the first at {}", finding.place)
+        } else {
+            format!(", the first at {}: {}", finding.place, finding.message)
+        }
     });
     format!(
         "the db is damaged in {}{}",

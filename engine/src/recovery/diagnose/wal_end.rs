@@ -60,7 +60,7 @@ fn report_missing_next_segment(
 
 /// The size of the segment at `position`, if it has less than the space that a server allocates.
 fn truncated_segment_size(opened: &Opened, position: &WalPosition) -> Option<u64> {
-    let files = opened.files()?;
+    let files = opened.member_files()?;
     let (_, path) = files.segments.iter().find(|(name, _)| *name == position.segment)?;
     let size = opened.size_of(path)?;
 
@@ -78,8 +78,10 @@ fn check_for_truncation_after_last_record(
     diagnosis: &mut DiagnosisBuilder,
 ) {
     // etcd 2.x allocates no space.
-    let may_be_from_etcd_2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
-    if !may_be_from_etcd_2 && truncated_segment_size(opened, wal_end) == Some(wal_end.offset) {
+    let lacks_db_like_etcd_2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
+    let is_preallocation_expected = !lacks_db_like_etcd_2;
+    if is_preallocation_expected && truncated_segment_size(opened, wal_end) == Some(wal_end.offset)
+    {
         let message = format!(
             "the last WAL segment ends with a complete record at {wal_end}, but etcd allocates \
              {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes \
@@ -106,11 +108,12 @@ fn report_torn_write(opened: &Opened, position: &WalPosition, diagnosis: &mut Di
 }
 
 fn count_entries_after_torn_write(opened: &Opened) -> u64 {
-    if let Some(replay) = opened.report() {
+    if let Some(replay) = opened.wal_replay() {
         return replay.unsynced;
     }
 
-    let rest_of_wal = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
+    let rest_of_wal =
+        opened.raft_files().and_then(|files| files.as_log().detached_records_after_gap());
     rest_of_wal.map_or(0, |rest| rest.entries.len() as u64)
 }
 
@@ -131,12 +134,14 @@ fn report_partial_last_record(
     }
 
     // Without a db, nothing shows whether the record was complete before.
-    let message = match opened.meta_on_disk() {
-        Some(_readable_db_meta) => format!(
+    let does_db_show_record_was_never_applied = opened.meta_on_disk().is_some();
+    let message = if does_db_show_record_was_never_applied {
+        format!(
             "the last WAL record (at {position}) was only partially written before the crash and \
              was never acknowledged"
-        ),
-        None => format!("the last WAL record (at {position}) is incomplete, as after a crash"),
+        )
+    } else {
+        format!("the last WAL record (at {position}) is incomplete, as after a crash")
     };
     diagnosis.add_note(Code::TornWal, message);
 }

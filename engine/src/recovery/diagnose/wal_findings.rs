@@ -32,10 +32,9 @@ pub(super) fn check_raft_files(opened: &Opened, diagnosis: &mut DiagnosisBuilder
 }
 
 fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    if let Some(damage) = opened.report().and_then(|replay| replay.broken.clone()) {
-        let is_nothing_lost = damage.bridged;
+    if let Some(damage) = opened.wal_replay().and_then(|replay| replay.broken.clone()) {
         let verdict =
-            if is_nothing_lost { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
+            if damage.is_lossless() { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
         let last_usable_index = damage.good_to;
         diagnosis.ways_to_read = vec![Way::To(last_usable_index)];
         diagnosis.add(verdict, Lacking(damage).finding());
@@ -70,8 +69,8 @@ fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBui
 }
 
 fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    let Some(replay) = opened.report() else { return };
-    let applies_refused_txns_at_startup = replay.line < Line::V3_7;
+    let Some(replay) = opened.wal_replay() else { return };
+    let applies_refused_txns_at_startup = replay.etcd_release_line() < Line::V3_7;
     if !applies_refused_txns_at_startup {
         return;
     }
@@ -90,9 +89,9 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
         keys.join(" ")
     );
 
-    // The other members applied it at once.
-    let is_only_voter = replay.target.alone;
-    let verdict = if is_only_voter { Verdict::Recoverable } else { Verdict::Healthy };
+    let have_peers_already_applied_them = !replay.is_member_only_voter();
+    let verdict =
+        if have_peers_already_applied_them { Verdict::Healthy } else { Verdict::Recoverable };
     diagnosis.add_warning(verdict, Code::RefusedTxn, message);
 }
 
@@ -104,7 +103,8 @@ fn check_oversized_record(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         record.at, record.bytes
     );
 
-    let is_etcd_3_4 = opened.report().is_some_and(|replay| replay.line == Line::V3_4);
+    let is_etcd_3_4 =
+        opened.wal_replay().is_some_and(|replay| replay.etcd_release_line() == Line::V3_4);
     let verdict = if is_etcd_3_4 { Verdict::Recoverable } else { Verdict::Healthy };
     diagnosis.add_warning(verdict, Code::OversizedRecord, message);
 }
@@ -159,14 +159,14 @@ fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 }
 
 fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    if let Some(replay) = opened.report() {
+    if let Some(replay) = opened.wal_replay() {
         report_successful_replay(opened, replay, diagnosis);
-    } else if let Some(failure) = opened.not_replayed() {
+    } else if let Some(failure) = opened.wal_replay_failure() {
         report_failed_replay(opened, failure, diagnosis);
-    } else if let Some(restore_index) = opened.wal().and_then(|wal| wal.restored) {
+    } else if let Some(wal_created_by_restore_at) = opened.wal().and_then(|wal| wal.restored) {
         // The WAL is not applied to a damaged db, but it still has the writes since the restore.
         diagnosis.ways_to_read = vec![Way::FromWal];
-        let message = BootError::RestoredLog { index: restore_index }.to_string();
+        let message = BootError::RestoredLog { index: wal_created_by_restore_at }.to_string();
         diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::RestoredLog, message);
     }
 }
@@ -174,7 +174,8 @@ fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut DiagnosisBuilder) {
     let code = replay_failure_code(failure);
     diagnosis.ways_to_read.clear();
-    if has_intact_db(opened) && code != Code::RestoredLog {
+    let does_wal_lack_its_restored_db = code == Code::RestoredLog;
+    if has_intact_db(opened) && !does_wal_lack_its_restored_db {
         diagnosis.ways_to_read.push(Way::NoWal);
     }
     if is_wal_usable_without_db(opened, code) {
@@ -209,7 +210,7 @@ fn is_wal_usable_without_db(opened: &Opened, replay_failure: Code) -> bool {
         }
         // A WAL that a restore created has what was written since.
         Code::ForeignWal => {
-            opened.wal().is_some_and(|wal| wal.is_complete() || wal.restored.is_some())
+            opened.wal().is_some_and(|wal| wal.can_rebuild_db() || wal.restored.is_some())
         }
         Code::RestoredDb => opened.wal().is_some_and(|wal| wal.begins_at_first),
         Code::RestoredLog => true,
@@ -285,9 +286,8 @@ fn check_raft_snapshot_ahead_of_db(
     replay: &Report,
     diagnosis: &mut DiagnosisBuilder,
 ) {
-    let raft_snapshot_ahead_of_db = replay.refused_at;
-    let Some(snapshot_index) = raft_snapshot_ahead_of_db else { return };
-    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.bridged);
+    let Some(snapshot_index) = replay.raft_snapshot_index_ahead_of_db() else { return };
+    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.is_lossless());
     if has_lost_entries {
         return;
     }
@@ -307,8 +307,8 @@ fn check_raft_snapshot_ahead_of_db(
         ),
     };
 
-    let discard_db = false;
-    let blocking_files = files_blocking_start(opened, discard_db).unwrap_or_default();
+    let should_etcd_rebuild_db = false;
+    let blocking_files = files_blocking_start(opened, should_etcd_rebuild_db).unwrap_or_default();
     let remedy = if blocking_files.is_empty() {
         "you can recover a new cluster from the WAL".to_owned()
     } else {
