@@ -10,7 +10,7 @@ use super::{
     DbState, Error, NotReplayed, Opened, Options, WalFacts,
     db_check::{DbCheck, check_db, check_pages_before_replay, parse_member_db},
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
-    foreign_files::find_foreign_files,
+    foreign_files::find_leftovers_of_other_raft_log,
     new_wal::was_wal_recreated_for_existing_db,
     on_disk::BaseFile,
     origin::StateOrigin,
@@ -32,9 +32,8 @@ pub(super) struct DbAndWal {
     /// Set if `db_file` is only the outline of a compressed snapshot.
     pub still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub member_files: MemberFiles,
-    /// Whether the db does not belong to the WAL's member. If so, the contents must show that the
-    /// WAL continues from it.
-    pub is_db_foreign: bool,
+    /// Set if the db does not belong to the WAL's member, so that only the contents can show this.
+    pub must_verify_wal_continues_db: bool,
 }
 
 pub(super) fn apply_wal(
@@ -42,8 +41,13 @@ pub(super) fn apply_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let DbAndWal { located, db_file, still_compressed_db: outline, member_files, is_db_foreign } =
-        input;
+    let DbAndWal {
+        located,
+        db_file,
+        still_compressed_db,
+        member_files,
+        must_verify_wal_continues_db,
+    } = input;
 
     let (raft_files, page_findings) = parallel::join(
         || options.open_raft_files(&member_files),
@@ -52,13 +56,14 @@ pub(super) fn apply_wal(
     let raft_files = raft_files.map_err(Error::Wal)?;
     let page_findings =
         page_findings.map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
-    let base_file =
+    let file_before_replay =
         db_file.as_ref().and_then(|file| BaseFile::describe(&Image::of_member(file.bytes())));
 
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
-    if !is_db_foreign
+    let is_own_db_of_member = !must_verify_wal_continues_db;
+    if is_own_db_of_member
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
         && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {
@@ -75,21 +80,21 @@ pub(super) fn apply_wal(
         wal,
         wal_facts: &facts,
         raft_snapshots,
-        is_db_foreign,
-        still_compressed_db: outline.as_deref(),
+        must_verify_wal_continues_db,
+        still_compressed_db: still_compressed_db.as_deref(),
         options,
         progress,
     };
     let BuiltState { db, db_check, replay_outcome } = builder.build(db_file, page_findings)?;
 
-    let mut opened = db.into_opened(located, base_file, outline);
+    let mut opened = db.into_opened(located, file_before_replay, still_compressed_db);
     opened.wal_state = Some(WalState {
         raft_files,
         member_files,
         facts,
         db_check,
         replay_outcome,
-        scan: OnceLock::new(),
+        cached_scan: OnceLock::new(),
     });
     Ok(opened)
 }
@@ -102,6 +107,10 @@ fn describe_wal(
 ) -> WalFacts {
     let wal = raft_files.as_log();
     let has_segments = !member_files.segments.is_empty();
+    let is_wal_all_there_is_to_show = db_file.is_none() && has_segments;
+    let has_all_entries_since_bootstrap = wal.begins_at_first();
+    let last_index_written_by_restore = wal.restored();
+    let record_too_long_for_etcd_3_4 = wal.oversized;
 
     WalFacts {
         first_index: wal.entries.first().map(|first| first.entry.index),
@@ -111,11 +120,11 @@ fn describe_wal(
         segments: member_files.segments.len(),
         end: has_segments.then(|| wal.end.clone()),
         metadata: wal.metadata,
-        begins_at_first: wal.begins_at_first(),
-        restored: wal.restored(),
-        foreign_files: find_foreign_files(member_files, raft_files, raft_snapshots),
-        oversized: wal.oversized,
-        summary: (db_file.is_none() && has_segments).then(|| wal.summary()),
+        begins_at_first: has_all_entries_since_bootstrap,
+        restored: last_index_written_by_restore,
+        foreign_files: find_leftovers_of_other_raft_log(member_files, raft_files, raft_snapshots),
+        oversized: record_too_long_for_etcd_3_4,
+        summary: is_wal_all_there_is_to_show.then(|| wal.summary()),
         was_recreated_for_existing_db: false,
     }
 }
@@ -140,21 +149,21 @@ impl BuiltState {
         let db_file = db_file.unwrap_or_else(|| Source::from_bytes(Vec::new()));
         Self {
             db: SelectedDb::from_file(db_file),
-            db_check: db_check.without_findings(),
+            db_check: db_check.leaving_findings_to_db_reader(),
             replay_outcome,
         }
     }
 
     fn after_failed_replay(
-        base: Base,
+        base_db_kind: Base,
         base_db: SelectedDb,
         db_check: DbCheck,
         error: replay::Error,
     ) -> Self {
-        let is_base_empty_placeholder = base == Base::Empty;
+        let is_base_empty_placeholder = base_db_kind == Base::Empty;
         let db = match base_db.origin {
             // Do not return the empty db, because it would look like a valid answer.
-            StateOrigin::Rebuilt { replaced_db: Some(original_db) }
+            StateOrigin::Rebuilt { bypassed_db_file: Some(original_db) }
                 if is_base_empty_placeholder =>
             {
                 SelectedDb::from_file(original_db)
@@ -163,11 +172,11 @@ impl BuiltState {
         };
 
         let replay_outcome = ReplayOutcome::Failed(NotReplayed::new(error));
-        Self { db, db_check: db_check.without_findings(), replay_outcome }
+        Self { db, db_check: db_check.leaving_findings_to_db_reader(), replay_outcome }
     }
 
     fn after_replay(
-        base: Base,
+        base_db_kind: Base,
         mut db: SelectedDb,
         db_check: DbCheck,
         replayed: replay::Replayed,
@@ -176,8 +185,9 @@ impl BuiltState {
             db.source = patch_in_memory(db.source, patch)?;
         }
 
-        let is_unchanged_db_file = base == Base::Db && replayed.patched.is_none();
-        let db_check = if is_unchanged_db_file { db_check.without_findings() } else { db_check };
+        let is_unchanged_db_file = base_db_kind == Base::Db && replayed.patched.is_none();
+        let db_check =
+            if is_unchanged_db_file { db_check.leaving_findings_to_db_reader() } else { db_check };
         let replay_outcome = ReplayOutcome::Replayed(Box::new(replayed.report));
         Ok(Self { db, db_check, replay_outcome })
     }
@@ -199,8 +209,8 @@ impl SelectedDb {
     fn into_opened(
         self,
         located: Located,
-        base_file: Option<BaseFile>,
-        outline: Option<Arc<StillCompressedDb>>,
+        file_before_replay: Option<BaseFile>,
+        still_compressed_db: Option<Arc<StillCompressedDb>>,
     ) -> Opened {
         let mut opened =
             Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
@@ -209,10 +219,10 @@ impl SelectedDb {
             return opened;
         }
 
-        opened.base_file = base_file.map(|file| BaseFile { sha256: None, ..file });
-        let is_based_on_given_db = opened.origin.replaced_db().is_none();
+        opened.file_before_replay = file_before_replay.map(BaseFile::without_snapshot_checksum);
+        let is_based_on_given_db = opened.origin.bypassed_db_file().is_none();
         if is_based_on_given_db {
-            opened.still_compressed_db = outline;
+            opened.still_compressed_db = still_compressed_db;
         }
         opened
     }
@@ -223,7 +233,7 @@ struct StateBuilder<'b, 'wal> {
     wal: &'b Log<'wal>,
     wal_facts: &'b WalFacts,
     raft_snapshots: Vec<ReadSnapfile>,
-    is_db_foreign: bool,
+    must_verify_wal_continues_db: bool,
     still_compressed_db: Option<&'b StillCompressedDb>,
     options: &'b Options,
     progress: &'b dyn Progress,
@@ -237,8 +247,9 @@ impl<'wal> StateBuilder<'_, 'wal> {
     ) -> Result<BuiltState, Error> {
         // Entries are only applied to an intact page tree. If the WAL could replace the db, the
         // records are checked too.
-        let can_wal_replace_db = self.wal_facts.is_complete();
-        let record_check_depth = can_wal_replace_db.then_some(self.options.depth);
+        let has_fallback_for_damaged_records = self.wal_facts.can_rebuild_db();
+        let record_check_depth =
+            has_fallback_for_damaged_records.then_some(self.options.record_check_depth());
         let db_check = check_db(db_file.as_ref(), page_findings, record_check_depth, self.progress)
             .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
 
@@ -275,7 +286,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
 
         let db_index = readable_db_meta.and_then(|meta| meta.consistent_index).unwrap_or_default();
         let is_db_past_target = options.to.is_some_and(|target_index| target_index < db_index);
-        if options.from_wal || (is_db_past_target && wal_facts.is_complete()) {
+        if options.from_wal || (is_db_past_target && wal_facts.can_rebuild_db()) {
             return Boot::from_log(member_files, wal, readable_db_meta, raft_snapshots);
         }
 
@@ -313,23 +324,23 @@ impl<'wal> StateBuilder<'_, 'wal> {
         Some(path)
     }
 
-    fn select_db(&self, base: Base, db_file: Option<Source>) -> Result<SelectedDb, Error> {
+    fn select_db(&self, base_db_kind: Base, db_file: Option<Source>) -> Result<SelectedDb, Error> {
         // Not expected: a base is only chosen if its file exists.
         let missing_db_error = || Error::NoDb { path: self.member_files.db.clone() };
 
-        match base {
+        match base_db_kind {
             Base::Db => db_file.map(SelectedDb::from_file).ok_or_else(missing_db_error),
             Base::Received(raft_index) => {
                 let path = self.received_db_path(raft_index).ok_or_else(missing_db_error)?;
                 Ok(SelectedDb {
                     source: open_db_file(path, self.options)?,
-                    origin: StateOrigin::Rebuilt { replaced_db: db_file },
+                    origin: StateOrigin::Rebuilt { bypassed_db_file: db_file },
                     received_db_path: Some(path.to_owned()),
                 })
             }
             Base::Empty => Ok(SelectedDb {
                 source: Source::from_bytes(empty_db()?),
-                origin: StateOrigin::Rebuilt { replaced_db: db_file },
+                origin: StateOrigin::Rebuilt { bypassed_db_file: db_file },
                 received_db_path: None,
             }),
         }
@@ -337,16 +348,18 @@ impl<'wal> StateBuilder<'_, 'wal> {
 
     fn parse_base_db<'db>(
         &'db self,
-        base: Base,
+        base_db_kind: Base,
         db_file: &'db Source,
     ) -> Result<bolt::Db<'db>, Error> {
-        let bytes = db_file.bytes();
+        let is_given_db_file = base_db_kind == Base::Db;
         let image = match self.still_compressed_db {
-            Some(compressed_snapshot) if base == Base::Db => {
-                let snapshot_metadata = compressed_snapshot.full_snapshot_facts(bytes);
-                Image::with_values_left_compressed(bytes, snapshot_metadata)
+            Some(compressed_snapshot) if is_given_db_file => {
+                let pages_without_values = db_file.bytes();
+                let snapshot_metadata =
+                    compressed_snapshot.full_snapshot_facts(pages_without_values);
+                Image::with_values_left_compressed(pages_without_values, snapshot_metadata)
             }
-            _ => Image::of_member(bytes),
+            _ => Image::of_member(db_file.bytes()),
         };
         image
             .db(Limits::default())
@@ -359,7 +372,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
         db: &bolt::Db<'_>,
         boot: &Boot<'wal>,
     ) -> Result<replay::Replayed, replay::Error> {
-        let until = Until { commit: self.options.commit, to: self.options.to };
+        let Options { commit: uncommitted_entry_policy, to: last_index, .. } = *self.options;
+        let until = Until { commit: uncommitted_entry_policy, to: last_index };
         let starts_from_db_file = boot.base == Base::Db;
 
         if starts_from_db_file && self.wal_facts.was_recreated_for_existing_db {
@@ -369,7 +383,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
             return replay::replay_to(db, self.wal, boot, target, self.progress);
         }
 
-        if starts_from_db_file && self.is_db_foreign {
+        if starts_from_db_file && self.must_verify_wal_continues_db {
             replay::require_kin(db, self.wal, self.progress)?;
         }
         replay::replay(db, self.wal, boot, until, self.progress)

@@ -33,6 +33,10 @@ pub struct Committed {
 impl Committed {
     /// Whether a change at `revision` comes from an entry that is not known to be committed.
     pub fn lacks(&self, revision: i64) -> bool {
+        self.is_uncommitted_revision(revision)
+    }
+
+    fn is_uncommitted_revision(&self, revision: i64) -> bool {
         self.entries_uncommitted > 0
             && self.revision_committed.is_some_and(|last_committed| revision > last_committed)
     }
@@ -45,7 +49,7 @@ impl Opened {
         if let Some(committed) = known_from_salvage {
             return committed;
         }
-        if let Some(wal_replay) = self.report() {
+        if let Some(wal_replay) = self.wal_replay() {
             return Committed {
                 entries_uncommitted: wal_replay.entries_uncommitted(),
                 revision_committed: Some(wal_replay.revision_committed),
@@ -53,12 +57,13 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(original) = self.copied_from() {
-            let original_committed = original.committed();
-            let includes_uncommitted =
-                revision.is_some_and(|revision| original_committed.lacks(revision));
+        if let Some(with_later_revisions) = self.copied_from() {
+            let commit_state_of_full_input = with_later_revisions.committed();
+            let includes_uncommitted = revision.is_some_and(|revision| {
+                commit_state_of_full_input.is_uncommitted_revision(revision)
+            });
             if includes_uncommitted {
-                return original_committed;
+                return commit_state_of_full_input;
             }
         }
         Committed { entries_uncommitted: 0, revision_committed: revision }

@@ -6,7 +6,7 @@ use super::{
     Error, Opened, Options,
     apply_wal::{DbAndWal, apply_wal},
     db_file::{DbWithoutBuckets, open_db_file, require_etcd_db},
-    replaced_values::replace_values,
+    replaced_values::correct_records_before_replay,
 };
 use crate::{
     base::{progress::Progress, source::Source},
@@ -32,13 +32,15 @@ pub(super) fn open_member(
         return Ok(Opened::without_wal(located, db_file));
     };
 
-    let db_file = db_file.map(|file| replace_values(file, &options.replaced_values)).transpose()?;
+    let db_file = db_file
+        .map(|file| correct_records_before_replay(file, &options.replaced_values))
+        .transpose()?;
     let input = DbAndWal {
         located,
         db_file,
         still_compressed_db: None,
         member_files,
-        is_db_foreign: false,
+        must_verify_wal_continues_db: false,
     };
     apply_wal(input, options, progress)
 }

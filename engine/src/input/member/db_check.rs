@@ -57,7 +57,7 @@ impl DbCheck {
     }
 
     /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
-    pub fn without_findings(self) -> Self {
+    pub fn leaving_findings_to_db_reader(self) -> Self {
         Self { findings: Vec::new(), ..self }
     }
 }
@@ -81,10 +81,10 @@ pub(super) fn check_pages_before_replay(
     }
 }
 
-/// `page_findings` come from [`check_pages_before_replay`].
+/// The page findings come from [`check_pages_before_replay`].
 pub(super) fn check_db(
     db_file: Option<&Source>,
-    page_findings: Option<Vec<Finding>>,
+    page_findings_if_checked: Option<Vec<Finding>>,
     record_check_depth: Option<Depth>,
     progress: &dyn Progress,
 ) -> Result<DbCheck, Error> {
@@ -100,9 +100,9 @@ pub(super) fn check_db(
     };
 
     let meta = MetaRecords::read(&Store::new(db)).ok().map(|(meta, _)| meta);
-    let Some(page_findings) = page_findings else {
-        let presumed_intact = DbCheck::new(DbState::Sound);
-        return Ok(DbCheck { meta, ..presumed_intact });
+    let Some(page_findings) = page_findings_if_checked else {
+        let presumed_intact_until_checked = DbCheck::new(DbState::Sound);
+        return Ok(DbCheck { meta, ..presumed_intact_until_checked });
     };
 
     let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
@@ -150,6 +150,10 @@ impl Opened {
     /// The findings in the pages of the resulting state, if they were checked on opening and are
     /// sound.
     pub fn known_pages(&self) -> Option<&[Finding]> {
+        self.page_findings_if_already_checked()
+    }
+
+    fn page_findings_if_already_checked(&self) -> Option<&[Finding]> {
         let wal = self.wal_state.as_ref()?;
         let is_db_intact = wal.db_check.state == DbState::Sound;
         let intact_db_findings =
@@ -157,13 +161,15 @@ impl Opened {
 
         let no_findings: &[Finding] = &[];
         match &wal.replay_outcome {
-            ReplayOutcome::Replayed(report) => match report.base {
-                // Intact pages, plus the ones that the replay added.
-                Base::Db if report.applied > 0 && intact_db_findings.is_some() => Some(no_findings),
-                Base::Db => intact_db_findings,
-                Base::Empty => Some(no_findings),
-                Base::Received(_) => None,
-            },
+            ReplayOutcome::Replayed(replay) => {
+                let has_rewritten_intact_tree = replay.applied > 0 && intact_db_findings.is_some();
+                match replay.base {
+                    Base::Db if has_rewritten_intact_tree => Some(no_findings),
+                    Base::Db => intact_db_findings,
+                    Base::Empty => Some(no_findings),
+                    Base::Received(_unchecked_leader_db_index) => None,
+                }
+            }
             ReplayOutcome::Failed(_) if self.replaced_db().is_none() => intact_db_findings,
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
         }

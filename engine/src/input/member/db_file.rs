@@ -47,16 +47,22 @@ pub(super) fn require_etcd_db(
     Err(Error::NotEtcd { path: path.to_path_buf(), found: not_etcd })
 }
 
+pub(super) fn split_into_db_and_checksum<'a>(
+    bytes: &'a [u8],
+    unpacked: Option<&'a Unpacked>,
+) -> Image<'a> {
+    let midstates_for_parallel_hashing =
+        unpacked.map_or(Sha256Checkpoints::NONE, |unpacked| &unpacked.sha256_checkpoints);
+    Image::split(bytes).with_sha256_checkpoints(midstates_for_parallel_hashing)
+}
+
 /// If there is a checksum, it must match, because a WAL is only applied to an intact database.
 pub(super) fn verify_and_strip_checksum(
     path: &Path,
     snapshot: Source,
     unpacked: Option<&Unpacked>,
 ) -> Result<Source, Error> {
-    let no_checkpoints = Sha256Checkpoints::NONE;
-    let sha256_checkpoints =
-        unpacked.map_or(no_checkpoints, |unpacked| &unpacked.sha256_checkpoints);
-    let image = Image::split(snapshot.bytes()).with_sha256_checkpoints(sha256_checkpoints);
+    let image = split_into_db_and_checksum(snapshot.bytes(), unpacked);
     if let Trailer::Present(stored_checksum) = image.trailer()
         && image.digest() != stored_checksum
     {
@@ -87,7 +93,7 @@ pub(super) fn prefer_file_changed_error(error: Error, db_file: Option<&Source>) 
         return error;
     }
 
-    match db_file.check() {
+    match db_file.require_readable_and_unchanged() {
         Ok(()) => error,
         Err(source) => {
             let path = db_file.path().unwrap_or(Path::new("")).to_path_buf();

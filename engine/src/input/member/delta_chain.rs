@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Commit, Error, NeededContent, Opened, Options,
+    Error, NeededContent, Opened, Options,
     chain_directory::{ChainDirectory, list_chains},
     db_file::{patch_in_memory, verify_and_strip_checksum},
     origin::StateOrigin,
@@ -35,20 +35,20 @@ pub(super) fn open_furthest_chain(
     let begins_by_target = |chain: &&DeltaChain| *chain.revisions().start() <= target_revision;
     let Some(chain) = timeline_chains.clone().rfind(begins_by_target) else {
         let why = format!("all full snapshots are newer than revision {target_revision}");
-        return Err(Error::NoMoment { path: path.to_owned(), why });
+        return Err(Error::point_in_time_unavailable(path, why));
     };
 
     let mut opened = open_chain(path, chain, options, progress)?;
     opened.revision_times_from_names =
         timeline_chains.flat_map(revision_times_from_names).collect();
 
-    let ignores_later_revisions = options.to.is_some();
-    let covered_revision = if ignores_later_revisions {
+    let ignores_later_revisions = options.last_index_or_delta_revision().is_some();
+    let warn_above_revision = if ignores_later_revisions {
         i64::MAX
     } else {
         opened.known_current_revision().unwrap_or(*chain.revisions().start())
     };
-    opened.report_unapplied(directory.unapplied_files(chain, covered_revision));
+    opened.warn_of_unapplied_files(directory.unapplied_files(chain, warn_above_revision));
     Ok(opened)
 }
 
@@ -59,10 +59,8 @@ pub(super) fn open_chain(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let needs_wal =
-        options.from_wal || options.wal_dir.is_some() || options.commit != Commit::default();
-    if needs_wal {
-        return Err(Error::NoMember { path: chain.full_snapshot.path.clone() });
+    if options.has_wal_only_option() {
+        return Err(Error::file_has_no_wal(&chain.full_snapshot.path));
     }
 
     let mut opened = open_full_snapshot(chain, options, progress)?;
@@ -73,15 +71,17 @@ pub(super) fn open_chain(
     }
 
     opened.revision_times_from_names = revision_times_from_names(chain).collect();
-    opened.remarks.extend(exclude_tag_warning(path, chain, &options.unpacking));
+    opened.remarks.extend(warn_of_unread_object_store_tags(path, chain, &options.unpacking));
     report_missed_target(&mut opened, chain, options);
-    opened.report_unapplied(overlapping_deltas(chain, target_revision(options)));
+    opened.warn_of_unapplied_files(overlapping_deltas(chain, target_revision(options)));
     Ok(opened)
 }
 
 fn target_revision(options: &Options) -> i64 {
     const NO_LIMIT: i64 = i64::MAX;
-    options.to.map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
+    options
+        .last_index_or_delta_revision()
+        .map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
 }
 
 fn open_full_snapshot(
@@ -91,12 +91,15 @@ fn open_full_snapshot(
 ) -> Result<Opened, Error> {
     let will_patch_pages = !chain.deltas.is_empty();
     let no_output_dir = None;
-    let needed_content = match options.needed_content.sufficient_compressed_scan() {
-        Some(wanted) if !will_patch_pages => NeededContent::CompressedScan(wanted, no_output_dir),
+    let needed_content = match options.needed_content.needs_if_db_can_stay_compressed() {
+        Some(scan_needs) if !will_patch_pages => {
+            NeededContent::CompressedScan(scan_needs, no_output_dir)
+        }
         _ => NeededContent::Pages(no_output_dir),
     };
 
-    let snapshot_options = Options { to: None, needed_content, ..options.clone() };
+    let no_target_revision = None;
+    let snapshot_options = Options { to: no_target_revision, needed_content, ..options.clone() };
     open_file(Located::file(&chain.full_snapshot.path), &snapshot_options, progress)
 }
 
@@ -106,7 +109,7 @@ fn apply_deltas(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let base_file = full_snapshot.base_file();
+    let file_before_replay = full_snapshot.file_before_replay();
     let Opened { located, source, unpacked, mut remarks, .. } = full_snapshot;
     let db_file = verify_and_strip_checksum(&chain.full_snapshot.path, source, unpacked.as_ref())?;
     let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
@@ -120,7 +123,7 @@ fn apply_deltas(
 
     remarks.extend(applied.findings(chain, new_lease_count));
     Ok(Opened {
-        base_file,
+        file_before_replay,
         // The metadata describes the full snapshot alone.
         unpacked: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
@@ -222,10 +225,14 @@ fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = Revisio
 }
 
 /// A warning for objects, which can have the tag. A copy in a file system has lost it.
-fn exclude_tag_warning(path: &Path, chain: &DeltaChain, unpacking: &Unpacking) -> Option<Finding> {
-    let is_in_object_store = is_url(&chain.full_snapshot.path)
-        && !path.starts_with("file://")
-        && unpacking.cached_multi_file_backup(path).is_none();
+fn warn_of_unread_object_store_tags(
+    path: &Path,
+    chain: &DeltaChain,
+    unpacking: &Unpacking,
+) -> Option<Finding> {
+    let is_in_tar_or_zip = || unpacking.cached_multi_file_backup(path).is_some();
+    let is_in_object_store =
+        is_url(&chain.full_snapshot.path) && !path.starts_with("file://") && !is_in_tar_or_zip();
     let message =
         "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
     is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
@@ -245,7 +252,7 @@ fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Optio
         }
     }
 
-    if options.to.is_some()
+    if options.last_index_or_delta_revision().is_some()
         && let Some(reached_revision) = reached_revision
         && reached_revision != target_revision
     {
@@ -279,7 +286,7 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
     let chains = match list_chains(dir, unpacking) {
         Ok(chains) => chains,
         Err(error) => {
-            opened.report_unapplied(vec![unlistable_directory(dir, &error)]);
+            opened.warn_of_unapplied_files(vec![unlistable_directory(dir, &error)]);
             return;
         }
     };
@@ -289,13 +296,13 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
         return;
     };
     let Some(opened_revision) = opened.known_current_revision() else { return };
-    let covered_revision = opened_revision.max(opened_name.last_revision);
+    let warn_above_revision = opened_revision.max(opened_name.last_revision);
 
     let later_deltas: Vec<_> = chains
         .iter()
         .filter(|chain| chain.timeline == opened_chain.timeline)
         .flat_map(|chain| &chain.deltas)
-        .filter(|delta| last_revision_by_name(delta) > covered_revision)
+        .filter(|delta| last_revision_by_name(delta) > warn_above_revision)
         .collect();
     let Some(last_delta) = later_deltas.last() else { return };
 
@@ -303,7 +310,7 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
     let message = format!(
         "{} next to this {file_kind} (revisions {} to {}); to apply those revisions, specify the last delta, {}",
         counted(later_deltas.len() as u64, "delta is", "deltas are"),
-        covered_revision.saturating_add(1),
+        warn_above_revision.saturating_add(1),
         last_revision_by_name(last_delta),
         last_delta.path.display()
     );

@@ -129,6 +129,18 @@ impl Error {
         }
     }
 
+    pub(super) fn changed_while_read(path: &Path, source: source::Error) -> Self {
+        Self::Moved { path: path.to_owned(), source }
+    }
+
+    pub(super) fn point_in_time_unavailable(path: &Path, why: String) -> Self {
+        Self::NoMoment { path: path.to_owned(), why }
+    }
+
+    pub(super) fn file_has_no_wal(path: &Path) -> Self {
+        Self::NoMember { path: path.to_owned() }
+    }
+
     /// If the message is a path and a colon with further words, returns these words. They are empty
     /// if the source has them.
     pub(crate) fn message_after_path(&self) -> Option<&str> {
@@ -145,6 +157,10 @@ impl Error {
     /// Whether a server changed, replaced or removed a file while it was read. If so, trying again
     /// may succeed.
     pub fn has_moved(&self) -> bool {
+        self.has_file_changed()
+    }
+
+    pub(crate) fn has_file_changed(&self) -> bool {
         match self {
             Error::Moved { .. } => true,
             Error::Open { source, .. } | Error::Wal(source) | Error::Apply(source) => {
@@ -182,14 +198,17 @@ impl NotReplayed {
     pub(crate) fn new(error: replay::Error) -> Self {
         use replay::BootError;
 
-        let is_damage = match &error {
+        let is_wal_or_requested_index_unavailable = matches!(
+            error,
             replay::Error::Boot(
-                BootError::NoLog { .. } | BootError::NoEntry { .. } | BootError::DbAhead { .. },
-            ) => false,
+                BootError::NoLog { .. } | BootError::NoEntry { .. } | BootError::DbAhead { .. }
+            )
+        );
+        let are_files_corrupt = match &error {
             replay::Error::Bolt(error) => error.is_damage(),
-            _ => true,
+            _ => !is_wal_or_requested_index_unavailable,
         };
-        Self { error: Arc::new(error), damage: is_damage }
+        Self { error: Arc::new(error), damage: are_files_corrupt }
     }
 
     /// The reason why log and db do not fit together, or `None` if an entry or a record stopped the
@@ -215,18 +234,21 @@ impl Lacking {
             at: position,
             damage,
             good_to: last_intact_index,
-            bridged: is_gap_bridged,
+            bridged: was_replayed_past_damage,
             ..
         } = &self.0;
-        let etcd_reaction = damage.servers();
-        let mut finding =
-            Finding::damage(Code::WalDamaged, Place::File, format!("{self}; {etcd_reaction}"));
+        let how_etcd_servers_react = damage.servers();
+        let mut finding = Finding::damage(
+            Code::WalDamaged,
+            Place::File,
+            format!("{self}; {how_etcd_servers_react}"),
+        );
 
-        if !is_gap_bridged {
-            let message = format!(
-                "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {etcd_reaction}"
+        if !was_replayed_past_damage {
+            let message_if_recovered_elsewhere = format!(
+                "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {how_etcd_servers_react}"
             );
-            finding.message_without_loss = Some(message.into());
+            finding.message_without_loss = Some(message_if_recovered_elsewhere.into());
         }
         finding
     }
@@ -235,24 +257,24 @@ impl Lacking {
 fn describe_lost_entries(wal_damage: &replay::Broken) -> String {
     let replay::Broken {
         good_to: last_intact,
-        bridged: is_gap_bridged,
-        missing: missing_entries,
-        behind: entries_after_damage,
+        bridged: was_replayed_past_damage,
+        missing: destroyed_entry_count,
+        behind: unreachable_entries_after_damage,
         ..
     } = *wal_damage;
 
-    if is_gap_bridged && missing_entries == 0 {
+    if was_replayed_past_damage && destroyed_entry_count == 0 {
         return format!(
             "checksums prove that no entry is missing: everything up to entry {last_intact} is good"
         );
     }
-    if is_gap_bridged {
+    if was_replayed_past_damage {
         return format!(
             "the lost WAL entries were already applied to the db, so the current keys include every write up to entry {last_intact}, but some values in the db cannot be checked against the WAL"
         );
     }
 
-    match entries_after_damage {
+    match unreachable_entries_after_damage {
         Some((first, last)) if first == last => {
             format!("entries up to {last_intact} are good, but entry {first} is lost")
         }

@@ -20,45 +20,55 @@ impl Opened {
     }
 }
 
-pub(super) fn find_foreign_files(
+pub(super) fn find_leftovers_of_other_raft_log(
     member_files: &MemberFiles,
     raft_files: &RaftFiles,
     raft_snapshots: &[ReadSnapfile],
 ) -> Vec<PathBuf> {
     let wal = raft_files.as_log();
-    let mut foreign_paths = Vec::new();
+    let mut leftover_paths = Vec::new();
 
     // If the segments connect without damage, they have the same history.
     let is_wal_damaged = matches!(wal.end, LogEnd::Damaged(..));
-    let first_foreign = if is_wal_damaged { first_foreign_segment(raft_files) } else { None };
-    if let Some(first_foreign) = first_foreign {
-        let segments = member_files.segments.iter().filter(|(name, _)| *name >= first_foreign);
-        foreign_paths.extend(segments.map(|(_, path)| path.clone()));
+    let start_of_other_wal =
+        if is_wal_damaged { first_segment_of_other_wal(raft_files) } else { None };
+    if let Some(start_of_other_wal) = start_of_other_wal {
+        let segments = member_files.segments.iter().filter(|(name, _)| *name >= start_of_other_wal);
+        leftover_paths.extend(segments.map(|(_, path)| path.clone()));
     }
 
-    let has_records_after_gap = wal.behind.is_some();
-    let wal_has_gap = first_foreign.is_none() && (is_wal_damaged || has_records_after_gap);
-    foreign_paths.extend(foreign_raft_snapshots(member_files, raft_snapshots, wal, wal_has_gap));
-    foreign_paths
+    let has_records_after_gap = wal.detached_records_after_gap().is_some();
+    let may_wal_have_lost_entries =
+        start_of_other_wal.is_none() && (is_wal_damaged || has_records_after_gap);
+    leftover_paths.extend(raft_snapshots_of_other_raft_log(
+        member_files,
+        raft_snapshots,
+        wal,
+        may_wal_have_lost_entries,
+    ));
+    leftover_paths
 }
 
 /// A gap may have contained the entry of a raft snapshot, or its replacement by a later term.
-fn foreign_raft_snapshots(
+fn raft_snapshots_of_other_raft_log(
     member_files: &MemberFiles,
     raft_snapshots: &[ReadSnapfile],
     wal: &Log<'_>,
-    wal_has_gap: bool,
+    may_wal_have_lost_entries: bool,
 ) -> Vec<PathBuf> {
     let Some(last_entry_index) = wal.last_index() else { return Vec::new() };
     let last_wal_index =
         wal.snapshots.iter().map(|record| record.index()).fold(last_entry_index, u64::max);
 
-    let mut foreign_paths = Vec::new();
+    let mut leftover_paths = Vec::new();
     for (name, path) in &member_files.snapfiles {
         let wal_entry = wal.entries.iter().rfind(|logged| logged.entry.index == name.index);
         let has_conflicting_term = match wal_entry {
-            Some(logged) if wal_has_gap => logged.entry.term > name.term,
-            Some(logged) => logged.entry.term != name.term,
+            Some(logged) => {
+                let may_be_overwritten_by_lost_entry =
+                    may_wal_have_lost_entries && logged.entry.term < name.term;
+                logged.entry.term != name.term && !may_be_overwritten_by_lost_entry
+            }
             None => false,
         };
 
@@ -68,19 +78,19 @@ fn foreign_raft_snapshots(
             snapshot.name == *name && (snapshot.is_received || snapshot.shows_lost_end(wal))
         };
         let is_unknown_to_wal = name.index > last_wal_index
-            && !wal_has_gap
+            && !may_wal_have_lost_entries
             && !raft_snapshots.iter().any(explains_missing_entry);
 
         if is_unknown_to_wal || has_conflicting_term {
-            foreign_paths.push(path.clone());
+            leftover_paths.push(path.clone());
         }
     }
-    foreign_paths
+    leftover_paths
 }
 
 /// The first segment of another WAL: either it has a different owner, or a restore created the WAL
 /// and this segment does not continue it.
-fn first_foreign_segment(raft_files: &RaftFiles) -> Option<SegmentName> {
+fn first_segment_of_other_wal(raft_files: &RaftFiles) -> Option<SegmentName> {
     let is_wal_from_restore = raft_files.as_log().restored().is_some();
 
     let mut first_owner = None;

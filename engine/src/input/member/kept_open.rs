@@ -32,7 +32,7 @@ struct InputKey {
     wal_dir: Option<PathBuf>,
     salvages: bool,
     /// A salvage also depends on whether the job lists changes.
-    salvages_changes: bool,
+    salvages_key_history: bool,
 }
 
 impl InputKey {
@@ -43,7 +43,7 @@ impl InputKey {
             ignores_wal: options.no_wal && may_have_wal,
             wal_dir: options.wal_dir.clone(),
             salvages: options.salvage,
-            salvages_changes: options.salvage && options.changes.is_some(),
+            salvages_key_history: options.salvage && options.changes.is_some(),
         }
     }
 }
@@ -80,15 +80,15 @@ pub(crate) fn open_shared_by<E>(
 ) -> Result<Arc<Opened>, E> {
     let Some(kept_inputs) = &options.kept_inputs else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
-    let needed_snapshot_parts = options.needed_content.sufficient_compressed_scan();
+    let needs_if_left_compressed = options.needed_content.needs_if_db_can_stay_compressed();
 
     let mut widened_options = None;
-    if let Some(kept) = kept_inputs.find(&key, options.depth) {
-        if has_needed_content(&kept, needed_snapshot_parts) && is_up_to_date(&kept) {
+    if let Some(kept) = kept_inputs.find(&key, options.record_check_depth()) {
+        if has_needed_content(&kept, needs_if_left_compressed) && is_up_to_date(&kept) {
             return Ok(kept);
         }
         // A new outline must still serve the earlier questions.
-        if let Some(needed) = needed_snapshot_parts
+        if let Some(needed) = needs_if_left_compressed
             && let Some(kept_snapshot) = kept.still_compressed_db()
         {
             let parts_for_both_jobs = needed.combined_with(kept_snapshot.scan_needs);
@@ -102,15 +102,22 @@ pub(crate) fn open_shared_by<E>(
     // After a shortage, the state may lack a file, and the next job would not know why.
     let may_be_incomplete = MemoryWatch::current().shortage().is_some();
     if !may_be_incomplete {
-        let input = KeptInput { key, checked_depth: options.depth, opened: Arc::clone(&opened) };
+        let input = KeptInput {
+            key,
+            checked_depth: options.record_check_depth(),
+            opened: Arc::clone(&opened),
+        };
         kept_inputs.lock().push(input);
     }
     Ok(opened)
 }
 
-fn has_needed_content(opened: &Opened, needed_snapshot_parts: Option<CompressedScanNeeds>) -> bool {
+fn has_needed_content(
+    opened: &Opened,
+    needs_if_left_compressed: Option<CompressedScanNeeds>,
+) -> bool {
     let Some(partly_read_snapshot) = opened.still_compressed_db() else { return true };
-    needed_snapshot_parts.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
+    needs_if_left_compressed.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
 }
 
 fn is_up_to_date(opened: &Opened) -> bool {
@@ -118,7 +125,7 @@ fn is_up_to_date(opened: &Opened) -> bool {
     let is_directory_that_may_grow =
         !opened.has_member_dir() && opened.located.path != opened.located.db;
     !is_directory_that_may_grow
-        && opened.check().is_ok()
+        && opened.check_files_unchanged().is_ok()
         && opened.unpacked().is_none_or(|unpacked| unpacked.archive.check().is_ok())
 }
 

@@ -35,7 +35,9 @@ impl InputKind {
     pub fn of(path: &Path, options: &Options) -> Result<Self, Error> {
         let kind = Self::detect_without_probing_url(path, options)?;
         if matches!(kind, Self::File) && is_url_without_object(path, &options.unpacking) {
-            return Ok(Self::detect_series(path, &options.unpacking).unwrap_or(Self::File));
+            return Ok(
+                Self::detect_multi_file_backup(path, &options.unpacking).unwrap_or(Self::File)
+            );
         }
         Ok(kind)
     }
@@ -65,17 +67,19 @@ impl InputKind {
         if let Some(member) = unpacking.cached_packed_member(path) {
             return Ok(Self::PackedMember(member));
         }
-        let is_series_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
-        if is_series_in_tar_or_zip {
-            return Self::detect_packed_series(path, unpacking);
+        let is_multi_file_backup_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
+        if is_multi_file_backup_in_tar_or_zip {
+            return Self::detect_packed_multi_file_backup(path, unpacking);
         }
-        if let Some(located) = unpacking.tree(path).and_then(|tree| tree.locate(path))
+        let enclosing_tar_or_zip_dir = unpacking.tree(path);
+        if let Some(located) = enclosing_tar_or_zip_dir.and_then(|dir| dir.locate(path))
             && !path.is_file()
         {
             return Ok(Self::member_or_file(located));
         }
 
-        if archive::is_file(path) {
+        let is_file_url_or_stdin = archive::is_file(path);
+        if is_file_url_or_stdin {
             return Ok(Self::File);
         }
         // The search for a member would visit every directory of the archive.
@@ -96,7 +100,7 @@ impl InputKind {
         if located.member.is_some() { Self::Member(located) } else { Self::File }
     }
 
-    pub(super) fn detect_series(dir: &Path, unpacking: &Unpacking) -> Option<Self> {
+    pub(super) fn detect_multi_file_backup(dir: &Path, unpacking: &Unpacking) -> Option<Self> {
         if is_continuous(dir, unpacking) {
             return Some(Self::Continuous);
         }
@@ -104,8 +108,11 @@ impl InputKind {
     }
 
     /// The kind of the series that was unpacked from `path`.
-    pub(super) fn detect_packed_series(path: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
-        Self::detect_series(path, unpacking).ok_or_else(|| {
+    pub(super) fn detect_packed_multi_file_backup(
+        path: &Path,
+        unpacking: &Unpacking,
+    ) -> Result<Self, Error> {
+        Self::detect_multi_file_backup(path, unpacking).ok_or_else(|| {
             let message = "the tar or zip file contains deltas but no full snapshot";
             Error::from_archive_error(path, archive::Error::NoBackup(message.to_owned()))
         })
@@ -127,7 +134,8 @@ pub(crate) enum WalOptionsPriority {
 
 impl WalOptionsPriority {
     pub fn of(path: &Path, options: &Options) -> Self {
-        if archive::is_file(path) {
+        let is_file_url_or_stdin = archive::is_file(path);
+        if is_file_url_or_stdin {
             return Self::File;
         }
 

@@ -22,7 +22,7 @@ use crate::{
 /// A first start creates the db and the WAL within this time.
 const MAX_FIRST_START_DURATION: Duration = Duration::from_secs(2);
 /// etcd renames the directory of a new WAL within this time after it has created the first segment.
-const MAX_WAL_RENAME_DELAY: Duration = Duration::from_secs(5);
+const MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP: Duration = Duration::from_secs(5);
 
 /// Whether etcd began `wal` beside `db`, which already had data.
 pub(crate) fn was_wal_recreated_for_existing_db(
@@ -34,13 +34,13 @@ pub(crate) fn was_wal_recreated_for_existing_db(
     begins_with_single_member_bootstrap(wal)
         && was_db_in_place_before_wal(files) == Some(true)
         && kin::has_record_predating_wal(db, wal)
-        && (is_wal_in_member_dir() || was_db_in_use_for_first_write(wal, db))
+        && (is_wal_in_member_dir() || is_db_unswapped_since_first_write(wal, db))
 }
 
 /// No file time shows that another data dir was put beside a separate WAL dir. But etcd must
 /// restart for that, which begins a new term, and the other db then lacks the writes of the earlier
 /// terms.
-fn was_db_in_use_for_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
+fn is_db_unswapped_since_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let mut writes = wal
         .entries
         .iter()
@@ -48,13 +48,13 @@ fn was_db_in_use_for_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let Some(first_write) = writes.next() else { return true };
 
     let term = first_write.entry.term;
-    let has_run_without_restart = wal.entries.last().is_some_and(|last| last.entry.term == term);
-    if has_run_without_restart {
+    let had_no_restart_to_swap_db = wal.entries.last().is_some_and(|last| last.entry.term == term);
+    if had_no_restart_to_swap_db {
         return true;
     }
 
-    let last_write_of_term = writes.take_while(|logged| logged.entry.term == term).last();
-    kin::has_put_of(db, last_write_of_term.unwrap_or(first_write))
+    let last_write_before_restart = writes.take_while(|logged| logged.entry.term == term).last();
+    kin::has_put_of(db, last_write_before_restart.unwrap_or(first_write))
 }
 
 /// Whether `wal` begins with the first start of a cluster of one member.
@@ -77,19 +77,21 @@ fn was_db_in_place_before_wal(files: &MemberFiles) -> Option<bool> {
     let wal_created = created(first_segment)?;
     let snap_dir = parent(&files.db);
 
-    let has_older_raft_snapshot = files
+    let has_server_run_before_wal = files
         .snapfiles
         .iter()
         .any(|(_, path)| created(path).is_some_and(|time| time < wal_created));
-    let margin = if has_older_raft_snapshot { Duration::ZERO } else { MAX_FIRST_START_DURATION };
+    let head_start_of_db_at_first_boot =
+        if has_server_run_before_wal { Duration::ZERO } else { MAX_FIRST_START_DURATION };
     let db_created = created(&files.db)?.max(created(snap_dir)?);
-    let is_db_older_than_wal = db_created + margin < wal_created;
+    let is_db_older_than_wal = db_created + head_start_of_db_at_first_boot < wal_created;
 
     // A copy of the data dir gets its db first too, but does not write to it afterwards.
-    let was_db_written_afterwards = modified(&files.db)? > wal_created;
+    let has_server_used_db_with_wal = modified(&files.db)? > wal_created;
     // Moving `snap` or `wal` into the member dir changes its time.
-    let are_dirs_unmoved = modified(parent(snap_dir))? < wal_created + MAX_WAL_RENAME_DELAY;
-    Some(is_db_older_than_wal && was_db_written_afterwards && are_dirs_unmoved)
+    let was_no_dir_moved_in_later =
+        modified(parent(snap_dir))? < wal_created + MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP;
+    Some(is_db_older_than_wal && has_server_used_db_with_wal && was_no_dir_moved_in_later)
 }
 
 fn created(path: &Path) -> Option<SystemTime> {

@@ -49,6 +49,10 @@ impl BaseFile {
         };
         Some(Self { meta, sha256 })
     }
+
+    pub(super) fn without_snapshot_checksum(self) -> Self {
+        Self { sha256: None, ..self }
+    }
 }
 
 /// How much of a db was compared with what its WAL wrote.
@@ -79,49 +83,52 @@ pub struct Rebuilt {
 impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
-        if self.is_db_replaced() {
+        if self.is_db_file_bypassed() {
             return DbOnDisk::Replaced(self.replaced_db().unwrap_or_default());
         }
-        self.base_file.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)
+        self.file_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)
     }
 
     /// The file that this data begins with, for data that continues it.
-    pub(super) fn base_file(&self) -> Option<BaseFile> {
-        self.base_file.or_else(|| BaseFile::describe(&self.image()))
+    pub(super) fn file_before_replay(&self) -> Option<BaseFile> {
+        self.file_before_replay.or_else(|| BaseFile::describe(&self.image()))
     }
 
     /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.
     pub fn rebuilt(&self) -> Option<Rebuilt> {
-        let wal_replay = self.report()?;
-        let files = self.files()?;
+        let wal_replay = self.wal_replay()?;
+        let files = self.member_files()?;
 
-        let source_paths = match wal_replay.base {
+        let substitutes_for_own_db = match wal_replay.base {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
-            Base::Received(_) => vec![self.located.db.clone(), files.wal_dir.clone()],
+            Base::Received(_) => {
+                let db_from_leader = self.located.db.clone();
+                vec![db_from_leader, files.wal_dir.clone()]
+            }
         };
-        self.rebuilt_from(source_paths, self.applied_index_range())
+        self.rebuilt_from(substitutes_for_own_db, self.applied_index_range())
     }
 
     /// Says that this member's data was rebuilt from other files, or returns `None` if its db file
     /// is usable.
     pub(crate) fn rebuilt_from(
         &self,
-        source_paths: Vec<PathBuf>,
-        applied_entries: Option<(u64, u64)>,
+        substitutes_for_own_db: Vec<PathBuf>,
+        first_and_last_applied_index: Option<(u64, u64)>,
     ) -> Option<Rebuilt> {
         let db_state = self.db_state().filter(|state| *state != DbState::Sound)?;
         Some(Rebuilt {
-            db: self.files()?.db.clone(),
+            db: self.member_files()?.db.clone(),
             db_state,
-            from: source_paths,
-            entries: applied_entries,
+            from: substitutes_for_own_db,
+            entries: first_and_last_applied_index,
         })
     }
 
     /// Raft indexes of the first and the last WAL entry that were applied, if any.
     pub(crate) fn applied_index_range(&self) -> Option<(u64, u64)> {
-        let wal_replay = self.report().filter(|wal_replay| wal_replay.applied > 0)?;
+        let wal_replay = self.wal_replay().filter(|wal_replay| wal_replay.applied > 0)?;
         let first_applied_index = wal_replay.consistent_index.saturating_add(1);
         Some((first_applied_index, wal_replay.applied_to()))
     }

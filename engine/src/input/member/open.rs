@@ -41,7 +41,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let mut opened = open_by_kind(kind, path, options, progress)?;
 
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
-    opened.packed_tree = packed_member_dir.or(enclosing_packed_dir);
+    opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
     opened.unpacking = unpacking.clone();
     opened.time_warnings.clone_from(&options.time_warnings);
     Ok(opened)
@@ -60,10 +60,10 @@ pub(super) fn open_by_kind(
         InputKind::Chains(directory) => open_chain_directory(path, &directory, options, progress),
         InputKind::Chain(chain) => {
             let mut opened = delta_chain::open_chain(path, &chain, options, progress)?;
-            report_later_files_of_series(&mut opened, path, options);
+            warn_of_later_deltas_or_wal_chunks(&mut opened, path, options);
             Ok(opened)
         }
-        InputKind::File => open_file_or_url_prefix(path, options, progress),
+        InputKind::File => open_file_or_else_object_store_prefix(path, options, progress),
     }
 }
 
@@ -75,7 +75,7 @@ fn open_continuous_archive(
     let mut opened = archived::open_point_in_time(path, options, progress)?;
 
     let run_dirs = opened.archiver_runs().iter().map(|run| run.path.clone()).collect_set();
-    report_files_outside_series(&mut opened, &run_dirs, &options.unpacking, progress)?;
+    warn_of_other_backups_in_directory(&mut opened, &run_dirs, &options.unpacking, progress)?;
     Ok(opened)
 }
 
@@ -88,58 +88,61 @@ fn open_chain_directory(
     let mut opened = delta_chain::open_furthest_chain(path, directory, options, progress)?;
 
     let chain_files = directory.files().map(|file| file.path.clone()).collect_set();
-    report_files_outside_series(&mut opened, &chain_files, &options.unpacking, progress)?;
+    warn_of_other_backups_in_directory(&mut opened, &chain_files, &options.unpacking, progress)?;
     Ok(opened)
 }
 
-fn open_file_or_url_prefix(
+fn open_file_or_else_object_store_prefix(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     match open_file(Located::file(path), options, progress) {
         Ok(mut opened) => {
-            report_later_files_of_series(&mut opened, path, options);
+            warn_of_later_deltas_or_wal_chunks(&mut opened, path, options);
             Ok(opened)
         }
-        Err(Error::Archive { path: missing_path, source }) if source.is_missing() => {
-            match InputKind::detect_series(path, &options.unpacking) {
+        Err(Error::Archive { path: missing_object, source: read_error })
+            if read_error.is_missing() =>
+        {
+            match InputKind::detect_multi_file_backup(path, &options.unpacking) {
                 Some(kind) => open_by_kind(kind, path, options, progress),
-                None => Err(Error::Archive { path: missing_path, source }),
+                None => Err(Error::Archive { path: missing_object, source: read_error }),
             }
         }
         Err(error) => Err(error),
     }
 }
 
-fn report_later_files_of_series(opened: &mut Opened, path: &Path, options: &Options) {
+fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options: &Options) {
     // In a backup directory, the later files have their own turn.
-    let has_explicit_end = options.chain.is_some() || options.to.is_some();
-    if has_explicit_end {
+    let has_caller_chosen_last_file =
+        options.chain.is_some() || options.last_index_or_delta_revision().is_some();
+    if has_caller_chosen_last_file {
         return;
     }
 
     delta_chain::report_later_deltas(opened, path, &options.unpacking);
-    opened.report_unapplied(unapplied::wal_chunks_after_base(path, &options.unpacking));
+    opened.warn_of_unapplied_files(unapplied::wal_chunks_after_base(path, &options.unpacking));
 }
 
-fn report_files_outside_series(
+fn warn_of_other_backups_in_directory(
     opened: &mut Opened,
-    series_paths: &BTreeSet<PathBuf>,
+    paths_of_opened_backup: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let directory = &opened.located.path;
     let mut unapplied_files =
-        unapplied::find_other_backups(directory, series_paths, unpacking, progress)?;
+        unapplied::find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
 
-    opened.packed_series = unpacking.cached_multi_file_backup(directory);
-    if let Some(series) = &opened.packed_series {
+    opened.backup_files_in_tar_or_zip = unpacking.cached_multi_file_backup(directory);
+    if let Some(packed_backup) = &opened.backup_files_in_tar_or_zip {
         let at_front = 0..0;
-        opened.remarks.splice(at_front, series.unpack_findings.iter().cloned());
-        unapplied_files.extend_from_slice(&series.unapplied_sources);
+        opened.remarks.splice(at_front, packed_backup.unpack_findings.iter().cloned());
+        unapplied_files.extend_from_slice(&packed_backup.unapplied_sources);
     }
 
-    opened.report_unapplied(unapplied_files);
+    opened.warn_of_unapplied_files(unapplied_files);
     Ok(())
 }

@@ -7,13 +7,13 @@ use std::{
 };
 
 use super::{
-    Error, RevisionBounds, WalComparison, delta_chain::RevisionTime, on_disk::BaseFile,
-    origin::StateOrigin, read_cache::ReadCache, wal_state::WalState,
+    Error, RevisionBounds, WalComparison, db_file::split_into_db_and_checksum,
+    delta_chain::RevisionTime, on_disk::BaseFile, origin::StateOrigin, read_cache::ReadCache,
+    wal_state::WalState,
 };
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
-    base::sha256::Sha256Checkpoints,
     base::source::{self, Access, Source},
     formats::bolt::{self, Db, patch::Patched},
     input::archive::{
@@ -33,7 +33,7 @@ pub struct Opened {
     pub(super) source: Source,
     pub(super) origin: StateOrigin,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
-    pub(super) base_file: Option<BaseFile>,
+    pub(super) file_before_replay: Option<BaseFile>,
     /// Set once the db has been compared with its WAL.
     pub(crate) wal_comparison: OnceLock<WalComparison>,
     pub(super) wal_state: Option<WalState>,
@@ -54,9 +54,9 @@ pub struct Opened {
     /// continuous archive.
     pub(crate) unapplied: Vec<UnappliedSource>,
     /// Keeps the files of a series in a tar or zip archive readable.
-    pub(super) packed_series: Option<Arc<PackedMultiFileBackup>>,
+    pub(super) backup_files_in_tar_or_zip: Option<Arc<PackedMultiFileBackup>>,
     /// The folder in a tar or zip archive that has its files.
-    pub(super) packed_tree: Option<Arc<PackedTree>>,
+    pub(super) dir_in_tar_or_zip: Option<Arc<PackedTree>>,
     /// Opens the files around it.
     pub(crate) unpacking: Unpacking,
     /// What was uncertain when the caller's time became a revision.
@@ -76,7 +76,7 @@ impl Opened {
             located,
             source,
             origin: StateOrigin::File,
-            base_file: None,
+            file_before_replay: None,
             wal_comparison: OnceLock::new(),
             wal_state: None,
             unpacked: None,
@@ -87,8 +87,8 @@ impl Opened {
             last_lost_revision: None,
             revision_times_from_names: Vec::new(),
             unapplied: Vec::new(),
-            packed_series: None,
-            packed_tree: None,
+            backup_files_in_tar_or_zip: None,
+            dir_in_tar_or_zip: None,
             unpacking: Unpacking::default(),
             time_warnings: Vec::new(),
         }
@@ -96,7 +96,7 @@ impl Opened {
 
     pub(super) fn unpacked_from(mut self, mut unpacked: Unpacked) -> Self {
         self.remarks = mem::take(&mut unpacked.unpack_findings);
-        self.report_unapplied(mem::take(&mut unpacked.unapplied_sources));
+        self.warn_of_unapplied_files(mem::take(&mut unpacked.unapplied_sources));
         self.unpacked = Some(unpacked);
         self
     }
@@ -145,7 +145,7 @@ impl Opened {
         access: Access,
     ) -> Result<Source, source::Error> {
         let file_in_tar_or_zip =
-            self.packed_tree.as_ref().and_then(|tree| tree.source(path, access));
+            self.dir_in_tar_or_zip.as_ref().and_then(|tree| tree.source(path, access));
         file_in_tar_or_zip.unwrap_or_else(|| Source::open(path, access))
     }
 
@@ -177,8 +177,9 @@ impl Opened {
     pub fn is_snapshot(&self) -> bool {
         match self.still_compressed_db() {
             Some(compressed_snapshot) => {
-                let has_applied_wal = compressed_snapshot.has_applied_wal(self.bytes());
-                compressed_snapshot.has_digest() && !has_applied_wal
+                let pages_in_memory = self.bytes();
+                let has_snapshot_checksum = compressed_snapshot.has_digest();
+                has_snapshot_checksum && !compressed_snapshot.has_applied_wal(pages_in_memory)
             }
             None => !self.has_member_dir() && self.image().is_snapshot(),
         }
@@ -200,10 +201,7 @@ impl Opened {
             return Image::with_values_left_compressed(bytes, snapshot_metadata);
         }
 
-        let no_checkpoints = Sha256Checkpoints::NONE;
-        let sha256_checkpoints =
-            self.unpacked().map_or(no_checkpoints, |unpacked| &unpacked.sha256_checkpoints);
-        Image::split(bytes).with_sha256_checkpoints(sha256_checkpoints)
+        split_into_db_and_checksum(bytes, self.unpacked())
     }
 
     /// All bytes of the file, including those after the database. If the log was applied, they
@@ -223,15 +221,15 @@ impl Opened {
     /// Another view of its db, without the entries of a member's WAL. It is empty if there is no
     /// db.
     pub(crate) fn reopen_db_file(&self, access: Access) -> Result<Source, Error> {
-        let member_replay = if self.has_member_dir() { self.report() } else { None };
+        let member_replay = if self.has_member_dir() { self.wal_replay() } else { None };
 
         let db_file = match member_replay.map(|replay| replay.base) {
-            Some(Base::Empty) => match self.origin.replaced_db() {
-                Some(replaced_db) => replaced_db.try_clone(),
+            Some(Base::Empty) => match self.origin.bypassed_db_file() {
+                Some(bypassed_db_file) => bypassed_db_file.try_clone(),
                 None => Ok(Source::from_bytes(Vec::new())),
             },
             Some(Base::Db | Base::Received(_)) => self.open_member_file(&self.located.db, access),
-            None => self.salvaged_file().unwrap_or(&self.source).try_clone(),
+            None => self.damaged_db_before_salvage().unwrap_or(&self.source).try_clone(),
         };
         db_file.map_err(|source| self.file_changed_error(source))
     }
@@ -246,22 +244,22 @@ impl Opened {
     /// # Errors
     /// If the file cannot be read any more, or there is not enough memory.
     pub(crate) fn patched_copy(&self, patch: &Patched) -> Result<Source, Error> {
-        let copy = self.clone_source()?;
+        let copy = self.clone_db_bytes()?;
         copy.overlaid(patch.offset, &patch.writes())
             .map_err(|source| self.file_changed_error(source))
     }
 
     /// A copy of this state without its log, as if it were a backup at `path`.
     pub(crate) fn copy_as_backup(&self, path: &Path) -> Result<Self, Error> {
-        let copy = self.clone_source()?;
+        let copy = self.clone_db_bytes()?;
         Ok(Self {
             still_compressed_db: self.still_compressed_db.clone(),
-            base_file: self.base_file(),
+            file_before_replay: self.file_before_replay(),
             ..Self::without_wal(Located::file(path), copy)
         })
     }
 
-    pub(super) fn clone_source(&self) -> Result<Source, Error> {
+    pub(super) fn clone_db_bytes(&self) -> Result<Source, Error> {
         self.source.try_clone().map_err(|source| self.file_changed_error(source))
     }
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Moment, WantedChanges, kept_open::KeptInputs, replaced_values::ReplacedValues};
+use super::{Moment, WantedChanges, kept_open::KeptInputs, replaced_values::RecordCorrections};
 use crate::{
     base::finding::Finding,
     base::source::{self, Access},
@@ -61,7 +61,7 @@ pub struct Options {
     /// What the job needs of a compressed or packed backup.
     pub(crate) needed_content: NeededContent,
     /// The records of a member's db that get another value.
-    pub(crate) replaced_values: ReplacedValues,
+    pub(crate) replaced_values: RecordCorrections,
     /// The chain to read instead of the path, which is its full snapshot.
     pub(crate) chain: Option<Arc<DeltaChain>>,
     /// The inputs that stay open between jobs.
@@ -86,7 +86,7 @@ pub(crate) enum NeededContent {
 impl NeededContent {
     const PAGES_IN_TEMP_DIR: Self = Self::Pages(None);
 
-    pub(super) fn sufficient_compressed_scan(&self) -> Option<CompressedScanNeeds> {
+    pub(super) fn needs_if_db_can_stay_compressed(&self) -> Option<CompressedScanNeeds> {
         match self {
             Self::Pages(_) => None,
             Self::Records => {
@@ -96,7 +96,13 @@ impl NeededContent {
         }
     }
 
-    pub(super) fn output_directory(&self) -> Option<&Path> {
+    fn forbid_using_unpacked_file_as_output(&mut self) {
+        if let Self::Pages(output_dir) | Self::CompressedScan(_, output_dir) = self {
+            *output_dir = None;
+        }
+    }
+
+    pub(super) fn dir_to_unpack_into(&self) -> Option<&Path> {
         match self {
             Self::Pages(output_dir) | Self::CompressedScan(_, output_dir) => output_dir.as_deref(),
             Self::Records => None,
@@ -130,7 +136,7 @@ impl Options {
             changes: None,
             searches_wal_history: false,
             needed_content: NeededContent::PAGES_IN_TEMP_DIR,
-            replaced_values: ReplacedValues::new(),
+            replaced_values: RecordCorrections::new(),
             chain: None,
             kept_inputs: None,
             builds_key_index_eagerly: false,
@@ -154,11 +160,8 @@ impl Options {
     pub(crate) fn for_writing_job(&self) -> Self {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.kept_inputs.is_some();
-        if let NeededContent::Pages(output_dir) | NeededContent::CompressedScan(_, output_dir) =
-            &mut options.needed_content
-            && will_input_be_reused
-        {
-            *output_dir = None;
+        if will_input_be_reused {
+            options.needed_content.forbid_using_unpacked_file_as_output();
         }
         options
     }
@@ -213,9 +216,20 @@ impl Options {
 
     /// Whether one of the options needs a member's log.
     pub(crate) fn requires_wal(&self) -> bool {
-        self.from_wal
-            || self.wal_dir.is_some()
-            || self.to.is_some()
-            || self.commit != Commit::default()
+        self.has_wal_only_option() || self.last_index_or_delta_revision().is_some()
+    }
+
+    pub(super) fn has_wal_only_option(&self) -> bool {
+        let has_uncommitted_entry_policy = self.commit != Commit::default();
+        self.from_wal || self.wal_dir.is_some() || has_uncommitted_entry_policy
+    }
+
+    /// See [`Options::to`].
+    pub(crate) fn last_index_or_delta_revision(&self) -> Option<u64> {
+        self.to
+    }
+
+    pub(super) fn record_check_depth(&self) -> Depth {
+        self.depth
     }
 }

@@ -22,10 +22,10 @@ pub(super) enum StateOrigin {
         /// Describes the data before any WAL was applied to it.
         archived: Box<ArchivePosition>,
         /// The data of the archive, if a WAL has replaced it instead of continuing it.
-        replaced_db: Option<Source>,
+        bypassed_db_file: Option<Source>,
     },
     /// The WAL alone, or a db that the leader sent. The member's own db can be missing.
-    Rebuilt { replaced_db: Option<Source> },
+    Rebuilt { bypassed_db_file: Option<Source> },
     /// What a salvage could read of a damaged db.
     Salvaged { damaged_db: Source, losses: Box<Losses> },
     /// A copy of `original` without its later revisions.
@@ -34,7 +34,7 @@ pub(super) enum StateOrigin {
 
 impl StateOrigin {
     pub fn from_archive(archived: ArchivePosition) -> Self {
-        Archive { archived: Box::new(archived), replaced_db: None }
+        Archive { archived: Box::new(archived), bypassed_db_file: None }
     }
 
     pub fn from_deltas(applied: Vec<PathBuf>) -> Self {
@@ -42,30 +42,32 @@ impl StateOrigin {
     }
 
     /// The origin after another WAL was applied. That replay has treated the data as a db file, and
-    /// has the origin `replayed`. Only a continuous archive still describes the result.
-    pub fn continued_by(self, replayed: Self) -> Self {
+    /// has the origin `origin_of_replay`. Only a continuous archive still describes the result.
+    pub fn after_applying_other_wal(self, origin_of_replay: Self) -> Self {
         match self {
             Archive { archived, .. } => {
-                Archive { archived, replaced_db: replayed.into_replaced_db() }
+                Archive { archived, bypassed_db_file: origin_of_replay.into_bypassed_db_file() }
             }
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
-                replayed
+                origin_of_replay
             }
         }
     }
 
     /// The db that would have been the data, if something else has taken its place.
-    pub fn replaced_db(&self) -> Option<&Source> {
+    pub fn bypassed_db_file(&self) -> Option<&Source> {
         match self {
-            Archive { replaced_db, .. } | Rebuilt { replaced_db } => replaced_db.as_ref(),
+            Archive { bypassed_db_file, .. } | Rebuilt { bypassed_db_file } => {
+                bypassed_db_file.as_ref()
+            }
             Salvaged { damaged_db, .. } => Some(damaged_db),
             File | Deltas(_) | EarlierRevision { .. } => None,
         }
     }
 
-    fn into_replaced_db(self) -> Option<Source> {
+    fn into_bypassed_db_file(self) -> Option<Source> {
         match self {
-            Archive { replaced_db, .. } | Rebuilt { replaced_db } => replaced_db,
+            Archive { bypassed_db_file, .. } | Rebuilt { bypassed_db_file } => bypassed_db_file,
             Salvaged { damaged_db, .. } => Some(damaged_db),
             File | Deltas(_) | EarlierRevision { .. } => None,
         }
@@ -90,25 +92,25 @@ impl Opened {
 
     /// Whether the data is that of a single db, with neither deltas nor WAL entries on top of it.
     pub(crate) fn is_single_db(&self) -> bool {
-        let is_wal_applied = self.report().is_some();
+        let is_wal_applied = self.wal_replay().is_some();
         !self.is_backup_series() && !is_wal_applied
     }
 
     /// Whether the data was built without the pages of the db file on the disk.
-    pub(super) fn is_db_replaced(&self) -> bool {
-        let is_wal_applied = self.report().is_some();
+    pub(super) fn is_db_file_bypassed(&self) -> bool {
+        let is_wal_applied = self.wal_replay().is_some();
 
         match &self.origin {
             Salvaged { .. } => true,
             Rebuilt { .. } => is_wal_applied,
-            Archive { replaced_db, .. } => is_wal_applied && replaced_db.is_some(),
+            Archive { bypassed_db_file, .. } => is_wal_applied && bypassed_db_file.is_some(),
             File | Deltas(_) | EarlierRevision { .. } => false,
         }
     }
 
     /// The member's own db file, if the WAL, a db from the leader or a salvage has taken its place.
     pub(crate) fn replaced_db(&self) -> Option<&[u8]> {
-        self.origin.replaced_db().map(Source::bytes)
+        self.origin.bypassed_db_file().map(Source::bytes)
     }
 
     /// The point in time of a continuous archive that the data comes from, before any WAL.
@@ -159,7 +161,7 @@ impl Opened {
     }
 
     /// The damaged file that the data was salvaged from.
-    pub(super) fn salvaged_file(&self) -> Option<&Source> {
+    pub(super) fn damaged_db_before_salvage(&self) -> Option<&Source> {
         match &self.origin {
             Salvaged { damaged_db, .. } => Some(damaged_db),
             File | Deltas(_) | Archive { .. } | Rebuilt { .. } | EarlierRevision { .. } => None,

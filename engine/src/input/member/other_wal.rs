@@ -14,8 +14,12 @@ use crate::{
     input::replay::{self, restored},
 };
 
+pub(super) fn without_member_dir(located: Located) -> Located {
+    Located { member: None, ..located }
+}
+
 /// `db_file` must not end with a SHA-256 checksum.
-pub(super) fn apply_foreign_wal(
+pub(super) fn apply_wal_from_other_dir(
     located: Located,
     db_file: Source,
     wal_dir: &Path,
@@ -28,7 +32,7 @@ pub(super) fn apply_foreign_wal(
         db_file: Some(db_file),
         still_compressed_db: None,
         member_files,
-        is_db_foreign: true,
+        must_verify_wal_continues_db: true,
     };
     apply_wal(input, options, progress)
 }
@@ -36,15 +40,16 @@ pub(super) fn apply_foreign_wal(
 /// If the WAL of a restored cluster could not be applied to `backup`, applies it as after a
 /// restore. Only does so if the WAL shows the revision bump for certain, because the caller takes
 /// the revisions for those of the cluster.
-pub(super) fn retry_as_restored_backup(
+pub(super) fn retry_failed_replay_as_after_restore(
     backup: Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let Some(wal) = &backup.wal_state else { return Ok(backup) };
     let is_wal_from_restore = wal.facts.restored.is_some();
-    let has_replay_failed = backup.not_replayed().is_some();
-    if !is_wal_from_restore || !has_replay_failed || options.from_wal {
+    let has_replay_failed = backup.wal_replay_failure().is_some();
+    let is_db_ignored = options.from_wal;
+    if !is_wal_from_restore || !has_replay_failed || is_db_ignored {
         return Ok(backup);
     }
 
@@ -52,8 +57,13 @@ pub(super) fn retry_as_restored_backup(
     let unknown_revision_bump = None;
     let inferred_restore =
         restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
-    let start_revision = match inferred_restore {
-        Ok(Ok(restore)) if restore.bump.is_some() && restore.is_bump_zero_or_round => {
+    let revision_after_restore = match inferred_restore {
+        Ok(Ok(restore)) => {
+            let does_wal_show_bump = restore.bump.is_some();
+            let would_operator_choose_bump = restore.is_bump_zero_or_round;
+            if !does_wal_show_bump || !would_operator_choose_bump {
+                return Ok(backup);
+            }
             restore.start_revision
         }
         Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
@@ -62,7 +72,7 @@ pub(super) fn retry_as_restored_backup(
 
     let replayed = backup.copy_with_wal_after_restore(
         &wal.member_files.wal_dir,
-        start_revision,
+        revision_after_restore,
         options,
         progress,
     )?;
@@ -81,20 +91,20 @@ impl Opened {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        self.check()?;
+        self.check_files_unchanged()?;
 
-        let base_file = self.base_file();
-        let located = Located { member: None, ..self.located };
-        let replayed = apply_foreign_wal(located, self.source, wal_dir, options, progress)?;
+        let file_before_replay = self.file_before_replay();
+        let located = without_member_dir(self.located);
+        let replayed = apply_wal_from_other_dir(located, self.source, wal_dir, options, progress)?;
 
         Ok(Self {
-            origin: self.origin.continued_by(replayed.origin),
-            base_file,
+            origin: self.origin.after_applying_other_wal(replayed.origin),
+            file_before_replay,
             unpacked: self.unpacked,
             remarks: self.remarks,
             unapplied: self.unapplied,
-            packed_series: self.packed_series,
-            packed_tree: self.packed_tree,
+            backup_files_in_tar_or_zip: self.backup_files_in_tar_or_zip,
+            dir_in_tar_or_zip: self.dir_in_tar_or_zip,
             time_warnings: self.time_warnings,
             ..replayed
         })
@@ -109,42 +119,44 @@ impl Opened {
     ) -> Result<Self, Error> {
         let input = DbAndWal {
             member_files: options.unpacking.log_files(&self.located.db, wal_dir)?,
-            located: Located { member: None, ..self.located.clone() },
-            db_file: Some(self.clone_source()?),
+            located: without_member_dir(self.located.clone()),
+            db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
-            is_db_foreign: true,
+            must_verify_wal_continues_db: true,
         };
 
         let replayed = apply_wal(input, options, progress)?;
-        Ok(Self { base_file: self.base_file(), ..replayed })
+        Ok(Self { file_before_replay: self.file_before_replay(), ..replayed })
     }
 
-    /// This file as a restore that began at `start_revision` left it, with the WAL in `wal_dir`
-    /// applied. Returns `None` if its pages cannot be changed.
+    /// This file as a restore that began at `revision_after_restore` left it, with the WAL in
+    /// `wal_dir` applied. Returns `None` if its pages cannot be changed.
     pub(crate) fn copy_with_wal_after_restore(
         &self,
         wal_dir: &Path,
-        start_revision: i64,
+        revision_after_restore: i64,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let member_files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
-        let Ok(restore_patch) =
-            restored::patch_as_restored(&self.database()?, raft_files.as_log(), start_revision)
-        else {
+        let Ok(restore_patch) = restored::patch_as_restored(
+            &self.database()?,
+            raft_files.as_log(),
+            revision_after_restore,
+        ) else {
             return Ok(None);
         };
 
         let input = DbAndWal {
-            located: Located { member: None, ..self.located.clone() },
+            located: without_member_dir(self.located.clone()),
             db_file: Some(self.patched_copy(&restore_patch)?),
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,
-            is_db_foreign: false,
+            must_verify_wal_continues_db: false,
         };
         let replayed = apply_wal(input, options, progress)?;
-        Ok(Some(Self { base_file: self.base_file(), ..replayed }))
+        Ok(Some(Self { file_before_replay: self.file_before_replay(), ..replayed }))
     }
 
     /// The state that its WAL gives alone. `options` must be those that it was opened with.
@@ -156,7 +168,7 @@ impl Opened {
     ) -> Result<Self, Error> {
         let wal_only = &Options { from_wal: true, to: Some(last_index), ..options.clone() };
         let is_backup = !self.has_member_dir();
-        match self.files() {
+        match self.member_files() {
             Some(files) if is_backup => self.copy_with_wal(&files.wal_dir, wal_only, progress),
             _ => open(&self.located.path, wal_only, progress),
         }

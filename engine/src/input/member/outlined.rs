@@ -51,11 +51,11 @@ impl Opened {
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let no_sha256_checkpoints = Sha256Checkpoints::NONE;
+        let no_saved_hash_midstates = Sha256Checkpoints::NONE;
         let no_output_dir = None;
         let (temp_file, verification, _sha256) = archive::decompress(
             &compressed_snapshot.container,
-            no_sha256_checkpoints,
+            no_saved_hash_midstates,
             &compressed_snapshot.plaintext,
             no_output_dir,
             progress,
@@ -79,15 +79,15 @@ impl Opened {
             self.decompress_snapshot(compressed_snapshot, progress).map_err(archive_error);
 
         if let Some(unpacked) = &mut self.unpacked {
-            let sha256_checkpoints = compressed_snapshot
+            let midstates_for_parallel_hashing = compressed_snapshot
                 .container
                 .sha256_checkpoints()
                 .map_err(|error| archive_error(error.into()))?;
-            unpacked.sha256_checkpoints = sha256_checkpoints.unwrap_or_default();
+            unpacked.sha256_checkpoints = midstates_for_parallel_hashing.unwrap_or_default();
         }
 
         // What was verified must be what was decompressed.
-        self.check_state()?;
+        self.check_db_file_unchanged()?;
         self.source = decompressed?.source;
         self.still_compressed_db = None;
         self.read_cache = ReadCache::default();

@@ -43,21 +43,28 @@ impl Opened {
         access: Access,
         progress: &dyn Progress,
     ) -> Result<Vec<ReceivedDb>, Error> {
-        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         let member_revision = self.database().ok().and_then(read_revision).unwrap_or_default();
 
-        let mut received_dbs = Vec::new();
-        for (index, path) in &files.received {
+        let mut dbs_from_leader = Vec::new();
+        for (raft_index, path) in &files.received {
             let db_file = self
                 .open_member_file(path, access)
                 .map_err(|source| Error::Open { path: path.clone(), source })?;
             let contents = read_revision_and_key_count(db_file.bytes(), progress);
-            db_file.check().map_err(|source| Error::Moved { path: path.clone(), source })?;
+            db_file
+                .require_readable_and_unchanged()
+                .map_err(|source| Error::changed_while_read(path, source))?;
 
             let is_newer = contents.is_some_and(|(revision, _)| revision > member_revision);
-            received_dbs.push(ReceivedDb { path: path.clone(), index: *index, contents, is_newer });
+            dbs_from_leader.push(ReceivedDb {
+                path: path.clone(),
+                index: *raft_index,
+                contents,
+                is_newer,
+            });
         }
-        Ok(received_dbs)
+        Ok(dbs_from_leader)
     }
 }
 

@@ -31,14 +31,15 @@ impl Opened {
             return if can_judge_by_db_alone { server.starts_on_db(meta).err() } else { None };
         }
 
-        let WalScan { requests, membership_obstacles, .. } = self.cached_wal_scan(wal);
-        let raft_snapshot_index = requests.start(server);
+        let WalScan { requests: startup_requirements, membership_obstacles, .. } =
+            self.cached_wal_scan(wal);
+        let startup_raft_snapshot_index = startup_requirements.start(server);
         if let Some((first_segment, _)) = wal.member_files.segments.first()
-            && first_segment.index > raft_snapshot_index
+            && first_segment.index > startup_raft_snapshot_index
         {
-            return Some(Obstacle::NoSegment(raft_snapshot_index));
+            return Some(Obstacle::NoSegment(startup_raft_snapshot_index));
         }
-        if let Err(obstacle) = requests.starts(server, meta) {
+        if let Err(obstacle) = startup_requirements.starts(server, meta) {
             return Some(obstacle);
         }
 

@@ -8,12 +8,12 @@ use crate::{
 };
 
 /// Keys in the bucket `key`, each with a new value of the same length.
-pub(crate) type ReplacedValues = Vec<(Vec<u8>, Vec<u8>)>;
+pub(crate) type RecordCorrections = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Skips a record that the db lacks, or that has another length.
-pub(super) fn replace_values(
+pub(super) fn correct_records_before_replay(
     db_file: Source,
-    replacements: &ReplacedValues,
+    replacements: &RecordCorrections,
 ) -> Result<Source, Error> {
     if replacements.is_empty() {
         return Ok(db_file);

@@ -21,35 +21,35 @@ pub(crate) fn retry_while_files_change<T>(mut attempt: impl FnMut(bool) -> Optio
     }
 }
 
-/// Opens `path`, passes it to `question`, and checks that the files did not change. If they did, as
-/// those of a running server do with every commit, it tries again, at most three times. `I` is
+/// Opens `path`, passes it to `query`, and checks that the files did not change. If they did, as
+/// those of a running server do with every commit, it tries again, at most three times. `Input` is
 /// [`Opened`] or your own type that wraps it.
 ///
 /// # Errors
-/// Those of [`open`], and [`Error::Moved`] if the files changed every time. Errors of `question`
+/// Those of [`open`], and [`Error::Moved`] if the files changed every time. Errors of `query`
 /// are part of its result.
-pub fn with<I: From<Opened> + AsRef<Opened>, T>(
+pub fn with<Input: From<Opened> + AsRef<Opened>, T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: impl Fn(&I) -> T,
-) -> Result<(I, T), Error> {
-    ask_until_unchanged(|| open(path, options, progress).map(I::from), question)
+    query: impl Fn(&Input) -> T,
+) -> Result<(Input, T), Error> {
+    ask_until_unchanged(|| open(path, options, progress).map(Input::from), query)
 }
 
 /// Like [`with`], for an input that `open` gives.
-pub(crate) fn ask_until_unchanged<I: AsRef<Opened>, T>(
-    open: impl Fn() -> Result<I, Error>,
-    mut question: impl FnMut(&I) -> T,
-) -> Result<(I, T), Error> {
+pub(crate) fn ask_until_unchanged<Input: AsRef<Opened>, T>(
+    open: impl Fn() -> Result<Input, Error>,
+    mut query: impl FnMut(&Input) -> T,
+) -> Result<(Input, T), Error> {
     retry_while_files_change(|is_last_attempt| {
         let result = open().and_then(|input| {
-            let answer = question(&input);
-            input.as_ref().check()?;
+            let answer = query(&input);
+            input.as_ref().check_files_unchanged()?;
             Ok((input, answer))
         });
 
-        let has_file_changed = result.as_ref().is_err_and(Error::has_moved);
-        if has_file_changed && !is_last_attempt { None } else { Some(result) }
+        let should_retry = result.as_ref().is_err_and(Error::has_file_changed) && !is_last_attempt;
+        if should_retry { None } else { Some(result) }
     })
 }

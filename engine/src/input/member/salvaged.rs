@@ -58,7 +58,7 @@ pub struct Losses {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GuessedVersions {
     pub records: BTreeSet<Revision>,
-    /// Their records after `replayed_after` continue a guess.
+    /// Their replayed records continue a guess.
     pub keys: BTreeSet<Vec<u8>>,
     pub replayed_after: i64,
 }
@@ -91,13 +91,13 @@ impl Opened {
                 Some(report) => ReplayOutcome::Replayed(Box::new(report)),
                 None => ReplayOutcome::DbDamaged,
             };
-            wal.scan = OnceLock::new();
+            wal.cached_scan = OnceLock::new();
         }
 
         Self {
             source,
             origin: StateOrigin::Salvaged { damaged_db, losses: Box::new(losses) },
-            base_file: None,
+            file_before_replay: None,
             still_compressed_db: None,
             cached_revisions: OnceLock::new(),
             read_cache: Default::default(),
@@ -108,6 +108,10 @@ impl Opened {
     /// Whether the data was salvaged and may lack records. The absence of a record or a key then
     /// proves nothing.
     pub fn has_holes(&self) -> bool {
+        self.may_lack_records()
+    }
+
+    pub(crate) fn may_lack_records(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
     }
 
@@ -122,8 +126,9 @@ impl Opened {
         let revision = record.key.revision;
         let continues_guessed_version =
             || revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key);
-        let was_replayed_on_incomplete_db =
-            losses.replayed_after.is_some_and(|last_read| revision.main > last_read);
+        let was_replayed_on_incomplete_db = losses
+            .replayed_after
+            .is_some_and(|revision_of_incomplete_db| revision.main > revision_of_incomplete_db);
         guessed.records.contains(&revision)
             || continues_guessed_version()
             || was_replayed_on_incomplete_db
@@ -137,6 +142,6 @@ impl Opened {
     /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes
     /// of the damaged file.
     pub fn carvable_bytes(&self) -> &[u8] {
-        self.salvaged_file().unwrap_or(&self.source).bytes()
+        self.damaged_db_before_salvage().unwrap_or(&self.source).bytes()
     }
 }

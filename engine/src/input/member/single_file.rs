@@ -7,7 +7,7 @@ use super::{
     data_dir::open_packed_member,
     db_file::{DbWithoutBuckets, open_db_file, require_etcd_db, verify_and_strip_checksum},
     open::open_by_kind,
-    other_wal::{apply_foreign_wal, retry_as_restored_backup},
+    other_wal::{apply_wal_from_other_dir, retry_failed_replay_as_after_restore},
 };
 use crate::{
     base::progress::Progress,
@@ -35,13 +35,13 @@ pub(super) fn open_file(
     }
     let contains_series = opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some());
     if contains_series {
-        let kind = InputKind::detect_packed_series(&located.db, &options.unpacking)?;
+        let kind = InputKind::detect_packed_multi_file_backup(&located.db, &options.unpacking)?;
         return open_by_kind(kind, &located.db, options, progress);
     }
 
     let wal_dir = options.wal_dir_to_apply();
     if wal_dir.is_none() && options.requires_wal() {
-        return Err(Error::NoMember { path: located.path });
+        return Err(Error::file_has_no_wal(&located.path));
     }
     // Without some of its pages, a database may look like that of another program.
     let can_identify_program = !opened.lost_data_in_unpacking();
@@ -61,13 +61,13 @@ fn apply_wal_to_backup(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let base_file = backup.base_file();
+    let file_before_replay = backup.file_before_replay();
     let Opened { located, source, unpacked, remarks, unapplied, .. } = backup;
     let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
 
-    let first_attempt = apply_foreign_wal(located, db_file, wal_dir, options, progress)?;
-    let replayed = retry_as_restored_backup(first_attempt, options, progress)?;
-    Ok(Opened { base_file, unpacked, remarks, unapplied, ..replayed })
+    let first_attempt = apply_wal_from_other_dir(located, db_file, wal_dir, options, progress)?;
+    let replayed = retry_failed_replay_as_after_restore(first_attempt, options, progress)?;
+    Ok(Opened { file_before_replay, unpacked, remarks, unapplied, ..replayed })
 }
 
 fn unpack_if_packed(
@@ -75,21 +75,22 @@ fn unpack_if_packed(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
-    let output_dir = options.needed_content.output_directory();
+    let output_dir = options.needed_content.dir_to_unpack_into();
     let unpacking = &options.unpacking.spooling_stdin_to(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
 
-    if let Some(wanted_parts) = options.needed_content.sufficient_compressed_scan() {
+    if let Some(wanted_parts) = options.needed_content.needs_if_db_can_stay_compressed() {
         if wanted_parts.reads_values {
             archive = archive.downloaded(unpacking, progress)?;
         }
-        if let Some((source, compressed_snapshot)) =
+        if let Some((pages_without_values, compressed_snapshot)) =
             StillCompressedDb::read(&archive, options.access, wanted_parts, output_dir, progress)?
         {
             let unpacked = Unpacked::left_compressed(archive, &compressed_snapshot.container);
-            let opened = Opened::without_wal(located.clone(), source).unpacked_from(unpacked);
+            let opened =
+                Opened::without_wal(located.clone(), pages_without_values).unpacked_from(unpacked);
             return Ok(Some(Opened {
                 still_compressed_db: Some(compressed_snapshot.into()),
                 ..opened

@@ -20,7 +20,7 @@ use crate::{
 const MAX_PATHS_IN_MESSAGE: usize = 3;
 
 impl Opened {
-    pub(super) fn report_unapplied(&mut self, files: Vec<UnappliedSource>) {
+    pub(super) fn warn_of_unapplied_files(&mut self, files: Vec<UnappliedSource>) {
         self.remarks.extend(one_warning_per_reason(&files));
         self.unapplied.extend(files);
     }
@@ -33,8 +33,9 @@ fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
     let mut warnings = Vec::new();
     for group in sorted_files.chunk_by(|file, next| file.reason == next.reason) {
         let Some(first_file) = group.first() else { continue };
+        let last_found_first = group.iter().rev();
         let paths = comma_list_up_to(
-            group.iter().rev().map(|file| file.path.display()),
+            last_found_first.map(|file| file.path.display()),
             MAX_PATHS_IN_MESSAGE,
         );
         let message = format!("not applied: {paths}: {}", first_file.reason);
@@ -46,18 +47,19 @@ fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
 /// The backups and members in `dir` that do not belong to the backup series that was read.
 pub(super) fn find_other_backups(
     dir: &Path,
-    series_paths: &BTreeSet<PathBuf>,
+    paths_of_opened_backup: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<Vec<UnappliedSource>, Error> {
-    if series_paths.contains(dir) {
+    if paths_of_opened_backup.contains(dir) {
         return Ok(Vec::new());
     }
 
     let is_upload_chunk =
         |path: &Path| path.parent().and_then(ChainFileName::parse_chunk_dir).is_some();
-    let is_outside_series = |path: &Path| !series_paths.contains(path) && !is_upload_chunk(path);
-    let listing = Inventory::new(unpacking, progress).only(&is_outside_series).below(dir);
+    let is_outside_opened_backup =
+        |path: &Path| !paths_of_opened_backup.contains(path) && !is_upload_chunk(path);
+    let listing = Inventory::new(unpacking, progress).only(&is_outside_opened_backup).below(dir);
     progress.go_on()?;
     let entries = match listing {
         Ok(entries) => entries,
@@ -141,12 +143,12 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
     let message =
         format!("the directory contains a continuous archive in {archive_list}{other_files}");
 
-    let has_other_input = nearby.found.iter().any(|(_, kind)| match kind {
-        Near::Foreign(file) => file.is_opened(),
+    let has_other_supported_input = nearby.found.iter().any(|(_, kind)| match kind {
+        Near::Foreign(non_db_format) => non_db_format.is_opened(),
         _ => true,
     });
     let suggested_path =
-        if archives.len() == 1 && !has_other_input { archives.pop() } else { None };
+        if archives.len() == 1 && !has_other_supported_input { archives.pop() } else { None };
     nearby.judged = Some((suggested_path, message));
     error
 }

@@ -13,14 +13,19 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check(&self) -> Result<(), Error> {
+        self.check_files_unchanged()
+    }
+
+    pub(crate) fn check_files_unchanged(&self) -> Result<(), Error> {
         // Jobs add the revisions to their answers after this check, so it must cover them.
         self.cache_revisions();
 
         let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
-        let replaced_db_unchanged = self.origin.replaced_db().map_or(Ok(()), Source::check);
+        let bypassed_db_unchanged =
+            self.origin.bypassed_db_file().map_or(Ok(()), Source::require_readable_and_unchanged);
 
-        self.check_state()?;
-        replaced_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
+        self.check_db_file_unchanged()?;
+        bypassed_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
     }
 
     fn cache_revisions(&self) {
@@ -33,7 +38,13 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
-        self.source.check().map_err(|source| self.file_changed_error(source))?;
+        self.check_db_file_unchanged()
+    }
+
+    pub(crate) fn check_db_file_unchanged(&self) -> Result<(), Error> {
+        self.source
+            .require_readable_and_unchanged()
+            .map_err(|source| self.file_changed_error(source))?;
         self.check_compressed_snapshot_unchanged()
     }
 

@@ -65,7 +65,7 @@ impl StrayKind {
 impl Opened {
     /// Lists all that lies in this member's data dir and WAL dir, and is no part of its state.
     pub(crate) fn inventory(&self, progress: &dyn Progress) -> Result<Vec<Entry>, Interrupted> {
-        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         if !self.has_member_dir() {
             return Ok(Vec::new());
         }
@@ -79,7 +79,7 @@ impl Opened {
 
     /// The directory that the caller means by the path of this member.
     pub(crate) fn root_dir(&self) -> &Path {
-        match &self.packed_tree {
+        match &self.dir_in_tar_or_zip {
             Some(tree) if self.is_packed_member() => &tree.root,
             _ => &self.located.path,
         }
@@ -90,7 +90,7 @@ impl Opened {
     /// # Errors
     /// If a file changes while it is read.
     pub fn strays(&self, access: Access) -> Result<Vec<Stray>, Error> {
-        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         let member_revision = self.database().ok().and_then(read_revision);
         let options = &Options { unpacking: self.unpacking.clone(), ..Options::new(access) };
         // Reading the WAL takes long, and few members have an unused segment.
@@ -106,8 +106,8 @@ impl Opened {
         let mut unused_files = Vec::new();
         for entry in self.inventory(&Silent)? {
             let path = &entry.path;
-            let is_received_db = files.received.iter().any(|(_, received)| received == path);
-            if is_received_db || skipped_dirs.iter().any(|dir| path.starts_with(dir)) {
+            let is_db_from_leader = files.received.iter().any(|(_, received)| received == path);
+            if is_db_from_leader || skipped_dirs.iter().any(|dir| path.starts_with(dir)) {
                 continue;
             }
 
@@ -131,37 +131,37 @@ impl Opened {
     }
 
     fn list_member_entries(&self) -> MemberEntries {
-        let wal_entries =
+        let entries_not_overwritten =
             self.raft_files().map(|files| files.as_log().effective()).unwrap_or_default();
-        let last_wal_index = wal_entries.last().map_or(0, |logged| logged.entry.index);
+        let last_wal_index = entries_not_overwritten.last().map_or(0, |logged| logged.entry.index);
 
         let meta = self.database().and_then(|db| MetaRecords::read(&Store::new(db))).ok();
         let db_index = meta.and_then(|(meta, _)| meta.consistent_index).unwrap_or_default();
 
         MemberEntries {
-            in_wal: wal_entries.iter().map(EntryId::of).collect(),
+            in_wal: entries_not_overwritten.iter().map(EntryId::of).collect(),
             last_index: last_wal_index.max(db_index),
-            has_wal: self.files().is_some_and(|files| !files.segments.is_empty()),
-            is_only_voter: self.report().is_some_and(|report| report.target.alone),
+            has_wal: self.member_files().is_some_and(|files| !files.segments.is_empty()),
+            is_only_voter: self.wal_replay().is_some_and(|replay| replay.is_member_only_voter()),
         }
     }
 }
 
-/// Whether `db` would count as damaged if `unused_wal` were its own.
+/// Whether `db` would count as damaged if `set_aside_wal` were its own.
 pub(crate) fn db_lacks_writes_of_wal(
     db: Db<'_>,
     db_index: u64,
-    unused_wal: &Log<'_>,
+    set_aside_wal: &Log<'_>,
 ) -> Result<bool, mvcc::Error> {
-    let is_wal_older_than_db = unused_wal.last_index() < Some(db_index);
+    let is_wal_older_than_db = set_aside_wal.last_index() < Some(db_index);
     if is_wal_older_than_db {
         return Ok(false);
     }
 
     let are_leases_exact_at_db_index = false;
-    let differences =
-        against_rest(&Store::new(db), unused_wal, (db_index, are_leases_exact_at_db_index))?;
-    Ok(differences.iter().any(|finding| finding.severity == Severity::Damage))
+    let missing_write_findings =
+        against_rest(&Store::new(db), set_aside_wal, (db_index, are_leases_exact_at_db_index))?;
+    Ok(missing_write_findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
 
 #[derive(Clone, Copy)]
@@ -193,11 +193,10 @@ impl MemberEntries {
             return entry.index > self.last_index;
         };
 
-        // Only a single voter decides itself what replaces an entry. Otherwise a leader of a later
-        // term did.
         let was_overwritten =
             self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
-        self.is_only_voter && was_overwritten
+        let may_new_leader_have_discarded_it = !self.is_only_voter;
+        was_overwritten && !may_new_leader_have_discarded_it
     }
 }
 
@@ -211,11 +210,13 @@ fn inspect_unused_segment(
         .source(path, options.access)
         .map_err(|source| Error::Open { path: path.to_owned(), source })?;
 
-    let is_plain_segment = datadir::foreign(file.bytes()).is_some_and(|format| format.is_segment());
+    let non_db_format = datadir::foreign(file.bytes());
+    let is_plain_segment = non_db_format.is_some_and(|format| format.is_segment());
     let kind =
         is_plain_segment.then(|| compare_segment_with_member(path, file.bytes(), member_entries));
 
-    file.check().map_err(|source| Error::Moved { path: path.to_path_buf(), source })?;
+    file.require_readable_and_unchanged()
+        .map_err(|source| Error::changed_while_read(path, source))?;
     Ok(kind)
 }
 
@@ -228,9 +229,10 @@ fn compare_segment_with_member(
     let placeholder_name = SegmentName { sequence: 0, index: 0 };
     let segment = Log::read(&[Segment { name: name.unwrap_or(placeholder_name), bytes }]);
 
-    let surviving_entries = segment.effective();
-    let after_damage = segment.behind.iter().flat_map(|behind| &behind.entries);
-    let entries = surviving_entries.iter().chain(after_damage).map(EntryId::of);
+    let entries_not_overwritten = segment.effective();
+    let after_damage =
+        segment.detached_records_after_gap().into_iter().flat_map(|records| &records.entries);
+    let entries = entries_not_overwritten.iter().chain(after_damage).map(EntryId::of);
 
     let mut needed_indexes =
         min_and_max_index(entries.clone().filter(|entry| member_entries.lacks(*entry)));

@@ -31,7 +31,8 @@ impl Opened {
 
     pub(super) fn may_have_v2_store(&self) -> bool {
         let first_release_without_v2 = Line::V3_6;
-        self.report().is_none_or(|wal_replay| wal_replay.line < first_release_without_v2)
+        self.wal_replay()
+            .is_none_or(|wal_replay| wal_replay.etcd_release_line() < first_release_without_v2)
     }
 
     pub(super) fn read_v2_store(
@@ -40,13 +41,13 @@ impl Opened {
         raft_snapshots: &[ReadSnapfile],
     ) -> Result<V2Store, Error> {
         let log = wal.raft_files.as_log();
-        let release_line = match (self.report(), &wal.db_check.meta) {
-            (Some(wal_replay), _) => wal_replay.line,
+        let release_line = match (self.wal_replay(), &wal.db_check.meta) {
+            (Some(wal_replay), _) => wal_replay.etcd_release_line(),
             (None, Some(meta)) => Line::detect(meta, log),
             (None, None) => Line::detect(&MetaRecords::default(), log),
         };
 
-        let last_applied_index = self.report().map(Report::applied_to);
+        let last_applied_index = self.wal_replay().map(Report::applied_to);
         V2Store::read(log, release_line, raft_snapshots, last_applied_index)
     }
 }

@@ -19,7 +19,7 @@ impl Opened {
     /// The index with which the WAL begins according to the name of its first segment.
     pub(crate) fn first_index_by_name(&self) -> Option<u64> {
         const FIRST_RAFT_INDEX: u64 = 1;
-        self.files()?.segments.first().map(|(name, _path)| name.index.max(FIRST_RAFT_INDEX))
+        self.member_files()?.segments.first().map(|(name, _path)| name.index.max(FIRST_RAFT_INDEX))
     }
 
     /// The highest index that the db file or a hard state shows to be committed.

@@ -18,7 +18,7 @@ pub(super) struct WalScan {
 
 impl Opened {
     pub(super) fn cached_wal_scan<'w>(&self, wal: &'w WalState) -> &'w WalScan {
-        wal.scan.get_or_init(|| self.scan_wal(wal))
+        wal.cached_scan.get_or_init(|| self.scan_wal(wal))
     }
 
     fn scan_wal(&self, wal: &WalState) -> WalScan {
@@ -28,7 +28,7 @@ impl Opened {
         let summarize_v2 = || self.read_v2_store(wal, &raft_snapshots).map(|store| store.summary());
         let v2_summary = self.may_have_v2_store().then(summarize_v2);
 
-        let membership_obstacles = match (&wal.db_check.members, self.report()) {
+        let membership_obstacles = match (&wal.db_check.members, self.wal_replay()) {
             (Some(members), Some(wal_replay)) if wal_replay.base == Base::Db => {
                 members.startup_obstacles(log, &raft_snapshots, wal_replay.consistent_index)
             }

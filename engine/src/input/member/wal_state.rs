@@ -17,7 +17,7 @@ pub(super) struct WalState {
     pub facts: WalFacts,
     pub db_check: DbCheck,
     pub replay_outcome: ReplayOutcome,
-    pub scan: OnceLock<WalScan>,
+    pub cached_scan: OnceLock<WalScan>,
 }
 
 #[derive(Debug)]
@@ -64,6 +64,10 @@ impl WalFacts {
     /// Whether the log can replace a db: it has all entries since the first, and began with an
     /// empty db.
     pub fn is_complete(&self) -> bool {
+        self.can_rebuild_db()
+    }
+
+    pub(crate) fn can_rebuild_db(&self) -> bool {
         self.begins_at_first && self.restored.is_none() && !self.was_recreated_for_existing_db
     }
 }
@@ -71,6 +75,10 @@ impl WalFacts {
 impl Opened {
     /// The files of the member, if its log was read.
     pub fn files(&self) -> Option<&MemberFiles> {
+        self.member_files()
+    }
+
+    pub(crate) fn member_files(&self) -> Option<&MemberFiles> {
         self.wal_state.as_ref().map(|wal| &wal.member_files)
     }
 
@@ -87,6 +95,10 @@ impl Opened {
     /// Describes what was applied from the log, or `None` if the log was not read or could not be
     /// applied.
     pub fn report(&self) -> Option<&Report> {
+        self.wal_replay()
+    }
+
+    pub(crate) fn wal_replay(&self) -> Option<&Report> {
         match &self.wal_state.as_ref()?.replay_outcome {
             ReplayOutcome::Replayed(report) => Some(report),
             ReplayOutcome::DbDamaged | ReplayOutcome::Failed(_) => None,
@@ -95,13 +107,17 @@ impl Opened {
 
     /// How many entries of a WAL or of a continuous archive were applied; `None` without either.
     pub(crate) fn applied_entry_count(&self) -> Option<u64> {
-        self.report()
+        self.wal_replay()
             .map(|report| report.applied)
             .or(self.archived().map(|archived| archived.applied_entries))
     }
 
     /// Why the log was not applied, if it should have been.
     pub fn not_replayed(&self) -> Option<&NotReplayed> {
+        self.wal_replay_failure()
+    }
+
+    pub(crate) fn wal_replay_failure(&self) -> Option<&NotReplayed> {
         match &self.wal_state.as_ref()?.replay_outcome {
             ReplayOutcome::Failed(reason) => Some(reason),
             ReplayOutcome::Replayed(_) | ReplayOutcome::DbDamaged => None,
@@ -111,21 +127,25 @@ impl Opened {
     /// Whether the log could replace the db that is shown, if one of its records turns out to be
     /// damaged. Damage can also be why the log does not seem to continue from the db.
     pub fn is_replaceable(&self) -> bool {
-        let can_wal_rebuild_db = self.wal().is_some_and(WalFacts::is_complete);
-        let uses_db = self.report().is_none_or(|report| report.base == Base::Db);
+        let can_wal_rebuild_db = self.wal().is_some_and(WalFacts::can_rebuild_db);
+        let uses_db = self.wal_replay().is_none_or(|report| report.base == Base::Db);
         can_wal_rebuild_db && uses_db && self.db_state() == Some(DbState::Sound)
     }
 
     /// Describes the damage if the log is damaged before its end, unless an earlier end was
     /// requested.
     pub fn lacking(&self) -> Option<Lacking> {
-        let replay_to_end_of_wal = self.report().filter(|replay| replay.target.to.is_none())?;
+        self.wal_damage()
+    }
+
+    pub(crate) fn wal_damage(&self) -> Option<Lacking> {
+        let replay_to_end_of_wal = self.wal_replay().filter(|replay| replay.target.to.is_none())?;
         let wal_damage = replay_to_end_of_wal.broken.clone();
         wal_damage.map(Lacking)
     }
 
     pub(crate) fn has_damaged_wal(&self) -> bool {
-        self.report().is_some_and(|report| report.broken.is_some())
+        self.wal_replay().is_some_and(|report| report.broken.is_some())
             || self.wal().is_some_and(|wal| matches!(wal.end, Some(LogEnd::Damaged(..))))
     }
 }

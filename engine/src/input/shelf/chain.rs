@@ -108,14 +108,15 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
 
         let mut chains_newest_first = Vec::new();
         let mut later_deltas = Vec::new();
-        let mut earliest_snapshot_time = i64::MAX;
+        let mut revision_reached_no_later_than = i64::MAX;
         for file in timeline_files.into_iter().rev() {
             if file.name.is_full {
-                earliest_snapshot_time = earliest_snapshot_time.min(file.name.created);
+                revision_reached_no_later_than =
+                    revision_reached_no_later_than.min(file.name.created);
                 chains_newest_first.push(DeltaChain {
                     full_snapshot: file.stored.clone(),
                     deltas: later_deltas.drain(..).rev().collect(),
-                    time: Time::from_seconds(earliest_snapshot_time),
+                    time: Time::from_seconds(revision_reached_no_later_than),
                     timeline,
                 });
             } else {

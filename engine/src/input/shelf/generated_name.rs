@@ -88,12 +88,13 @@ fn parse_compact_timestamp(timestamp: &str) -> Option<Time> {
 
 impl fmt::Display for GeneratedName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = self.time.whole().to_string().replace(['-', ':'], "");
+        let whole_seconds = self.time.whole();
+        let time = whole_seconds.to_string().replace(['-', ':'], "");
         let encryption_suffix = if self.is_encrypted { ".age" } else { "" };
-        let tag = self.suspect.map_or("", Suspect::file_name_tag);
+        let unhealthy_member_tag = self.suspect.map_or("", Suspect::file_name_tag);
         write!(
             f,
-            "etcd-{time}-{:016x}-r{}.{tag}db.zst{encryption_suffix}",
+            "etcd-{time}-{:016x}-r{}.{unhealthy_member_tag}db.zst{encryption_suffix}",
             self.cluster.0, self.revision
         )
     }

@@ -14,6 +14,8 @@ use super::{
 };
 use crate::input::archive::has_packed_extension;
 
+const PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS: &str = "Full-#";
+
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
 /// unless it is a part of a date.
 pub(crate) fn series_pattern(path: &Path) -> PathBuf {
@@ -30,7 +32,7 @@ pub(crate) fn series_pattern(path: &Path) -> PathBuf {
         let continues_date = is_part_of_date && has_numeric_value(dir_name);
         is_part_of_date = continues_date || is_dated_directory(dir_name, subdir_name);
         dir_pattern.push(if is_part_of_date {
-            name_pattern(dir_name)
+            mask_date_but_keep_cluster_label(dir_name)
         } else {
             dir_name.to_string()
         });
@@ -39,9 +41,9 @@ pub(crate) fn series_pattern(path: &Path) -> PathBuf {
     let file_pattern = if GeneratedName::of(path).is_some() {
         GeneratedName::PATTERN.to_owned()
     } else if ChainFileName::parse(path).is_some() {
-        "Full-#".to_owned()
+        PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS.to_owned()
     } else {
-        name_pattern(&path.file_name().unwrap_or_default().to_string_lossy())
+        mask_date_but_keep_cluster_label(&path.file_name().unwrap_or_default().to_string_lossy())
     };
     dir_pattern.join(file_pattern)
 }
@@ -54,7 +56,7 @@ fn has_numeric_value(dir_name: &str) -> bool {
 
 /// What a job's names have in common. Unlike [`mask_varying_parts`], it keeps every number that may
 /// tell two clusters apart: one job too many raises an alarm, but one too few hides a dead cluster.
-fn name_pattern(name: &str) -> String {
+fn mask_date_but_keep_cluster_label(name: &str) -> String {
     let name = strip_compression_and_rotation(name);
     let words = Vec::from_iter(name.split_inclusive(is_separator));
     let Some(date_start) = (0..words.len()).find(|start| words_start_with_date(&words[*start..]))
@@ -73,15 +75,15 @@ fn name_pattern(name: &str) -> String {
         from_date.iter().skip(1).take_while(|word| !is_word_outside_date(word)).count();
     let date_len = 1 + date_words_after_first;
     let (date, after_date) = from_date.split_at(date_len);
-    match after_date.iter().rposition(|word| is_short_number(word)) {
-        Some(last_short_number) => {
-            let (cluster_label, suffix) = after_date.split_at(last_short_number + 1);
+    match after_date.iter().rposition(|word| may_be_cluster_number_or_ip_octet(word)) {
+        Some(last_identifying_number) => {
+            let (cluster_label, suffix) = after_date.split_at(last_identifying_number + 1);
             pattern
-                + &mask_varying_words(date)
+                + &join_and_mask_varying_parts(date)
                 + &cluster_label.concat()
-                + &mask_varying_words(suffix)
+                + &join_and_mask_varying_parts(suffix)
         }
-        None => pattern + &mask_varying_words(from_date),
+        None => pattern + &join_and_mask_varying_parts(from_date),
     }
 }
 
@@ -124,12 +126,12 @@ fn is_word_outside_date(word: &str) -> bool {
         && !TIME_AND_REVISION_PREFIXES.contains(&word)
 }
 
-fn is_short_number(word: &str) -> bool {
+fn may_be_cluster_number_or_ip_octet(word: &str) -> bool {
     let word = without_separator(word);
     word.len() <= 3 && word.parse::<u16>().is_ok()
 }
 
-fn mask_varying_words(words: &[&str]) -> String {
+fn join_and_mask_varying_parts(words: &[&str]) -> String {
     // The number of a week is no part of a word.
     let with_iso_week_joined_to_year = words.concat().replace("-W", "W");
     mask_varying_parts(with_iso_week_joined_to_year.as_ref())
@@ -203,10 +205,10 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub(crate) fn contains(self, series_pattern: &Path) -> bool {
+    pub(crate) fn contains(self, backup_job_pattern: &Path) -> bool {
         // Shards may run different releases, so this hash must never change.
         let mut hasher = SipHasher13::new();
-        for component in series_pattern {
+        for component in backup_job_pattern {
             hasher.write(component.as_encoded_bytes());
             hasher.write(b"/");
         }

@@ -28,10 +28,11 @@ pub(crate) enum NameHint {
 const BACKUP_WORDS: [&str; 4] = ["snap", "backup", "etcd", "db"];
 
 /// The extensions that people give to backups, besides `db`, `snapshot` and those of packed files.
-const BACKUP_EXTENSIONS: [&str; 7] = ["backup", "bak", "dump", "enc", "etcd", "gpg", "snap"];
+const GENERIC_BACKUP_EXTENSIONS: [&str; 7] =
+    ["backup", "bak", "dump", "enc", "etcd", "gpg", "snap"];
 
 /// The words in the names of the empty files that a job leaves to show its state.
-const MARKER_WORDS: [&str; 9] =
+const JOB_STATUS_WORDS: [&str; 9] =
     ["complete", "done", "failed", "flag", "last", "ok", "ready", "running", "success"];
 
 const NON_BACKUP_EXTENSIONS: [&str; 27] = [
@@ -75,11 +76,11 @@ impl NameHint {
         let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
         let is_dated_backup = has_backup_word(stem)
             && has_date(path)
-            && (extension.is_empty() || BACKUP_EXTENSIONS.contains(&extension));
+            && (extension.is_empty() || GENERIC_BACKUP_EXTENSIONS.contains(&extension));
 
-        let has_db_extension = has_backup_extension(&name);
+        let ends_in_db_or_snapshot = has_backup_extension(&name);
         let is_hidden = name.starts_with('.');
-        if has_db_extension {
+        if ends_in_db_or_snapshot {
             Self::Backup
         } else if has_other_content || is_hidden {
             Self::Other
@@ -106,8 +107,8 @@ pub(crate) fn may_name_failed_backup(path: &Path) -> bool {
     let looks_like_backup = has_backup_word(&name)
         || has_date(path)
         || has_packed_extension(path)
-        || BACKUP_EXTENSIONS.contains(&extension);
-    let is_status_marker = words_of(&name).any(|word| MARKER_WORDS.contains(&word));
+        || GENERIC_BACKUP_EXTENSIONS.contains(&extension);
+    let is_status_marker = words_of(&name).any(|word| JOB_STATUS_WORDS.contains(&word));
 
     looks_like_backup && !is_status_marker
 }

@@ -152,12 +152,13 @@ fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time
 
 /// The number of the period that `time` lies in, if the `rule` goes by the calendar.
 pub(super) fn calendar_period(rule: &str, time: Time) -> Option<i64> {
+    let months_since_year_zero = || time.month();
     Some(match rule {
         "hourly" => time.seconds().div_euclid(HOUR),
         "daily" => time.seconds().div_euclid(DAY),
         "weekly" => (time.seconds().div_euclid(DAY) + DAYS_FROM_MONDAY_TO_EPOCH).div_euclid(7),
-        "monthly" => time.month(),
-        "yearly" => time.month().div_euclid(12),
+        "monthly" => months_since_year_zero(),
+        "yearly" => months_since_year_zero().div_euclid(12),
         _ => return None,
     })
 }

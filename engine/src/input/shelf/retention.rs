@@ -46,7 +46,7 @@ struct ListedBackup {
 }
 
 impl ListedBackup {
-    fn is_newer_than(&self, other: &Self) -> bool {
+    fn is_newer_by_writer_clock(&self, other: &Self) -> bool {
         self.position < other.position
     }
 }
@@ -59,20 +59,20 @@ struct RevisionDrop<'b> {
 
 impl RevisionDrop<'_> {
     fn precedes(&self, listed: &ListedBackup) -> bool {
-        let is_at_or_after_drop = !self.after.is_newer_than(listed);
+        let is_at_or_after_drop = !self.after.is_newer_by_writer_clock(listed);
         if is_at_or_after_drop {
             return true;
         }
 
         // A backup between the two sides belongs to the later one, unless the revision dropped from
         // it too.
-        let lies_within_drop = listed.is_newer_than(self.before);
+        let lies_within_drop = listed.is_newer_by_writer_clock(self.before);
         lies_within_drop && !has_revision_dropped(&listed.backup, &self.after.backup)
     }
 }
 
 struct RevisionHistory<'b> {
-    drops: Vec<RevisionDrop<'b>>,
+    revision_drops: Vec<RevisionDrop<'b>>,
     /// The backup with the highest revision since the last drop.
     last_peak: Option<&'b ListedBackup>,
 }
@@ -80,40 +80,47 @@ struct RevisionHistory<'b> {
 /// Of the backups in one period, the greatest is the best.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BackupRank {
-    preceding_drops: usize,
+    timeline_number: usize,
     revision: Option<i64>,
 }
 
 impl<'b> RevisionHistory<'b> {
-    fn trace(oldest_first: impl Iterator<Item = &'b ListedBackup>) -> Self {
-        let mut drops = Vec::new();
+    fn find_revision_drops(
+        in_write_or_arrival_order: impl Iterator<Item = &'b ListedBackup>,
+    ) -> Self {
+        let mut revision_drops = Vec::new();
         let mut last_peak: Option<&ListedBackup> = None;
 
-        for next in oldest_first.filter(|listed| listed.backup.revision.is_some()) {
+        for next in in_write_or_arrival_order.filter(|listed| listed.backup.revision.is_some()) {
             let Some(peak) = last_peak else {
                 last_peak = Some(next);
                 continue;
             };
 
             // Of two equal states, the one that the rules prefer stays.
-            let wins_tie = next.backup.revision == peak.backup.revision && next.is_newer_than(peak);
+            let wins_tie =
+                next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
             if has_revision_dropped(&peak.backup, &next.backup) {
-                drops.push(RevisionDrop { before: peak, after: next });
+                revision_drops.push(RevisionDrop { before: peak, after: next });
                 last_peak = Some(next);
             } else if next.backup.revision > peak.backup.revision || wins_tie {
                 last_peak = Some(next);
             }
         }
-        Self { drops, last_peak }
+        Self { revision_drops, last_peak }
     }
 
     /// Of equally good backups, returns the newest.
-    fn best_backup(
+    fn highest_revision_of_latest_timeline(
         &self,
         newest_first: impl DoubleEndedIterator<Item = &'b ListedBackup>,
     ) -> Option<&'b ListedBackup> {
         newest_first.rev().max_by_key(|listed| BackupRank {
-            preceding_drops: self.drops.iter().filter(|drop| drop.precedes(listed)).count(),
+            timeline_number: self
+                .revision_drops
+                .iter()
+                .filter(|drop| drop.precedes(listed))
+                .count(),
             revision: listed.backup.revision,
         })
     }
@@ -162,13 +169,17 @@ impl RetentionPlan {
             eligible.iter().rev().max_by_key(|listed| listed.backup.revision);
         plan.ensure_kept(with_highest_revision, "highest revision");
 
-        let newest_with_node_files = eligible.iter().find(|listed| listed.backup.has_node_files);
-        plan.ensure_kept(newest_with_node_files, "newest with certificates and configuration");
+        let newest_with_certs_and_config =
+            eligible.iter().find(|listed| listed.backup.has_node_files);
+        plan.ensure_kept(
+            newest_with_certs_and_config,
+            "newest with certificates and configuration",
+        );
 
         // A wrong clock can hide a drop, which the order of arrival still shows.
         plan.keep_around_revision_drops(&[
-            RevisionHistory::trace(eligible.iter().rev()),
-            RevisionHistory::trace(in_order_of_arrival(&all_backups).iter()),
+            RevisionHistory::find_revision_drops(eligible.iter().rev()),
+            RevisionHistory::find_revision_drops(in_order_of_arrival(&all_backups).iter()),
         ]);
         plan
     }
@@ -177,7 +188,7 @@ impl RetentionPlan {
     /// too.
     fn apply_policy(&mut self, policy: &Policy, newest_first: &[ListedBackup], now: Time) {
         let times = Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time));
-        let history = RevisionHistory::trace(newest_first.iter().rev());
+        let history = RevisionHistory::find_revision_drops(newest_first.iter().rev());
 
         for (chosen_by_time, rules) in newest_first.iter().zip(policy.reasons(&times, now)) {
             for rule in rules {
@@ -187,23 +198,27 @@ impl RetentionPlan {
                 };
                 let same_period: Vec<_> = newest_first
                     .iter()
-                    .skip_while(|listed| listed.is_newer_than(chosen_by_time))
+                    .skip_while(|listed| listed.is_newer_by_writer_clock(chosen_by_time))
                     .take_while(|listed| calendar_period(rule, listed.backup.time) == Some(period))
                     .collect();
 
                 // An unknown revision is not a low one.
                 let can_rank_by_revision = chosen_by_time.backup.revision.is_some();
                 let best = if can_rank_by_revision {
-                    history.best_backup(same_period.iter().copied()).unwrap_or(chosen_by_time)
+                    history
+                        .highest_revision_of_latest_timeline(same_period.iter().copied())
+                        .unwrap_or(chosen_by_time)
                 } else {
                     chosen_by_time
                 };
                 self.keep(best.position, rule);
 
-                let with_node_files =
+                let with_certs_and_config =
                     same_period.into_iter().filter(|listed| listed.backup.has_node_files);
-                if let Some(best_with_node_files) = history.best_backup(with_node_files) {
-                    self.keep(best_with_node_files.position, rule);
+                if let Some(best_with_certs_and_config) =
+                    history.highest_revision_of_latest_timeline(with_certs_and_config)
+                {
+                    self.keep(best_with_certs_and_config.position, rule);
                 }
             }
         }
@@ -214,7 +229,7 @@ impl RetentionPlan {
         for history in histories {
             // The next backup may show that this one has ended a timeline.
             self.ensure_kept(history.last_peak, "highest revision");
-            for RevisionDrop { before, after } in &history.drops {
+            for RevisionDrop { before, after } in &history.revision_drops {
                 drop_positions.push((before.position, after.position));
             }
         }

@@ -55,14 +55,15 @@ impl State {
     pub fn note(&mut self, file: &Stored) -> &mut Note {
         let path = file.path.canonicalize().unwrap_or_else(|_| file.path.clone());
         // Object stores list times with fractions, and report them without.
-        let fingerprint = format!("{} bytes, {}", file.bytes, file.modified.whole());
+        let modified_in_whole_seconds = file.modified.whole();
+        let fingerprint = format!("{} bytes, {modified_in_whole_seconds}", file.bytes);
 
-        let note = self.backups.entry(path.display().to_string()).or_default();
-        let is_new_or_replaced = note.file != fingerprint;
+        let verify_progress = self.backups.entry(path.display().to_string()).or_default();
+        let is_new_or_replaced = verify_progress.file != fingerprint;
         if is_new_or_replaced {
-            *note = Note { file: fingerprint, ..Note::default() };
+            *verify_progress = Note { file: fingerprint, ..Note::default() };
         }
-        note
+        verify_progress
     }
 
     /// Drops the notes about paths for which `is_gone` returns true.

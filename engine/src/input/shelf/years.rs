@@ -19,15 +19,26 @@ const DAY: i64 = 86_400;
 /// A Monday.
 const FIRST_DAY: i64 = 20_003 * DAY;
 const BACKUP_TIME_OF_DAY: i64 = 7200;
-const WRITER_COUNT: usize = 3;
+const BACKUP_HOST_COUNT: usize = 3;
+const HOSTS_WITH_RELIABLE_CLOCK: usize = 1;
+const MAX_JITTER_WITHIN_SAME_DAY: i64 = 7000;
 const KEPT_DAYS: usize = 7;
 const KEPT_WEEKS: usize = 4;
 
-type Planner = fn(&[RetentionCandidate], &Policy, Time) -> RetentionPlan;
+type RetentionPlanner = fn(&[RetentionCandidate], &Policy, Time) -> RetentionPlan;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Violation {
+    LostNewestDataOfPeriod,
+    LostNewestWithCertsAndConfig,
+    LastBackupOfTimelineLostOrUnflagged,
+    KeptTooManyWithoutWarning,
+    FalseAlarm,
+}
 
 /// Greater is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ClusterState {
+struct TimelineAndRevision {
     timeline: usize,
     revision: i64,
 }
@@ -36,25 +47,47 @@ struct ClusterState {
 struct SimulatedBackup {
     true_time: i64,
     writer_time: i64,
-    state: ClusterState,
+    timeline_and_revision: TimelineAndRevision,
     is_from_partitioned_member: bool,
-    has_node_files: bool,
+    has_certs_and_config: bool,
     /// Whether a plan has pointed it out to the user.
-    was_reported: bool,
+    was_named_in_prune_warning: bool,
 }
 
 #[derive(Clone, Copy)]
 struct PartitionedMember {
-    writer: usize,
-    stale_state: ClusterState,
+    backup_host: usize,
+    stale_state: TimelineAndRevision,
+}
+
+enum Incident {
+    RestartEmpty,
+    RestoreOlderBackup,
+    PartitionMember,
+    MissetClock,
+    RepairClocksAndNetwork,
+    Nothing,
+}
+
+impl Incident {
+    fn draw(random: &mut Rng) -> Self {
+        match random.u32(..300) {
+            0 => Self::RestartEmpty,
+            1 => Self::RestoreOlderBackup,
+            2..5 => Self::PartitionMember,
+            5..8 => Self::MissetClock,
+            8..70 => Self::RepairClocksAndNetwork,
+            _ => Self::Nothing,
+        }
+    }
 }
 
 struct SimulatedCluster {
     random: Rng,
     has_wrong_clocks: bool,
-    saves_node_files: bool,
-    state: ClusterState,
-    clock_offsets: [i64; WRITER_COUNT],
+    saves_certs_and_config: bool,
+    timeline_and_revision: TimelineAndRevision,
+    clock_offsets: [i64; BACKUP_HOST_COUNT],
     partitioned: Option<PartitionedMember>,
 }
 
@@ -63,61 +96,74 @@ impl SimulatedCluster {
         let mut random = Rng::with_seed(seed);
         Self {
             has_wrong_clocks: random.bool(),
-            saves_node_files: random.bool(),
+            saves_certs_and_config: random.bool(),
             random,
-            state: ClusterState { timeline: 0, revision: 1000 },
-            clock_offsets: [0; WRITER_COUNT],
+            timeline_and_revision: TimelineAndRevision { timeline: 0, revision: 1000 },
+            clock_offsets: [0; BACKUP_HOST_COUNT],
             partitioned: None,
         }
     }
 
     fn run_one_day_with_random_incident(&mut self) {
-        let ClusterState { timeline, revision } = self.state;
-        match self.random.u32(..300) {
-            0 => self.state = ClusterState { timeline: timeline + 1, revision: 1 },
-            1 => {
+        let TimelineAndRevision { timeline, revision } = self.timeline_and_revision;
+        match Incident::draw(&mut self.random) {
+            Incident::RestartEmpty => {
+                self.timeline_and_revision =
+                    TimelineAndRevision { timeline: timeline + 1, revision: 1 };
+            }
+            Incident::RestoreOlderBackup => {
                 let restored_revision = self.random.i64(revision / 2..=revision);
-                self.state = ClusterState { timeline: timeline + 1, revision: restored_revision };
+                self.timeline_and_revision =
+                    TimelineAndRevision { timeline: timeline + 1, revision: restored_revision };
             }
-            2..5 => {
-                let writer = self.random.usize(..WRITER_COUNT);
-                self.partitioned = Some(PartitionedMember { writer, stale_state: self.state });
+            Incident::PartitionMember => {
+                let backup_host = self.random.usize(..BACKUP_HOST_COUNT);
+                self.partitioned = Some(PartitionedMember {
+                    backup_host,
+                    stale_state: self.timeline_and_revision,
+                });
             }
-            5..8 if self.has_wrong_clocks => {
+            Incident::MissetClock if self.has_wrong_clocks => {
                 let offset_days = self.random.choice([-400, -20, -2, 2, 20, 400]).unwrap();
-                let offset = offset_days * DAY + self.random.i64(-7000..7000);
-                let writer = self.random.usize(..WRITER_COUNT - 1);
-                self.clock_offsets[writer] = offset;
+                let offset = offset_days * DAY
+                    + self.random.i64(-MAX_JITTER_WITHIN_SAME_DAY..MAX_JITTER_WITHIN_SAME_DAY);
+                let backup_host =
+                    self.random.usize(..BACKUP_HOST_COUNT - HOSTS_WITH_RELIABLE_CLOCK);
+                self.clock_offsets[backup_host] = offset;
             }
-            8..70 => {
-                self.clock_offsets = [0; WRITER_COUNT];
+            Incident::RepairClocksAndNetwork => {
+                self.clock_offsets = [0; BACKUP_HOST_COUNT];
                 self.partitioned = None;
             }
-            _ => {}
+            Incident::MissetClock | Incident::Nothing => {}
         }
 
-        self.state.revision += self.random.i64(30..200);
+        self.timeline_and_revision.revision += self.random.i64(30..200);
     }
 
     fn take_nightly_backups(&mut self, day: i64) -> Vec<SimulatedBackup> {
-        let mut writers = Vec::from_iter(0..WRITER_COUNT);
-        self.random.shuffle(&mut writers);
+        let mut backup_hosts = Vec::from_iter(0..BACKUP_HOST_COUNT);
+        self.random.shuffle(&mut backup_hosts);
 
         let mut backups = Vec::new();
         let mut true_time = FIRST_DAY + day * DAY + BACKUP_TIME_OF_DAY;
-        for writer in writers {
+        for backup_host in backup_hosts {
             true_time += self.random.i64(1..100);
             let lag = self.random.i64(0..10);
-            let lagging_state = ClusterState { revision: self.state.revision - lag, ..self.state };
-            let partitioned = self.partitioned.filter(|member| member.writer == writer);
+            let lagging_state = TimelineAndRevision {
+                revision: self.timeline_and_revision.revision - lag,
+                ..self.timeline_and_revision
+            };
+            let partitioned = self.partitioned.filter(|member| member.backup_host == backup_host);
 
             backups.push(SimulatedBackup {
                 true_time,
-                writer_time: true_time + self.clock_offsets[writer],
-                state: partitioned.map_or(lagging_state, |member| member.stale_state),
+                writer_time: true_time + self.clock_offsets[backup_host],
+                timeline_and_revision: partitioned
+                    .map_or(lagging_state, |member| member.stale_state),
                 is_from_partitioned_member: partitioned.is_some(),
-                has_node_files: self.saves_node_files && self.random.bool(),
-                was_reported: false,
+                has_certs_and_config: self.saves_certs_and_config && self.random.bool(),
+                was_named_in_prune_warning: false,
             });
         }
         backups
@@ -128,26 +174,32 @@ impl SimulatedCluster {
 struct SimulatedDirectory {
     ever_written: Vec<SimulatedBackup>,
     retained: Vec<SimulatedBackup>,
-    best_healthy_state: Option<ClusterState>,
+    newest_backed_up_data: Option<TimelineAndRevision>,
     /// The states with which a timeline has visibly ended.
-    timeline_ends: Vec<ClusterState>,
-    faults: BTreeSet<&'static str>,
+    last_states_before_revision_drops: Vec<TimelineAndRevision>,
+    violations: BTreeSet<Violation>,
 }
 
 impl SimulatedDirectory {
-    fn save_and_prune(&mut self, new_backup: SimulatedBackup, policy: &Policy, planner: Planner) {
+    fn save_and_prune(
+        &mut self,
+        new_backup: SimulatedBackup,
+        policy: &Policy,
+        planner: RetentionPlanner,
+    ) {
         self.ever_written.push(new_backup);
         self.retained.push(new_backup);
-        self.retained
-            .shared_sort_by_key(|backup| Reverse((backup.writer_time, backup.state.revision)));
+        self.retained.shared_sort_by_key(|backup| {
+            Reverse((backup.writer_time, backup.timeline_and_revision.revision))
+        });
 
         let candidates = Vec::from_iter(self.retained.iter().map(|backup| RetentionCandidate {
             time: Time::from_seconds(backup.writer_time),
             stored_at: Time::from_seconds(backup.true_time),
-            revision: Some(backup.state.revision),
+            revision: Some(backup.timeline_and_revision.revision),
             member: None,
             exclusion_reason: backup.is_from_partitioned_member.then_some("no leader"),
-            has_node_files: backup.has_node_files,
+            has_node_files: backup.has_certs_and_config,
             is_new: backup.true_time == new_backup.true_time,
         }));
         let plan = planner(&candidates, policy, Time::from_seconds(new_backup.writer_time));
@@ -160,7 +212,8 @@ impl SimulatedDirectory {
                 .revision_drops
                 .iter()
                 .any(|&(before, after)| before == position || after == position);
-            backup.was_reported |= is_excluded || is_dated_in_future || is_at_revision_drop;
+            backup.was_named_in_prune_warning |=
+                is_excluded || is_dated_in_future || is_at_revision_drop;
         }
 
         let mut keep_reasons = plan.keep_reasons.iter();
@@ -169,122 +222,156 @@ impl SimulatedDirectory {
 
     /// A lower revision with an earlier date proves nothing: it may be an old backup that somebody
     /// has copied back.
-    fn track_timeline_end(&mut self, new_backup: SimulatedBackup) {
-        if new_backup.is_from_partitioned_member || self.best_healthy_state > Some(new_backup.state)
+    fn record_revision_drop(&mut self, new_backup: SimulatedBackup) {
+        if new_backup.is_from_partitioned_member
+            || self.newest_backed_up_data > Some(new_backup.timeline_and_revision)
         {
             return;
         }
 
-        let Some(previous_best) = self.best_healthy_state.replace(new_backup.state) else { return };
-        let is_backdated = new_backup.writer_time < new_backup.true_time;
-        if new_backup.state.revision < previous_best.revision && !is_backdated {
-            self.timeline_ends.push(previous_best);
+        let Some(previous_newest) =
+            self.newest_backed_up_data.replace(new_backup.timeline_and_revision)
+        else {
+            return;
+        };
+        let looks_like_old_backup_copied_back = new_backup.writer_time < new_backup.true_time;
+        if new_backup.timeline_and_revision.revision < previous_newest.revision
+            && !looks_like_old_backup_copied_back
+        {
+            self.last_states_before_revision_drops.push(previous_newest);
         }
     }
 
     fn check_for_losses(&mut self, today: i64) {
         for (days_per_period, kept_periods) in [(1, KEPT_DAYS), (7, KEPT_WEEKS)] {
             for period in (0..=today / days_per_period).rev().take(kept_periods) {
-                self.check_best_of_period_is_retained(period * days_per_period, days_per_period);
+                self.check_newest_data_of_period_is_retained(
+                    period * days_per_period,
+                    days_per_period,
+                );
             }
         }
 
-        let is_retained_and_reported = |state: &ClusterState| {
+        let is_retained_and_reported = |timeline_and_revision: &TimelineAndRevision| {
             self.retained.iter().any(|backup| {
-                backup.state == *state && !backup.is_from_partitioned_member && backup.was_reported
+                backup.timeline_and_revision == *timeline_and_revision
+                    && !backup.is_from_partitioned_member
+                    && backup.was_named_in_prune_warning
             })
         };
-        if !self.timeline_ends.iter().all(is_retained_and_reported) {
-            self.faults.insert("lost or did not name an end");
+        if !self.last_states_before_revision_drops.iter().all(is_retained_and_reported) {
+            self.violations.insert(Violation::LastBackupOfTimelineLostOrUnflagged);
         }
     }
 
-    fn check_best_of_period_is_retained(&mut self, start_day: i64, day_count: i64) {
+    fn check_newest_data_of_period_is_retained(&mut self, start_day: i64, day_count: i64) {
         let start_time = FIRST_DAY + start_day * DAY;
         let period = start_time..start_time + day_count * DAY;
         let correctly_dated = self
             .ever_written
             .iter()
-            .skip(WRITER_COUNT * start_day as usize)
-            .take(WRITER_COUNT * day_count as usize)
+            .skip(BACKUP_HOST_COUNT * start_day as usize)
+            .take(BACKUP_HOST_COUNT * day_count as usize)
             .filter(|backup| backup.writer_time == backup.true_time);
 
-        for (needs_node_files, fault) in [(false, "lost the best"), (true, "lost a pair")] {
+        for (needs_certs_and_config, violation) in [
+            (false, Violation::LostNewestDataOfPeriod),
+            (true, Violation::LostNewestWithCertsAndConfig),
+        ] {
             let qualifies = |backup: &&SimulatedBackup| {
                 period.contains(&backup.writer_time)
                     && !backup.is_from_partitioned_member
-                    && (backup.has_node_files || !needs_node_files)
+                    && (backup.has_certs_and_config || !needs_certs_and_config)
             };
-            let best_written =
-                correctly_dated.clone().filter(qualifies).map(|backup| backup.state).max();
-            let best_retained =
-                self.retained.iter().filter(qualifies).map(|backup| backup.state).max();
-            if best_retained < best_written {
-                self.faults.insert(fault);
+            let newest_written = correctly_dated
+                .clone()
+                .filter(qualifies)
+                .map(|backup| backup.timeline_and_revision)
+                .max();
+            let newest_retained = self
+                .retained
+                .iter()
+                .filter(qualifies)
+                .map(|backup| backup.timeline_and_revision)
+                .max();
+            if newest_retained < newest_written {
+                self.violations.insert(violation);
             }
         }
     }
 
-    fn check_for_silent_growth(&mut self, today: i64) {
-        let three_days_ago = FIRST_DAY + (today - 3) * DAY;
+    fn check_excess_backups_are_warned_of(&mut self, today: i64) {
+        let start_of_keep_all_window = FIRST_DAY + (today - 3) * DAY;
         let old_unreported_count = self
             .retained
             .iter()
-            .filter(|backup| !backup.was_reported && backup.true_time < three_days_ago)
+            .filter(|backup| {
+                !backup.was_named_in_prune_warning && backup.true_time < start_of_keep_all_window
+            })
             .count();
 
-        // Three more days and three more weeks, the oldest backup, and perhaps one with node files
-        // beside each.
-        let has_node_files = self.retained.iter().any(|backup| backup.has_node_files);
-        let max_kept_by_policy = if has_node_files { 14 } else { 7 };
+        let older_daily_backups = 3;
+        let older_weekly_backups = 3;
+        let oldest_backup = 1;
+        let older_periods = older_daily_backups + older_weekly_backups + oldest_backup;
+        let may_keep_second_backup_for_certs =
+            self.retained.iter().any(|backup| backup.has_certs_and_config);
+        let backups_per_period = if may_keep_second_backup_for_certs { 2 } else { 1 };
+        let max_kept_by_policy = older_periods * backups_per_period;
         if old_unreported_count > max_kept_by_policy {
-            self.faults.insert("grew in silence");
+            self.violations.insert(Violation::KeptTooManyWithoutWarning);
         }
     }
 
     fn check_for_false_alarms(&mut self) {
-        const REPORTS_PER_REVISION_DROP: usize = 2;
+        const BACKUPS_ADJACENT_TO_REVISION_DROP: usize = 2;
 
-        let ended_timelines = self.best_healthy_state.map_or(0, |state| state.timeline);
+        let ended_timelines = self.newest_backed_up_data.map_or(0, |newest| newest.timeline);
         let reported_count = self
             .retained
             .iter()
-            .filter(|backup| backup.was_reported && !backup.is_from_partitioned_member)
+            .filter(|backup| {
+                backup.was_named_in_prune_warning && !backup.is_from_partitioned_member
+            })
             .count();
-        if reported_count > REPORTS_PER_REVISION_DROP * ended_timelines {
-            self.faults.insert("raised a false alarm");
+        if reported_count > BACKUPS_ADJACENT_TO_REVISION_DROP * ended_timelines {
+            self.violations.insert(Violation::FalseAlarm);
         }
     }
 }
 
-fn faults_in_simulated_year(seed: u64, planner: Planner) -> BTreeSet<&'static str> {
-    let within = if seed % 2 == 1 { "3d" } else { "0d" }.parse().unwrap();
-    let policy =
-        Policy { daily: KEPT_DAYS as u64, weekly: KEPT_WEEKS as u64, within, ..Policy::default() };
+fn violations_in_year_of_pruning(seed: u64, planner: RetentionPlanner) -> BTreeSet<Violation> {
+    let keep_all_younger_than = if seed % 2 == 1 { "3d" } else { "0d" }.parse().unwrap();
+    let policy = Policy {
+        daily: KEPT_DAYS as u64,
+        weekly: KEPT_WEEKS as u64,
+        within: keep_all_younger_than,
+        ..Policy::default()
+    };
     let mut cluster = SimulatedCluster::new(seed);
     let mut directory = SimulatedDirectory::default();
 
     for day in 0..365 {
         cluster.run_one_day_with_random_incident();
         for backup in cluster.take_nightly_backups(day) {
-            directory.track_timeline_end(backup);
+            directory.record_revision_drop(backup);
             directory.save_and_prune(backup, &policy, planner);
         }
 
         directory.check_for_losses(day);
-        directory.check_for_silent_growth(day);
+        directory.check_excess_backups_are_warned_of(day);
         if !cluster.has_wrong_clocks {
             directory.check_for_false_alarms();
         }
     }
-    directory.faults
+    directory.violations
 }
 
-fn seeds_by_fault(year_count: u64, planner: Planner) -> BTreeMap<&'static str, Vec<u64>> {
+fn seeds_by_violation(year_count: u64, planner: RetentionPlanner) -> BTreeMap<Violation, Vec<u64>> {
     let mut seeds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for seed in 0..year_count {
-        for fault in faults_in_simulated_year(seed, planner) {
-            seeds.entry(fault).or_default().push(seed);
+        for violation in violations_in_year_of_pruning(seed, planner) {
+            seeds.entry(violation).or_default().push(seed);
         }
     }
     seeds
@@ -295,10 +382,10 @@ fn seeds_by_fault(year_count: u64, planner: Planner) -> BTreeMap<&'static str, V
 fn seeded_years_keep_the_best_of_each_period_and_name_all_growth() {
     let years = std::env::var("ETCDSNAP_YEARS")
         .map_or(crate::sweep::sample_or(4, 40), |text| text.parse().unwrap());
-    assert_eq!(seeds_by_fault(years, RetentionPlan::new), BTreeMap::new());
+    assert_eq!(seeds_by_violation(years, RetentionPlan::new), BTreeMap::new());
 
     // In this year, a wrong clock dates a backup just before three runs that overlap.
-    assert_eq!(faults_in_simulated_year(137, RetentionPlan::new), BTreeSet::new());
+    assert_eq!(violations_in_year_of_pruning(137, RetentionPlan::new), BTreeSet::new());
 }
 
 /// The plan of release 35720b8.
@@ -318,12 +405,18 @@ fn plan_by_times(backups: &[RetentionCandidate], policy: &Policy, now: Time) -> 
 #[test]
 fn the_judge_finds_the_faults_of_a_plan_that_goes_by_times() {
     let year_count = 20;
-    let faults = seeds_by_fault(year_count, plan_by_times);
-    for fault in ["lost the best", "lost a pair", "lost or did not name an end"] {
-        assert!(faults.contains_key(fault), "{faults:?}");
+    let violations = seeds_by_violation(year_count, plan_by_times);
+    for violation in [
+        Violation::LostNewestDataOfPeriod,
+        Violation::LostNewestWithCertsAndConfig,
+        Violation::LastBackupOfTimelineLostOrUnflagged,
+    ] {
+        assert!(violations.contains_key(&violation), "{violations:?}");
     }
 
-    let keep_too_many: Planner =
+    let keep_too_many: RetentionPlanner =
         |backups, policy, now| RetentionPlan::new(backups, &Policy { daily: 30, ..*policy }, now);
-    assert!(seeds_by_fault(1, keep_too_many).contains_key("grew in silence"));
+    assert!(
+        seeds_by_violation(1, keep_too_many).contains_key(&Violation::KeptTooManyWithoutWarning)
+    );
 }

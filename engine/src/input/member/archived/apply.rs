@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use super::{
-    ArchivePosition, Moment, ReplayGoal,
+    ArchivePosition, ReplayGoal,
     position::{TimeWindow, TimedRevisions},
 };
 use crate::{
@@ -48,7 +48,7 @@ impl ReplayStart {
     }
 
     /// The time of the base, which need not be that in its name.
-    pub(super) fn corrected_time(&self) -> Time {
+    pub(super) fn clock_corrected_time(&self) -> Time {
         self.clocks.corrected_upper_bound(&self.run, self.base.index, self.base.time)
     }
 
@@ -70,19 +70,23 @@ impl ReplayStart {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Opened, ArchivePosition), Error> {
-        let (mut db_file, identity) = self.open_base(options, progress)?;
+        let (mut db_file, member_and_cluster_id) = self.open_base(options, progress)?;
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         progress.begin("keys", db.bytes_in_file());
-        let release_until_first_block = Line::V3_4;
-        let mut state = State::load(&Store::new(db), release_until_first_block, progress)
+        let placeholder_etcd_release = Line::V3_4;
+        let mut state = State::load(&Store::new(db), placeholder_etcd_release, progress)
             .map_err(|error| self.replay_error(error))?;
 
         let replayer = EntryReplayer {
             start: self,
             goal,
-            position: self.position_at_base(goal, identity, state.keys().compact_revision()),
+            position: self.position_at_base(
+                goal,
+                member_and_cluster_id,
+                state.keys().compact_revision(),
+            ),
             revision_times: Vec::new(),
-            last_clock_reading: Time::from_seconds(0),
+            last_archiver_clock_reading: Time::from_seconds(0),
         };
         let position = replayer.replay_to_goal(&mut state, options, progress)?;
 
@@ -99,15 +103,16 @@ impl ReplayStart {
     fn position_at_base(
         &self,
         goal: ReplayGoal,
-        identity: Option<RaftIdentity>,
+        member_and_cluster_id: Option<RaftIdentity>,
         base_compact_revision: i64,
     ) -> ArchivePosition {
         let BaseSnapshot { index, revision, .. } = self.base;
-        let run_started = self.clocks.corrected_lower_bound(&self.run, index, self.run.started);
+        let archiver_start_time =
+            self.clocks.corrected_lower_bound(&self.run, index, self.run.started);
 
         ArchivePosition {
             moment: goal.moment,
-            identity,
+            identity: member_and_cluster_id,
             index,
             revision,
             highest_revision: revision,
@@ -117,7 +122,7 @@ impl ReplayStart {
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
-            complete_until: run_started.min(self.corrected_time()),
+            has_all_writes_before: archiver_start_time.min(self.clock_corrected_time()),
             damage: None,
             backwards_clock_warning: None,
             runs: Arc::from([self.run.clone()]),
@@ -178,17 +183,17 @@ impl ReplayStart {
             return Err(damage_error());
         }
 
-        let identity = identity_in_metadata(&opened);
+        let member_and_cluster_id = identity_in_metadata(&opened);
         let has_expected_revision = opened.known_current_revision() == Some(self.base.revision);
         let has_expected_cluster =
-            identity.is_none_or(|identity| identity.cluster == self.run.cluster);
+            member_and_cluster_id.is_none_or(|ids| ids.cluster == self.run.cluster);
         if !has_expected_revision || !has_expected_cluster {
             return Err(damage_error());
         }
 
         let db_file = verify_and_strip_checksum(&path, opened.source, opened.unpacked.as_ref())
             .map_err(classify_error)?;
-        Ok((db_file, identity))
+        Ok((db_file, member_and_cluster_id))
     }
 
     pub fn replay_error(&self, error: impl Into<replay::Error>) -> Error {
@@ -217,7 +222,7 @@ struct EntryReplayer<'s> {
     position: ArchivePosition,
     revision_times: Vec<TimedRevisions>,
     /// Of the archiver's clock, without corrections.
-    last_clock_reading: Time,
+    last_archiver_clock_reading: Time,
 }
 
 impl EntryReplayer<'_> {
@@ -237,8 +242,8 @@ impl EntryReplayer<'_> {
 
         while !self.goal.is_reached(&self.position) {
             progress.go_on()?;
-            let block = match archived_wal.next_block() {
-                Ok(Some(block)) => block,
+            let entry_batch = match archived_wal.next_block() {
+                Ok(Some(entry_batch)) => entry_batch,
                 Ok(None) => break,
                 Err(ArchivedLogError::ReadFailed(path, error)) => {
                     return Err(Error::from_archive_error(&path, error));
@@ -248,7 +253,7 @@ impl EntryReplayer<'_> {
                     break;
                 }
             };
-            if self.apply_block(state, &block)?.is_break() {
+            if self.apply_block(state, &entry_batch)?.is_break() {
                 break;
             }
         }
@@ -258,53 +263,53 @@ impl EntryReplayer<'_> {
     fn apply_block(
         &mut self,
         state: &mut State<'_>,
-        block: &EntryBlock,
+        entry_batch: &EntryBlock,
     ) -> Result<ControlFlow<()>, Error> {
         let ReplayStart { run, clocks, .. } = self.start;
-        let etcd_release = block.line;
+        let etcd_release = entry_batch.line;
         state.restart_as(etcd_release);
 
         let index_before_block = self.position.index;
-        for entry in block.entries().filter(|entry| entry.index > index_before_block) {
+        for entry in entry_batch.entries().filter(|entry| entry.index > index_before_block) {
             let (earliest, latest) = entry.commit_time_bounds;
             if self.has_clock_run_backwards(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
-                let needs_reliable_times = matches!(self.goal.moment, Some(Moment::Before(_)));
-                if needs_reliable_times {
+                if self.goal.forbids_writes_after_time() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
-            self.last_clock_reading = latest;
+            self.last_archiver_clock_reading = latest;
 
-            let corrected_time = TimeWindow {
+            let clock_corrected_time = TimeWindow {
                 earliest: clocks.corrected_lower_bound(run, entry.index, earliest),
                 latest: clocks.corrected_upper_bound(run, entry.index, latest),
             };
-            self.position.complete_until = corrected_time.earliest;
-            self.position.next_entry_time = Some(corrected_time);
+            self.position.has_all_writes_before = clock_corrected_time.earliest;
+            self.position.next_entry_time = Some(clock_corrected_time);
             if self.goal.is_reached(&self.position) {
                 return Ok(ControlFlow::Break(()));
             }
 
-            self.apply_entry(state, &entry, corrected_time)?;
+            self.apply_entry(state, &entry, clock_corrected_time)?;
         }
 
-        let block_complete_until = block.complete_until;
-        self.last_clock_reading = self.last_clock_reading.max(block_complete_until);
-        self.position.complete_until =
+        let block_complete_until = entry_batch.complete_until;
+        self.last_archiver_clock_reading =
+            self.last_archiver_clock_reading.max(block_complete_until);
+        self.position.has_all_writes_before =
             clocks.corrected_lower_bound(run, self.position.index, block_complete_until);
         Ok(ControlFlow::Continue(()))
     }
 
     /// A known step of the clock does not count.
     fn has_clock_run_backwards(&self, reading: Time) -> bool {
-        let backward_jump = self.last_clock_reading.since(reading);
+        let backward_jump = self.last_archiver_clock_reading.since(reading);
         backward_jump > MIN_CLOCK_JUMP
             && !self.start.clocks.has_backward_jump_after(&self.start.run, self.position.index)
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {
-        let previous_reading = self.last_clock_reading;
+        let previous_reading = self.last_archiver_clock_reading;
         if self.position.backwards_clock_warning.is_none() {
             self.position.backwards_clock_warning = Some(format!(
                 "the archiver's clock ran backwards from {previous_reading} to {reading} before entry {entry_index}, so later timestamps may be wrong"

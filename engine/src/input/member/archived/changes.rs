@@ -49,16 +49,16 @@ impl WantedChanges {
 
     pub(super) fn begin_after_base(&self, start: &ReplayStart) -> bool {
         start.base.revision < self.first_revision
-            || self.since.is_some_and(|since| start.corrected_time() < since)
+            || self.since.is_some_and(|since| start.clock_corrected_time() < since)
     }
 }
 
 /// What the joined changes of an archive were made of.
 #[derive(Clone, Debug)]
-pub(crate) struct JoinedHistory {
+pub(crate) struct MergedKeyHistory {
     /// Revision of the first base that was read.
     pub base_revision: i64,
-    pub(super) base_time: Time,
+    pub(super) base_received_at: Time,
     /// The last state with all its keys, if the changes are only those of some.
     #[cfg_attr(
         not(feature = "kube"),
@@ -68,20 +68,22 @@ pub(crate) struct JoinedHistory {
 }
 
 // `Clock` contains this, and is released with both traits. It never reads `newest`.
-impl std::panic::UnwindSafe for JoinedHistory {}
-impl std::panic::RefUnwindSafe for JoinedHistory {}
+impl std::panic::UnwindSafe for MergedKeyHistory {}
+impl std::panic::RefUnwindSafe for MergedKeyHistory {}
 
 impl ArchivePosition {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
     /// base is.
     pub fn last_revision_before(&self, time: Time) -> Option<i64> {
         let history = self.joined_history.as_ref()?;
-        if history.base_time >= time {
+        if history.base_received_at >= time {
             return None;
         }
 
         let mut last_revision = history.base_revision;
-        let mut previous_time = history.base_time.minus(MAX_SNAPSHOT_TRANSFER_TIME);
+        let earliest_time_base_was_taken =
+            history.base_received_at.minus(MAX_SNAPSHOT_TRANSFER_TIME);
+        let mut previous_time = earliest_time_base_was_taken;
         for TimedRevisions { revisions, written } in self.revision_times.iter() {
             // A time that runs backwards shows nothing.
             let has_clock_run_backwards = previous_time.since(written.latest) > MIN_CLOCK_JUMP;
@@ -97,6 +99,7 @@ impl ArchivePosition {
     /// The time at which the archive ends, if that is before `time`.
     pub fn end_before(&self, time: Time) -> Option<Time> {
         let is_at_end_of_archive = self.next_entry_time.is_none();
-        (is_at_end_of_archive && self.complete_until < time).then_some(self.complete_until)
+        (is_at_end_of_archive && self.has_all_writes_before < time)
+            .then_some(self.has_all_writes_before)
     }
 }

@@ -22,8 +22,8 @@ pub(super) struct ReplayedBase {
 
 pub(super) struct BaseChooser<'c> {
     pub path: &'c Path,
-    pub runs: &'c [ArchiveRun],
-    pub clocks: Arc<ClockCorrections>,
+    pub archiver_runs: &'c [ArchiveRun],
+    pub clock_corrections: Arc<ClockCorrections>,
     pub goal: ReplayGoal,
     pub options: &'c Options,
     pub progress: &'c dyn Progress,
@@ -36,14 +36,14 @@ impl BaseChooser<'_> {
     ) -> Result<ReplayedBase, Error> {
         let mut first_base_after_goal: Option<ReplayStart> = None;
 
-        for run in self.runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
+        for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut damage = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
-                start.clocks = Arc::clone(&self.clocks);
-                if !self
-                    .goal
-                    .can_start_from(&BaseSnapshot { time: start.corrected_time(), ..start.base })
-                {
+                start.clocks = Arc::clone(&self.clock_corrections);
+                if !self.goal.can_start_from(&BaseSnapshot {
+                    time: start.clock_corrected_time(),
+                    ..start.base
+                }) {
                     first_base_after_goal = Some(start);
                     continue;
                 }
@@ -55,7 +55,7 @@ impl BaseChooser<'_> {
                 let can_use_earlier_base = !did_earlier_entries_diverge;
                 match self.replay_from(start) {
                     Ok(replayed) => {
-                        return self.accept_or_fall_back(
+                        return self.use_later_base_if_goal_missed(
                             replayed,
                             first_base_after_goal.as_ref(),
                             remarks,
@@ -87,7 +87,7 @@ impl BaseChooser<'_> {
     }
 
     fn is_in_newest_timeline(&self, run: &ArchiveRun) -> bool {
-        let newest_timeline = self.runs.last().map(|newest_run| newest_run.history_number);
+        let newest_timeline = self.archiver_runs.last().map(|newest_run| newest_run.history_number);
         newest_timeline == Some(run.history_number)
     }
 
@@ -96,7 +96,7 @@ impl BaseChooser<'_> {
         Ok(ReplayedBase { start, opened, position })
     }
 
-    fn accept_or_fall_back(
+    fn use_later_base_if_goal_missed(
         &self,
         replayed: ReplayedBase,
         first_base_after_goal: Option<&ReplayStart>,
@@ -177,7 +177,8 @@ impl BaseChooser<'_> {
     }
 
     fn earlier_timelines_hint(&self) -> &'static str {
-        let has_several_timelines = !self.runs.iter().all(|run| self.is_in_newest_timeline(run));
+        let has_several_timelines =
+            !self.archiver_runs.iter().all(|run| self.is_in_newest_timeline(run));
         if self.goal.is_revision_or_index() && has_several_timelines {
             " in its newest timeline; to read an earlier timeline, specify a time or an archiver run directory"
         } else {
@@ -186,6 +187,6 @@ impl BaseChooser<'_> {
     }
 
     fn unavailable_error(&self, why: String) -> Error {
-        Error::NoMoment { path: self.path.to_owned(), why }
+        Error::point_in_time_unavailable(self.path, why)
     }
 }

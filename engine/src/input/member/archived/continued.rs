@@ -25,7 +25,7 @@ impl<'o> WalDecision<'o> {
     pub fn decide(
         replayed: &mut ReplayedBase,
         goal: ReplayGoal,
-        runs: &[ArchiveRun],
+        archiver_runs: &[ArchiveRun],
         options: &'o Options,
     ) -> Result<Self, Error> {
         let ReplayedBase { start, position, .. } = replayed;
@@ -39,8 +39,9 @@ impl<'o> WalDecision<'o> {
         }
 
         // The WAL of a later timeline repeats the indexes of this one.
-        let has_later_timeline =
-            runs.last().is_some_and(|newest| newest.history_number != start.run.history_number);
+        let has_later_timeline = archiver_runs
+            .last()
+            .is_some_and(|newest| newest.history_number != start.run.history_number);
         if has_later_timeline {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
@@ -54,10 +55,10 @@ impl<'o> WalDecision<'o> {
         position.time_is_in_wal = may_have_later_entries;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
-        Ok(match goal.moment {
-            Some(Moment::Before(_)) if may_have_later_entries => Self::CannotSelectByTime(wal_dir),
-            _ => Self::Apply(wal_dir),
-        })
+        if goal.forbids_writes_after_time() && may_have_later_entries {
+            return Ok(Self::CannotSelectByTime(wal_dir));
+        }
+        Ok(Self::Apply(wal_dir))
     }
 
     pub fn execute(
@@ -120,7 +121,7 @@ fn downgrade_loss_to_warning(opened: &mut Opened) {
 
 /// Whether the WAL has led as far as the caller wants, or as the names of the WAL chunks go.
 fn does_wal_cover_lost_chunks(opened: &Opened, options: &Options) -> Result<bool, Error> {
-    let Some(wal_replay) = opened.report() else { return Ok(false) };
+    let Some(wal_replay) = opened.wal_replay() else { return Ok(false) };
     let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
 
     let archive_error = |error| Error::from_archive_error(&newest_run.path, error);

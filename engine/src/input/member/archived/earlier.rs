@@ -29,14 +29,15 @@ impl TimelineComparison {
 
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedBase,
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
     let selected_timeline = selected.start.run.history_number;
 
     let mut findings = Vec::new();
-    for timeline_runs in runs.chunk_by(|run, next| run.history_number == next.history_number).rev()
+    for timeline_runs in
+        archiver_runs.chunk_by(|run, next| run.history_number == next.history_number).rev()
     {
         let Some(last_run) = timeline_runs.last() else { continue };
         let timeline = last_run.history_number;
@@ -98,10 +99,11 @@ fn compare_end_of_timeline(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<TimelineComparison, Error> {
-    let (final_state, position) = last_base.replay(ReplayGoal::END_OF_RUN, options, progress)?;
+    let (final_state, position) =
+        last_base.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
     let keys = count_missing_keys(&final_state, selected, progress)
         .map_err(|error| last_base.replay_error(error))?;
-    final_state.check()?;
+    final_state.check_files_unchanged()?;
 
     let is_damaged = position.damage.is_some();
     let description = format!(
@@ -109,7 +111,7 @@ fn compare_end_of_timeline(
         if is_damaged { "is damaged after" } else { "ends at" },
         position.revision,
         counted(keys.total, "key", "keys"),
-        position.complete_until,
+        position.has_all_writes_before,
         keys.missing
     );
     Ok(TimelineComparison {

@@ -16,14 +16,14 @@ pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
     goal: ReplayGoal,
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 
     if let Some(damage) = &position.damage {
         let message = format!(
             "{damage}; the data ends at entry {} and includes every write before {}",
-            position.index, position.complete_until
+            position.index, position.has_all_writes_before
         );
         findings.push(Finding::damage(Code::ArchiveLost, Place::File, message));
     } else if let Some(message) = &position.backwards_clock_warning
@@ -31,7 +31,7 @@ pub(super) fn describe_replay(
     {
         findings.push(warning(Code::ArchiveClock, message.clone()));
     } else if goal.index.is_none() {
-        let is_newest_run = runs.last() == Some(&start.run);
+        let is_newest_run = archiver_runs.last() == Some(&start.run);
         let gap = describe_gap_to_goal(position, goal, is_newest_run);
         findings.extend(gap.map(|message| warning(Code::ArchiveGap, message)));
     }
@@ -58,11 +58,11 @@ fn describe_gap_to_goal(
     goal: ReplayGoal,
     is_newest_run: bool,
 ) -> Option<String> {
-    let complete_until = position.complete_until;
+    let has_all_writes_before = position.has_all_writes_before;
     let wants_newest_data = goal.moment.is_none();
     if wants_newest_data && !is_newest_run {
         return Some(format!(
-            "the newest archiver run has no base snapshot, so changes made after {complete_until} may be missing"
+            "the newest archiver run has no base snapshot, so changes made after {has_all_writes_before} may be missing"
         ));
     }
 
@@ -77,7 +77,7 @@ fn describe_gap_to_goal(
         ));
     }
 
-    if requested_time.since(complete_until) <= TIME_TOLERANCE {
+    if requested_time.since(has_all_writes_before) <= TIME_TOLERANCE {
         return None;
     }
     Some(match position.next_entry_time {
@@ -86,11 +86,13 @@ fn describe_gap_to_goal(
             describe_window(next_entry)
         ),
         None if is_newest_run => {
-            format!("the continuous archive ends at {complete_until}, before {requested_time}")
+            format!(
+                "the continuous archive ends at {has_all_writes_before}, before {requested_time}"
+            )
         }
         None => format!(
             "the continuous archive is missing any changes that were written {}",
-            describe_window(TimeWindow { earliest: complete_until, latest: requested_time })
+            describe_window(TimeWindow { earliest: has_all_writes_before, latest: requested_time })
         ),
     })
 }

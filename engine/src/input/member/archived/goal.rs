@@ -24,13 +24,17 @@ pub(crate) struct ReplayGoal {
 }
 
 impl ReplayGoal {
-    pub(super) const END_OF_RUN: Self = Self { index: None, moment: None };
+    pub(super) const LAST_ARCHIVED_ENTRY: Self = Self { index: None, moment: None };
 
     pub(super) fn time(&self) -> Option<Time> {
         match self.moment? {
             Moment::At(time) | Moment::Before(time) => Some(time),
             Moment::Revision(_) => None,
         }
+    }
+
+    pub(super) fn forbids_writes_after_time(&self) -> bool {
+        matches!(self.moment, Some(Moment::Before(_)))
     }
 
     /// Each timeline has its own revisions and raft indexes.
@@ -47,8 +51,11 @@ impl ReplayGoal {
         }
 
         match self.moment {
-            // A base at this revision may have later leases, users and compactions.
-            Some(Moment::Revision(wanted_revision)) => base.revision < wanted_revision,
+            Some(Moment::Revision(wanted_revision)) => {
+                // Like compactions, these change the db without raising its revision.
+                let may_have_later_leases_or_users = base.revision >= wanted_revision;
+                !may_have_later_leases_or_users
+            }
             Some(Moment::At(time) | Moment::Before(time)) => base.time <= time,
             None => true,
         }
@@ -61,11 +68,15 @@ impl ReplayGoal {
 
         match self.moment {
             Some(Moment::Revision(revision)) => position.revision >= revision,
-            Some(Moment::At(time)) => position.complete_until > time,
-            Some(Moment::Before(time)) => {
-                let may_next_entry_be_too_late =
-                    position.next_entry_time.is_some_and(|next| next.latest > time);
-                position.complete_until >= time || may_next_entry_be_too_late
+            Some(Moment::At(include_all_writes_until)) => {
+                position.has_all_writes_before > include_all_writes_until
+            }
+            Some(Moment::Before(exclude_all_writes_after)) => {
+                let may_next_entry_be_too_late = position
+                    .next_entry_time
+                    .is_some_and(|next| next.latest > exclude_all_writes_after);
+                position.has_all_writes_before >= exclude_all_writes_after
+                    || may_next_entry_be_too_late
             }
             None => false,
         }

@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::{
     ArchivePosition, ReplayGoal, ReplayStart, WantedChanges,
-    changes::{JoinedHistory, KeyFilter},
+    changes::{KeyFilter, MergedKeyHistory},
     choose::ReplayedBase,
     findings::warning,
     position::TimedRevisions,
@@ -32,9 +32,9 @@ use crate::{
 type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 
 /// Gives the `newest` state the `changes`, from the nearest base before them.
-pub(super) fn join_history(
+pub(super) fn merge_key_history_of_bases(
     newest: ReplayedBase,
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
     changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
@@ -42,13 +42,13 @@ pub(super) fn join_history(
 ) -> Result<ReplayedBase, Error> {
     let ReplayedBase { start: last_start, opened, mut position } = newest;
     let newest_state = Arc::new(opened);
-    let NeededBases { starts, begins_before_changes } =
-        find_needed_bases(&last_start, runs, changes, options)?;
+    let NeededBases { starts, has_base_before_wanted_changes } =
+        find_needed_bases(&last_start, archiver_runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
     let has_earlier_timeline =
-        runs.iter().any(|run| run.history_number < last_start.run.history_number);
-    let covers_requested_period = begins_before_changes && changes.since.is_some();
+        archiver_runs.iter().any(|run| run.history_number < last_start.run.history_number);
+    let covers_requested_period = has_base_before_wanted_changes && changes.since.is_some();
     if has_earlier_timeline && !covers_requested_period {
         let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
@@ -61,9 +61,9 @@ pub(super) fn join_history(
 
     let key_filter =
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
-    let mut joiner = RecordJoiner::new(key_filter.as_ref(), remarks, progress);
-    if changes.keeps_time_evidence && !begins_before_changes {
-        joiner.keep_all_keys_until = first_start.base.revision;
+    let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
+    if changes.keeps_time_evidence && !has_base_before_wanted_changes {
+        history_writer.last_undated_revision_to_keep = first_start.base.revision;
     }
 
     let newest_store = Store::new(newest_state.database()?);
@@ -74,13 +74,13 @@ pub(super) fn join_history(
         let mut bucket_writer = writer.bucket(name.as_bytes(), BucketOptions::default())?;
         let put = &mut |key: &[u8], value: &[u8]| bucket_writer.put(key, value);
         if name == bucket::KEY {
-            joiner.append_from_base_to_base(&starts, options, put)?;
-            joiner.append_new_records(&last_start, &newest_state, &position, put)?;
+            history_writer.append_from_base_to_base(&starts, options, put)?;
+            history_writer.append_new_records(&last_start, &newest_state, &position, put)?;
         } else {
             copy_bucket_with_compact_revision(
                 &newest_store,
                 name,
-                joiner.first_compact_revision,
+                history_writer.compact_revision_of_oldest_base,
                 put,
             )?;
         }
@@ -88,33 +88,34 @@ pub(super) fn join_history(
 
     let first_txid = TxId(1);
     let (temp_file, _summary) = writer.finish()?.seal(first_txid)?;
-    newest_state.check()?;
-    let joined_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
+    newest_state.check_files_unchanged()?;
+    let history_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
-    position.revision_times = joiner.revision_times.into();
-    position.joined_history = Some(JoinedHistory {
+    position.revision_times = history_writer.revision_times.into();
+    position.joined_history = Some(MergedKeyHistory {
         base_revision: first_start.base.revision,
-        base_time: first_start.corrected_time(),
+        base_received_at: first_start.clock_corrected_time(),
         unfiltered_state: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
-    let opened = Opened::without_wal(newest_state.located.clone(), joined_db);
+    let opened = Opened::without_wal(newest_state.located.clone(), history_db);
     Ok(ReplayedBase { start: last_start, opened, position })
 }
 
 struct NeededBases {
     /// The oldest first.
     starts: Vec<ReplayStart>,
-    begins_before_changes: bool,
+    has_base_before_wanted_changes: bool,
 }
 
 fn find_needed_bases(
     last_start: &ReplayStart,
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
     changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.run;
-    let timeline_runs = runs.iter().filter(|run| run.history_number == last_run.history_number);
+    let timeline_runs =
+        archiver_runs.iter().filter(|run| run.history_number == last_run.history_number);
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
 
     let mut starts = Vec::new();
@@ -132,7 +133,7 @@ fn find_needed_bases(
         starts.iter().take_while(|start| changes.begin_after_base(start)).count();
     let nearest_base_before_changes = bases_before_changes.saturating_sub(1);
     starts.drain(..nearest_base_before_changes);
-    Ok(NeededBases { starts, begins_before_changes: bases_before_changes > 0 })
+    Ok(NeededBases { starts, has_base_before_wanted_changes: bases_before_changes > 0 })
 }
 
 fn copy_bucket_with_compact_revision(
@@ -158,19 +159,19 @@ fn copy_bucket_with_compact_revision(
 }
 
 /// Writes the bucket `key` from consecutive states.
-struct RecordJoiner<'j> {
+struct KeyHistoryWriter<'j> {
     key_filter: Option<&'j KeyFilter>,
     /// Up to this revision, the uncompacted records of all keys are kept.
-    keep_all_keys_until: i64,
-    last_joined_revision: i64,
+    last_undated_revision_to_keep: i64,
+    last_written_revision: i64,
     live_keys: BTreeSet<Vec<u8>>,
-    first_compact_revision: Option<i64>,
+    compact_revision_of_oldest_base: Option<i64>,
     revision_times: Vec<TimedRevisions>,
     remarks: &'j mut Vec<Finding>,
     progress: &'j dyn Progress,
 }
 
-impl<'j> RecordJoiner<'j> {
+impl<'j> KeyHistoryWriter<'j> {
     fn new(
         key_filter: Option<&'j KeyFilter>,
         remarks: &'j mut Vec<Finding>,
@@ -178,10 +179,10 @@ impl<'j> RecordJoiner<'j> {
     ) -> Self {
         Self {
             key_filter,
-            keep_all_keys_until: 0,
-            last_joined_revision: 0,
+            last_undated_revision_to_keep: 0,
+            last_written_revision: 0,
             live_keys: BTreeSet::new(),
-            first_compact_revision: None,
+            compact_revision_of_oldest_base: None,
             revision_times: Vec::new(),
             remarks,
             progress,
@@ -224,10 +225,10 @@ impl<'j> RecordJoiner<'j> {
             .compacted_to(compact_revision);
 
         let mut deleted_in_gap = BTreeSet::new();
-        let is_first_state = self.first_compact_revision.is_none();
-        let has_compaction_left_gap = compact_revision > self.last_joined_revision;
+        let is_first_state = self.compact_revision_of_oldest_base.is_none();
+        let has_compaction_left_gap = compact_revision > self.last_written_revision;
         if is_first_state {
-            self.first_compact_revision = Some(compact_revision);
+            self.compact_revision_of_oldest_base = Some(compact_revision);
         } else if has_compaction_left_gap {
             let after_gap =
                 View::at(&keyspace, Some(compact_revision), self.progress).map_err(replay_error)?;
@@ -245,16 +246,16 @@ impl<'j> RecordJoiner<'j> {
             let item = item?;
             let Record { key: RecordKey { revision, tombstone }, kv } =
                 Record::decode(&item).map_err(replay_error)?;
-            if revision.main <= self.last_joined_revision {
+            if revision.main <= self.last_written_revision {
                 continue;
             }
 
             let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
             let is_after_compaction = revision.main > compact_revision;
-            let may_help_date_revisions =
-                is_after_compaction && revision.main <= self.keep_all_keys_until;
-            let sets_db_revision = revision.main == keyspace.last_record();
-            if !is_wanted_key && !may_help_date_revisions && !sets_db_revision {
+            let may_value_have_needed_timestamp =
+                is_after_compaction && revision.main <= self.last_undated_revision_to_keep;
+            let sets_db_revision = revision.main == keyspace.revision_of_last_record();
+            if !is_wanted_key && !may_value_have_needed_timestamp && !sets_db_revision {
                 continue;
             }
 
@@ -279,15 +280,15 @@ impl<'j> RecordJoiner<'j> {
         }
         self.write_tombstones(&mut deleted_in_gap, tombstone_revision, put)?;
 
-        self.last_joined_revision = self.last_joined_revision.max(keyspace.current_revision());
+        self.last_written_revision = self.last_written_revision.max(keyspace.current_revision());
         self.revision_times.extend_from_slice(&position.revision_times);
-        state.check()
+        state.check_files_unchanged()
     }
 
     fn warn_of_gap_until(&mut self, revision: i64) {
         let message = format!(
             "the continuous archive is missing changes between revisions {} and {revision}. Deletions during that gap are shown at the end of the gap",
-            self.last_joined_revision
+            self.last_written_revision
         );
         self.remarks.push(warning(Code::ArchiveGap, message));
     }

@@ -8,7 +8,7 @@ use super::{
     continued::WalDecision,
     earlier::describe_earlier_timelines,
     findings::{describe_replay, warning},
-    history::join_history,
+    history::merge_key_history_of_bases,
 };
 use crate::{
     base::finding::{Code, Finding},
@@ -30,34 +30,48 @@ pub(in crate::input::member) fn open_point_in_time(
     let goal = ReplayGoal { index: options.to, moment: options.moment };
     let mut remarks = Vec::new();
 
-    let runs = list_archive_runs(path, &options.unpacking).map_err(archive_error)?;
-    let clocks =
-        read_clock_corrections(&runs, goal, options, &mut remarks).map_err(archive_error)?;
+    let archiver_runs = list_archive_runs(path, &options.unpacking).map_err(archive_error)?;
+    let clock_corrections = read_clock_corrections(&archiver_runs, goal, options, &mut remarks)
+        .map_err(archive_error)?;
     if options.from_wal {
         let why = "WAL chunks in a continuous archive cannot be read without a base snapshot";
-        return Err(Error::NoMoment { path: path.to_owned(), why: why.to_owned() });
+        return Err(Error::point_in_time_unavailable(path, why.to_owned()));
     }
 
-    let chooser = BaseChooser { path, runs: &runs, clocks: clocks.into(), goal, options, progress };
+    let chooser = BaseChooser {
+        path,
+        archiver_runs: &archiver_runs,
+        clock_corrections: clock_corrections.into(),
+        goal,
+        options,
+        progress,
+    };
     let mut replayed = chooser.replay_from_nearest_base(&mut remarks)?;
-    remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &runs));
-    let wal_decision = WalDecision::decide(&mut replayed, goal, &runs, options)?;
+    remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &archiver_runs));
+    let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
     if let Some(mut changes) = options.changes.clone() {
         let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
         if may_wal_txns_read_any_key {
             changes.key_filter = None;
         }
-        replayed = join_history(replayed, &runs, &changes, &mut remarks, options, progress)?;
+        replayed = merge_key_history_of_bases(
+            replayed,
+            &archiver_runs,
+            &changes,
+            &mut remarks,
+            options,
+            progress,
+        )?;
     } else {
-        remarks.extend(describe_earlier_timelines(&replayed, &runs, options, progress)?);
+        remarks.extend(describe_earlier_timelines(&replayed, &archiver_runs, options, progress)?);
     }
 
-    let highest_revision =
-        highest_revision_of_all_timelines(&replayed, &runs, options).map_err(archive_error)?;
+    let highest_revision = highest_revision_of_all_timelines(&replayed, &archiver_runs, options)
+        .map_err(archive_error)?;
     let ReplayedBase { mut opened, mut position, .. } = replayed;
     position.highest_revision = highest_revision;
-    position.runs = runs.into();
+    position.runs = archiver_runs.into();
     if position.damage.is_some() {
         let first_lost_revision = position.revision.saturating_add(1);
         opened.last_lost_revision = Some(highest_revision.max(first_lost_revision));
@@ -70,13 +84,13 @@ pub(in crate::input::member) fn open_point_in_time(
 
 /// Only a question about a time needs the steps of the archiver's clock.
 fn read_clock_corrections(
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
     goal: ReplayGoal,
     options: &Options,
     remarks: &mut Vec<Finding>,
 ) -> Result<ClockCorrections, archive::Error> {
     let clock_warning = |message| warning(Code::ArchiveClock, message);
-    let misordered_runs_message = describe_misordered_runs(runs);
+    let misordered_runs_message = describe_misordered_runs(archiver_runs);
     remarks.extend(misordered_runs_message.map(clock_warning));
 
     let changes_since = options.changes.as_ref().and_then(|changes| changes.since);
@@ -85,25 +99,34 @@ fn read_clock_corrections(
     };
 
     let lists_all_chunks = false;
-    let clocks = ClockCorrections::read(runs, lists_all_chunks, &options.unpacking)?;
+    let clock_corrections =
+        ClockCorrections::read(archiver_runs, lists_all_chunks, &options.unpacking)?;
     if changes_since.is_some() {
-        remarks.extend(clocks.describe_clock_jumps_since(requested_time).map(clock_warning));
+        remarks.extend(
+            clock_corrections.describe_clock_jumps_since(requested_time).map(clock_warning),
+        );
     } else {
-        remarks.extend(clocks.describe_clock_jumps(Some(requested_time)).map(clock_warning));
+        remarks.extend(
+            clock_corrections.describe_clock_jumps(Some(requested_time)).map(clock_warning),
+        );
     }
-    Ok(clocks)
+    Ok(clock_corrections)
 }
 
 fn highest_revision_of_all_timelines(
     replayed: &ReplayedBase,
-    runs: &[ArchiveRun],
+    archiver_runs: &[ArchiveRun],
     options: &Options,
 ) -> Result<i64, archive::Error> {
-    let is_replayed_to_end =
-        options.moment.is_none() && options.to.is_none() && replayed.position.damage.is_none();
+    let Options { moment: target_time_or_revision, to: target_index, .. } = options;
+    let is_replayed_to_end = target_time_or_revision.is_none()
+        && target_index.is_none()
+        && replayed.position.damage.is_none();
 
     let mut highest_revision = replayed.position.highest_revision;
-    for timeline_runs in runs.chunk_by(|run, next| run.history_number == next.history_number) {
+    for timeline_runs in
+        archiver_runs.chunk_by(|run, next| run.history_number == next.history_number)
+    {
         let Some(last_run) = timeline_runs.last() else { continue };
         let is_known_from_replay = is_replayed_to_end && *last_run == replayed.start.run;
         if is_known_from_replay {

@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use super::{Moment, changes::JoinedHistory};
+use super::{Moment, changes::MergedKeyHistory};
 use crate::{
     base::time::Time,
     input::{continuous::ArchiveRun, datadir::RaftIdentity},
@@ -36,14 +36,14 @@ pub(crate) struct ArchivePosition {
     /// The compaction mark of the base. The state still has all later records.
     pub base_compact_revision: i64,
     /// Set if the state has the changes of several bases.
-    pub joined_history: Option<JoinedHistory>,
+    pub joined_history: Option<MergedKeyHistory>,
     pub(super) revision_times: Arc<Vec<TimedRevisions>>,
     /// When its last entry was written, unless that is in the base.
     pub(super) last_entry_time: Option<TimeWindow>,
     /// When the next entry was written, if that was read.
     pub(super) next_entry_time: Option<TimeWindow>,
     /// No later entry was committed before this time.
-    pub(super) complete_until: Time,
+    pub(super) has_all_writes_before: Time,
     /// The damage that ended the replay before its goal.
     pub damage: Option<String>,
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.

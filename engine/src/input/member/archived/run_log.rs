@@ -7,8 +7,7 @@ use crate::{
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
     input::continuous::{ArchiveRun, block::EntryBlock, list_archived_log_files},
-    input::datadir::Located,
-    input::member::{Error, Opened, Options, origin::StateOrigin},
+    input::member::{Error, Opened, Options, origin::StateOrigin, other_wal::without_member_dir},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
 };
@@ -25,7 +24,7 @@ pub(crate) struct ArchivedWal {
 struct ArchivedEntry<'b> {
     entry: EntryRef<'b>,
     /// Of the member that wrote the entry.
-    release_line: Line,
+    writer_etcd_release: Line,
 }
 
 impl ArchivedWal {
@@ -42,9 +41,10 @@ impl ArchivedWal {
         let mut blocks = Vec::new();
         let dirs_before_first_index =
             dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
-        for dir_start_index in dir_start_indexes.iter().skip(dirs_before_first_index) {
-            for chunk in list_archived_log_files(&run.log_folder_after(*dir_start_index), unpacking)
-                .map_err(archive_error)?
+        for index_before_dir in dir_start_indexes.iter().skip(dirs_before_first_index) {
+            for chunk in
+                list_archived_log_files(&run.log_folder_after(*index_before_dir), unpacking)
+                    .map_err(archive_error)?
             {
                 last_index_by_name = last_index_by_name.max(chunk.end.index);
 
@@ -68,10 +68,11 @@ impl ArchivedWal {
         progress: &dyn Progress,
     ) -> Result<(Option<Opened>, Self), Error> {
         for start in ReplayStart::list_for_run(run, options)?.iter().rev() {
-            let (opened, position) = match start.replay(ReplayGoal::END_OF_RUN, options, progress) {
-                Err(Error::Unusable { .. }) => continue,
-                replayed => replayed?,
-            };
+            let (opened, position) =
+                match start.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress) {
+                    Err(Error::Unusable { .. }) => continue,
+                    replayed => replayed?,
+                };
 
             let final_state = Opened { origin: StateOrigin::from_archive(position), ..opened };
             let entries_since_base = Self::read_from(run, start.base.index, options)?;
@@ -94,7 +95,7 @@ impl ArchivedWal {
                     index: stored.index,
                     data: stored.data,
                 };
-                entries.push(ArchivedEntry { entry, release_line: block.line });
+                entries.push(ArchivedEntry { entry, writer_etcd_release: block.line });
             }
         }
 
@@ -138,12 +139,16 @@ impl ArchivedWal {
         let entries = self.contiguous_entries_after(applied_index);
         let Some(first_entry) = entries.first() else { return Ok(None) };
 
-        let replayed =
-            replay_into_patch(state.database()?, first_entry.release_line, &entries, progress);
+        let replayed = replay_into_changed_pages(
+            state.database()?,
+            first_entry.writer_etcd_release,
+            &entries,
+            progress,
+        );
         progress.go_on()?;
         let Ok(patch) = replayed else { return Ok(None) };
 
-        let located = Located { member: None, ..state.located.clone() };
+        let located = without_member_dir(state.located.clone());
         let patched_db = state.patched_copy(&patch)?;
         Ok(Some(Opened {
             still_compressed_db: state.still_compressed_db.clone(),
@@ -152,16 +157,16 @@ impl ArchivedWal {
     }
 }
 
-fn replay_into_patch(
+fn replay_into_changed_pages(
     db: Db<'_>,
-    first_release_line: Line,
+    initial_etcd_release: Line,
     entries: &[ArchivedEntry<'_>],
     progress: &dyn Progress,
 ) -> Result<Patched, replay::Error> {
-    let mut state = State::load(&Store::new(db), first_release_line, progress)?;
-    for ArchivedEntry { entry, release_line } in entries {
+    let mut state = State::load(&Store::new(db), initial_etcd_release, progress)?;
+    for ArchivedEntry { entry, writer_etcd_release } in entries {
         progress.go_on()?;
-        state.restart_as(*release_line);
+        state.restart_as(*writer_etcd_release);
         let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
         state.apply(entry.index, entry.term, &decoded)?;
     }
@@ -180,9 +185,10 @@ impl Opened {
         let Some(run) = self.opened_archiver_run() else { return Ok(None) };
 
         let wants_newest_data = position.moment.is_none();
-        let has_loss_remark = self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
+        let has_skipped_damaged_file =
+            self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
         let is_archive_damaged =
-            position.damage.is_some() || (wants_newest_data && has_loss_remark);
+            position.damage.is_some() || (wants_newest_data && has_skipped_damaged_file);
         if !is_archive_damaged && !include_applied {
             let no_entries = ArchivedWal {
                 blocks: Vec::new(),

@@ -34,7 +34,7 @@ impl Opened {
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
             runs_up_to_opened.partition(|run| run.history_number <= earlier_timeline);
 
-        let first_base_of = |run| describe_first_base(run, options);
+        let first_base_of = |run| facts_of_first_base_snapshot(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
         let next_base = later_runs.into_iter().find_map(first_base_of);
         next_base.is_some_and(|base| base.follows_restore(&Vec::from_iter(&earlier_bases)))
@@ -49,11 +49,11 @@ impl Opened {
         let earlier_timeline = earlier_run.history_number;
         let mut later_runs =
             self.archiver_runs().iter().filter(|run| run.history_number > earlier_timeline);
-        later_runs.find_map(|run| describe_first_base(run, options)?.revision)
+        later_runs.find_map(|run| facts_of_first_base_snapshot(run, options)?.revision)
     }
 }
 
-fn describe_first_base(run: &ArchiveRun, options: &Options) -> Option<BackupFacts> {
+fn facts_of_first_base_snapshot(run: &ArchiveRun, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.bases.first()?;
     Some(BackupFacts {

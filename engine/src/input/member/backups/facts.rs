@@ -154,7 +154,7 @@ impl BackupFacts {
         let Ok(opened) = opened else { return };
         let Ok(db) = opened.database() else { return };
         let mut updated_facts = self.clone();
-        if updated_facts.add_db(db).is_ok() && opened.check().is_ok() {
+        if updated_facts.add_db(db).is_ok() && opened.check_files_unchanged().is_ok() {
             *self = updated_facts;
         }
     }
@@ -186,9 +186,10 @@ impl BackupFacts {
         progress: &dyn Progress,
     ) -> Option<bool> {
         /// How many of the last records are searched for a later write.
-        const MAX_SEARCHED_RECORDS: usize = 4096;
+        const BEST_EFFORT_SEARCH_RECORDS: usize = 4096;
 
-        if !self.is_db_read {
+        let may_be_costly_to_unpack = !self.is_db_read;
+        if may_be_costly_to_unpack {
             return self.open_compressed_snapshot(options)?.are_keys_live_at(writes);
         }
 
@@ -204,7 +205,7 @@ impl BackupFacts {
             are_all_current &= has_write;
         }
 
-        for item in &keyspace.bucket()?.last_items(MAX_SEARCHED_RECORDS).ok()? {
+        for item in &keyspace.bucket()?.last_items(BEST_EFFORT_SEARCH_RECORDS).ok()? {
             let is_revision_bump_marker = item.value.is_empty();
             if is_revision_bump_marker {
                 continue;
@@ -215,7 +216,7 @@ impl BackupFacts {
             are_all_current &= !is_overwritten;
         }
 
-        opened.check().ok()?;
+        opened.check_files_unchanged().ok()?;
         Some(are_all_current)
     }
 }

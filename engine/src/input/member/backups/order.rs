@@ -121,7 +121,8 @@ impl BackupFacts {
         // A restore keeps the revision and sets the index back to 1, so it raises the start by
         // about the old index. Without a restore, the start moves only by the entries that made no
         // revision, which are taken to be fewer than half of all.
-        let max_drift_without_restore = earlier_index / 2;
+        let expected_rise_by_restore = earlier_index;
+        let max_drift_without_restore = expected_rise_by_restore / 2;
         start_revision > earlier_start_revision.saturating_add_unsigned(max_drift_without_restore)
     }
 }

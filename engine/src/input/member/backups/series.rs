@@ -34,19 +34,18 @@ struct GrowingSeries {
 /// Groups `backups` into series, which are the backups that seem to come from one cluster by the
 /// rule `grouping`. Returns the positions of those in each series, in their given order.
 ///
-/// With [`SeriesGrouping::IdsOrElseJob`], the series are sorted by their last backups, and otherwise by
-/// their first ones.
+/// For a recovery, the series are sorted by their last backups, and otherwise by their first ones.
 pub(crate) fn group_into_series(
     backups: &[&BackupFacts],
     grouping: SeriesGrouping,
 ) -> Vec<Vec<usize>> {
     // After a recovery, a backup without ids most likely continues the latest series.
-    let prefers_latest_series = grouping == SeriesGrouping::IdsOrElseJob;
+    let assumes_latest_cluster_if_ambiguous = grouping == SeriesGrouping::IdsOrElseJob;
 
     let mut all_series: Vec<GrowingSeries> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
         let accepts_backup = |series: &GrowingSeries| series.accepts(backup, backups, grouping);
-        let matching_series = if prefers_latest_series {
+        let matching_series = if assumes_latest_cluster_if_ambiguous {
             all_series.iter().rposition(accepts_backup)
         } else {
             all_series.iter().position(accepts_backup)
@@ -58,7 +57,7 @@ pub(crate) fn group_into_series(
         }
         all_series[series_index].add(position, backup);
 
-        if prefers_latest_series {
+        if assumes_latest_cluster_if_ambiguous {
             let latest = all_series.remove(series_index);
             all_series.push(latest);
         }
