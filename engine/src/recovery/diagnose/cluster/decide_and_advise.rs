@@ -81,18 +81,20 @@ pub(crate) fn diagnose_and_choose_state(
     let checked = check_decision(&inputs, &decision)?;
 
     let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
-    if let Some(built) = chosen_candidate.and_then(|candidate| candidate.built.as_ref()) {
-        fail_if_files_changed(&built.opened)?;
+    if let Some(rebuilt_state) =
+        chosen_candidate.and_then(|candidate| candidate.rebuilt_state.as_ref())
+    {
+        fail_if_files_changed(&rebuilt_state.opened)?;
     }
 
-    let annotated = annotate_unused_files(&inputs, &decision, &checked)?;
+    let annotated = add_findings_about_unused_files(&inputs, &decision, &checked)?;
     let gathered = Gathered {
         facts: &annotated.inputs,
-        survey: &decision.survey,
-        contents: &decision.contents,
+        survey: &decision.log_comparison,
+        contents: &decision.data_groups,
         alone: &checked.missing_entries,
         paired: annotated.built_state.as_ref(),
-        files: &decision.backup_standings,
+        files: &decision.backup_comparisons,
         command: render_command,
     };
     let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
@@ -117,27 +119,27 @@ pub(crate) fn diagnose_and_choose_state(
         db_input: chosen_candidate.map(|candidate| candidate.db_input).unwrap_or_default(),
         built_state: decision
             .chosen
-            .and_then(|proposal| proposal.candidate.built)
-            .map(|built| built.opened),
+            .and_then(|proposal| proposal.candidate.rebuilt_state)
+            .map(|rebuilt_state| rebuilt_state.opened),
     })
 }
 
 fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecision, AgainstError> {
-    let no_repairs = RepairedMembers::default();
-    let survey = Survey::new(&inputs.facts);
-    let mut contents = no_repairs.group_dirs_by_data(inputs, &survey)?;
-    let mut divergence = DataDivergence::find(inputs, &survey, &contents)?;
+    let members_as_on_disk = RepairedMembers::default();
+    let log_comparison = Survey::new(&inputs.facts);
+    let mut data_groups = members_as_on_disk.group_dirs_by_data(inputs, &log_comparison)?;
+    let mut divergence = DataDivergence::find(inputs, &log_comparison, &data_groups)?;
 
     let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
     if !damaged_inputs.is_empty() {
         // These dbs give no state any more, but the answer still lists their differences.
-        contents = no_repairs.group_dirs_by_data(inputs, &Survey::new(&inputs.facts))?;
+        data_groups = members_as_on_disk.group_dirs_by_data(inputs, &Survey::new(&inputs.facts))?;
         if let Some(divergence) = &mut divergence {
             divergence.contents.mark_contradicted_by_wal(damaged_inputs);
         }
     }
 
-    choose_best_state(inputs, contents, divergence)
+    choose_best_state(inputs, data_groups, divergence)
 }
 
 /// Facts that include the findings about files which etcd does not read.
@@ -146,7 +148,7 @@ struct AnnotatedFacts {
     built_state: Option<Facts>,
 }
 
-fn annotate_unused_files(
+fn add_findings_about_unused_files(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
     checked: &CheckedDecision,
@@ -159,11 +161,11 @@ fn annotate_unused_files(
     }
 
     if let Some(proposal) = &decision.chosen
-        && let Some(built) = &proposal.candidate.built
+        && let Some(rebuilt_state) = &proposal.candidate.rebuilt_state
     {
         let db_input = proposal.candidate.db_input;
         annotated.built_state =
-            Some(with_unused_file_notes(inputs, db_input, &built.facts, recovery)?);
+            Some(with_unused_file_notes(inputs, db_input, &rebuilt_state.facts, recovery)?);
     }
 
     Ok(annotated)

@@ -9,7 +9,7 @@ use crate::{
     },
     recovery::diagnose::compare,
     recovery::input_index::InputIndex,
-    recovery::ledger::{LedgerStatus, PartKind, PartOrigin},
+    recovery::ledger::{PartKind, PartOrigin},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -30,6 +30,17 @@ pub struct FileStanding {
 }
 
 impl FileStanding {
+    fn without_differences(backup: InputIndex, compared_input: InputIndex) -> Self {
+        Self {
+            place: backup.as_usize(),
+            beside: compared_input.as_usize(),
+            ahead: None,
+            behind: None,
+            differing: None,
+            unrelated: false,
+        }
+    }
+
     /// Whether the snapshot file and the chosen state have one history, so that their revisions
     /// show which is newer.
     pub fn has_same_history(&self) -> bool {
@@ -46,11 +57,14 @@ impl FileStanding {
         match &self.differing {
             Some(differing) => {
                 let members_outvote_backup = agreeing_members >= 2;
-                !members_outvote_backup || !differing.difference.may_be_damage()
+                let is_backup_merely_damaged =
+                    members_outvote_backup && differing.difference.may_be_damage();
+                !is_backup_merely_damaged
             }
             None => {
                 let backup_has_later_writes = self.ahead.is_some();
-                self.unrelated && backup_has_later_writes
+                let may_have_other_history_than_members = self.unrelated;
+                may_have_other_history_than_members && backup_has_later_writes
             }
         }
     }
@@ -65,7 +79,7 @@ pub(crate) fn compare_backups_with(
     let Some(opened) = candidate.opened(inputs) else { return Ok(Vec::new()) };
     let Some(proposed_keys) = open_key_space(opened)? else { return Ok(Vec::new()) };
 
-    let mut standings = Vec::new();
+    let mut comparisons = Vec::new();
     for backup in inputs.usable_backups() {
         let is_proposed_state = backup.index == candidate.input_with_last_entry();
         let is_restore_source =
@@ -75,7 +89,7 @@ pub(crate) fn compare_backups_with(
         }
 
         if let Some(backup_keys) = open_key_space(backup.opened)? {
-            standings.push(compare_backup(
+            comparisons.push(compare_backup(
                 inputs,
                 proposal,
                 &proposed_keys,
@@ -85,7 +99,7 @@ pub(crate) fn compare_backups_with(
         }
     }
 
-    Ok(standings)
+    Ok(comparisons)
 }
 
 fn compare_backup(
@@ -96,41 +110,34 @@ fn compare_backup(
     backup_keys: &KeySpace<'_>,
 ) -> Result<FileStanding, Error> {
     let proposed_input = proposal.candidate.input_with_last_entry();
-    let mut standing = FileStanding {
-        place: backup.as_usize(),
-        beside: proposed_input.as_usize(),
-        ahead: None,
-        behind: None,
-        differing: None,
-        unrelated: false,
-    };
+    let mut comparison = FileStanding::without_differences(backup, proposed_input);
 
     let backup_revision = backup_keys.current_revision();
     let proposed_revision = proposed_keys.current_revision();
     if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
-        let writes_only_in_backup = Held::behind(backup_keys, proposed_revision)?;
-        standing.ahead = Some(writes_only_in_backup);
+        let writes_only_in_backup = Held::writes_after_revision(backup_keys, proposed_revision)?;
+        comparison.ahead = Some(writes_only_in_backup);
     } else if proposed_revision > backup_revision {
-        let writes_since_backup = Held::behind(proposed_keys, backup_revision)?;
-        standing.behind = Some(writes_since_backup);
+        let writes_since_backup = Held::writes_after_revision(proposed_keys, backup_revision)?;
+        comparison.behind = Some(writes_since_backup);
     }
 
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
     // damage in this backup's db.
-    let db_line = proposal
-        .ledger_lines_of(backup)
-        .find(|line| line.origin == PartOrigin::Input && line.kind != PartKind::Wal);
-    if let Some(line) = db_line
-        && reports_loss_or_damage(line)
+    let db_loss_check = proposal.loss_checks_of(backup).find(|loss_check| {
+        loss_check.origin == PartOrigin::Input && loss_check.kind != PartKind::Wal
+    });
+    if let Some(loss_check) = db_loss_check
+        && reports_loss_or_damage(loss_check)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
-        standing.differing = difference.map(|difference| Differing {
+        comparison.differing = difference.map(|difference| Differing {
             one: proposed_input.as_usize(),
             other: backup.as_usize(),
             difference,
         });
-        standing.unrelated = line.has_diverged() || line.status == LedgerStatus::Unknown;
+        comparison.unrelated = loss_check.has_diverged() || loss_check.is_inconclusive();
     }
 
-    Ok(standing)
+    Ok(comparison)
 }

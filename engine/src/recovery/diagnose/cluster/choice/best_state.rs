@@ -7,7 +7,7 @@ use crate::{
     keyspace::mvcc::KeyName,
     recovery::input_index::InputIndex,
     recovery::join::Taken,
-    recovery::ledger::{LedgerLine, LedgerStatus},
+    recovery::ledger::LedgerLine,
     recovery::start_command,
 };
 
@@ -107,15 +107,18 @@ impl Recovery {
     /// Whether the recovered state is proven to have every write of every input, and has no missing
     /// or possibly damaged data.
     pub fn is_whole(&self) -> bool {
+        self.is_complete_and_intact()
+    }
+
+    pub(crate) fn is_complete_and_intact(&self) -> bool {
         let has_lost_writes = !self.left_out.is_empty();
         let has_suspected_damage = !self.unsettled.is_empty();
         let has_missing_data = !self.holes.is_empty();
-        let may_lose_writes = LedgerLine::is_open;
 
         !has_lost_writes
             && !has_suspected_damage
             && !has_missing_data
-            && !self.ledger.iter().any(may_lose_writes)
+            && !self.ledger.iter().any(LedgerLine::is_possible_loss)
     }
 
     /// Whether the recovered state is pieced together from the intact pages and WAL entries of
@@ -187,17 +190,17 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    /// Describes the writes of one input file that the recovered state is proven to lack. `line` is
-    /// the result of comparing that file with the state. Returns `None` if it proves no loss.
-    pub(crate) fn from_ledger_line(line: &LedgerLine) -> Option<Self> {
-        let is_loss_proven = line.status == LedgerStatus::LeftOut;
-        is_loss_proven.then(|| Self {
-            held_by: line.path.clone(),
-            entries: line.entries,
-            revisions: line.revisions,
-            writes: line.writes,
-            keys_written: line.keys_written.unwrap_or_default(),
-            keys: line.keys.clone(),
+    /// Describes the writes of one input file that the recovered state is proven to lack.
+    /// `loss_check` is the result of comparing that file with the state. Returns `None` if it
+    /// proves no loss.
+    pub(crate) fn from_ledger_line(loss_check: &LedgerLine) -> Option<Self> {
+        loss_check.is_proven_loss().then(|| Self {
+            held_by: loss_check.path.clone(),
+            entries: loss_check.unrecovered_entry_range(),
+            revisions: loss_check.revisions,
+            writes: loss_check.writes,
+            keys_written: loss_check.keys_written.unwrap_or_default(),
+            keys: loss_check.keys.clone(),
         })
     }
 }

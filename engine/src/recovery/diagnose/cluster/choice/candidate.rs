@@ -37,9 +37,9 @@ pub(crate) struct RecoveryCandidate {
     pub db_input: InputIndex,
     /// The WALs that were applied to another db than their own, in order.
     pub applied_logs: Vec<AppliedWal>,
-    pub is_own_wal_applied_first: bool,
+    pub applies_wal_of_db_input_first: bool,
     /// `None` if the state is that of `db_input` as it was examined.
-    pub built: Option<BuiltState>,
+    pub rebuilt_state: Option<RebuiltState>,
     pub applied_entry_count: u64,
     /// What the first WAL continues, if a restore created it.
     pub restore_origin: Option<InferredRestore>,
@@ -50,7 +50,7 @@ pub(crate) struct RecoveryCandidate {
 }
 
 /// The result of a replay, a repair or a join.
-pub(crate) struct BuiltState {
+pub(crate) struct RebuiltState {
     pub opened: Opened,
     pub facts: Facts,
 }
@@ -71,8 +71,8 @@ impl RecoveryCandidate {
         Self {
             db_input: input,
             applied_logs: Vec::new(),
-            is_own_wal_applied_first: false,
-            built: None,
+            applies_wal_of_db_input_first: false,
+            rebuilt_state: None,
             applied_entry_count: inputs
                 .opened(input)
                 .and_then(Opened::applied_entry_count)
@@ -95,7 +95,7 @@ impl RecoveryCandidate {
     pub fn classify_by_origin(&self, inputs: &RecoveryInputs<'_>) -> RecoveryRule {
         let is_member = self.opened(inputs).is_some_and(|opened| {
             let is_data_dir = opened.located().member.is_some();
-            let is_wal_replayed = opened.report().is_some();
+            let is_wal_replayed = opened.wal_replay().is_some();
             is_data_dir || is_wal_replayed
         });
 
@@ -120,20 +120,20 @@ impl RecoveryCandidate {
         Some(Pair {
             log: last_wal_input.as_usize(),
             db: self.db_input.as_usize(),
-            after_own: self.is_own_wal_applied_first,
+            after_own: self.applies_wal_of_db_input_first,
         })
     }
 
     pub fn opened<'s>(&'s self, inputs: &RecoveryInputs<'s>) -> Option<&'s Opened> {
-        match &self.built {
-            Some(built) => Some(&built.opened),
+        match &self.rebuilt_state {
+            Some(rebuilt_state) => Some(&rebuilt_state.opened),
             None => inputs.opened(self.db_input),
         }
     }
 
     pub fn facts<'s>(&'s self, inputs: &'s RecoveryInputs<'_>) -> Option<&'s Facts> {
-        match &self.built {
-            Some(built) => Some(&built.facts),
+        match &self.rebuilt_state {
+            Some(rebuilt_state) => Some(&rebuilt_state.facts),
             None => inputs.facts.for_input(self.db_input),
         }
     }
@@ -158,10 +158,10 @@ impl RecoveryCandidate {
         let Some(unchanged) = inputs.opened(input) else { return Ok(candidate) };
 
         if let Some(repaired) = repaired_members.remove(input) {
-            let state = Some(summarize_built_db(&repaired.opened, inputs)?);
+            let state = Some(summarize_rebuilt_db(&repaired.opened, inputs)?);
             candidate.repaired_damage = repaired.repairs;
             candidate.remaining_damage = repaired.remaining_differences;
-            candidate.built = Some(BuiltState {
+            candidate.rebuilt_state = Some(RebuiltState {
                 opened: repaired.opened,
                 facts: Facts { state, ..facts.clone() },
             });
@@ -171,11 +171,14 @@ impl RecoveryCandidate {
                 ..inputs.settings.read_options.with_only_file_access_options()
             };
             let opened = member::open(&facts.path, &without_wal, inputs.progress)?;
-            candidate.built = Some(BuiltState { opened, facts: facts.clone() });
+            candidate.rebuilt_state = Some(RebuiltState { opened, facts: facts.clone() });
         }
 
-        let opened = candidate.built.as_ref().map_or(unchanged, |built| &built.opened);
-        if let Some(replay) = opened.report() {
+        let opened = candidate
+            .rebuilt_state
+            .as_ref()
+            .map_or(unchanged, |rebuilt_state| &rebuilt_state.opened);
+        if let Some(replay) = opened.wal_replay() {
             candidate.applied_entry_count = replay.applied;
 
             let is_db_file_replaced = replay.base != Base::Db;
@@ -193,28 +196,28 @@ impl RecoveryCandidate {
     /// Returns `None` if the WAL does not continue the db, or if the db is known to be wrong.
     pub fn from_db_and_other_wal(
         inputs: &RecoveryInputs<'_>,
-        pair: Pair,
-        contents: &Contents,
+        db_and_wal: Pair,
+        data_groups: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let db_input = pair.db_input();
-        let wal_input = pair.wal_input();
+        let db_input = db_and_wal.db_input();
+        let wal_input = db_and_wal.wal_input();
         let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
-        if db_facts.differs_from_log() || contents.is_in_wrong_group(db_input) {
+        if db_facts.differs_from_log() || data_groups.is_in_wrong_group(db_input) {
             return Ok(None);
         }
 
-        let mut candidate = Self::from_unchanged_input(inputs, db_input);
-        let applies_own_wal_first = pair.after_own;
-        if db_facts.is_file || applies_own_wal_first {
+        let candidate = Self::from_unchanged_input(inputs, db_input);
+        let applies_own_wal_first = db_and_wal.after_own;
+        if db_facts.is_backup_file() || applies_own_wal_first {
             return candidate.apply_later_entries_of(inputs, wal_input);
         }
 
         let with_other_wal =
             Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.reopen_options(db_input) };
         let replayed = member::open(&db_facts.path, &with_other_wal, inputs.progress)?;
-        candidate.applied_entry_count = 0;
-        candidate.adopt_wal_replay(inputs, wal_input, replayed)
+        let db_without_own_wal = Self { applied_entry_count: 0, ..candidate };
+        db_without_own_wal.adopt_wal_replay(inputs, wal_input, replayed)
     }
 
     /// The member of `wal_input` was created by a snapshot restore. Finds the restored backup among
@@ -284,11 +287,11 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let ends_with_own_wal = self.applied_logs.is_empty() && !facts.is_file;
+        let ends_with_own_wal = self.applied_logs.is_empty() && facts.is_data_dir();
         let extended = Self {
             applied_logs: self.applied_logs.clone(),
-            is_own_wal_applied_first: self.is_own_wal_applied_first || ends_with_own_wal,
-            built: None,
+            applies_wal_of_db_input_first: self.applies_wal_of_db_input_first || ends_with_own_wal,
+            rebuilt_state: None,
             repaired_damage: self.repaired_damage.clone(),
             remaining_damage: self.remaining_damage.clone(),
             join_report: None,
@@ -304,12 +307,11 @@ impl RecoveryCandidate {
                 )?;
                 extended.adopt_wal_replay(inputs, input, replayed)
             }
-            // Without a WAL dir, only a continuous archive has entries.
-            None => extended.apply_archived_entries(inputs, input, opened, state),
+            None => extended.apply_entries_if_continuous_archive(inputs, input, opened, state),
         }
     }
 
-    fn apply_archived_entries(
+    fn apply_entries_if_continuous_archive(
         mut self,
         inputs: &RecoveryInputs<'_>,
         archive_input: InputIndex,
@@ -319,12 +321,14 @@ impl RecoveryCandidate {
         let Some(archive_facts) = inputs.facts.for_input(archive_input) else { return Ok(None) };
         let Some(archive) = inputs.opened(archive_input) else { return Ok(None) };
         let options = inputs.reopen_options(archive_input);
-        let with_applied_entries = true;
-        let Some(archived_wal) = archive.read_archived_wal(with_applied_entries, &options)? else {
+        let includes_entries_already_in_db = true;
+        let Some(archived_wal) =
+            archive.read_archived_wal(includes_entries_already_in_db, &options)?
+        else {
             return Ok(None);
         };
 
-        let index_before = state_before.contained;
+        let index_before = state_before.consistent_index();
         let Some(replayed) =
             archived_wal.apply_to_copy_of(db_before, index_before, inputs.progress)?
         else {
@@ -332,8 +336,8 @@ impl RecoveryCandidate {
         };
         drop(archived_wal);
 
-        let state_after = summarize_built_db(&replayed, inputs)?;
-        let last_index = state_after.contained;
+        let state_after = summarize_rebuilt_db(&replayed, inputs)?;
+        let last_index = state_after.consistent_index();
         self.applied_entry_count += last_index.saturating_sub(index_before);
         self.applied_logs.push(AppliedWal {
             input_index: archive_input,
@@ -342,14 +346,10 @@ impl RecoveryCandidate {
             last_index,
         });
 
-        let diagnosis = Diagnosis {
-            verdict: Verdict::Recoverable,
-            findings: Vec::new(),
-            ways: vec![Way::Plain],
-        };
+        let diagnosis = diagnosis_of_rebuilt_db(Verdict::Recoverable, Vec::new());
         let facts =
             Facts { state: Some(state_after), judged: Ok(diagnosis), ..archive_facts.clone() };
-        self.built = Some(BuiltState { opened: replayed, facts });
+        self.rebuilt_state = Some(RebuiltState { opened: replayed, facts });
 
         Ok(Some(self))
     }
@@ -366,7 +366,7 @@ impl RecoveryCandidate {
         replayed: Opened,
     ) -> Result<Option<Self>, AgainstError> {
         fail_if_files_changed(&replayed)?;
-        let Some(replay) = replayed.report() else { return Ok(None) };
+        let Some(replay) = replayed.wal_replay() else { return Ok(None) };
         let Some(wal_facts) = inputs.facts.for_input(wal_input) else { return Ok(None) };
         let Some(db_facts) = inputs.facts.for_input(self.db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
@@ -380,7 +380,8 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let damage_that_lost_entries = replay.broken.as_ref().filter(|damage| !damage.bridged);
+        let damage_that_lost_entries =
+            replay.broken.as_ref().filter(|damage| !damage.is_lossless());
         let last_intact_index = damage_that_lost_entries.map(|damage| damage.good_to);
         let verdict = if last_intact_index.is_some() {
             Verdict::RecoverableWithLoss
@@ -389,13 +390,13 @@ impl RecoveryCandidate {
         };
         let recovery_method = Way::LogOf {
             wal_dir: wal_dir.to_owned(),
-            after_own: self.is_own_wal_applied_first,
+            after_own: self.applies_wal_of_db_input_first,
             to: last_intact_index,
         };
         let facts = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
-            state: Some(summarize_built_db(&replayed, inputs)?),
+            state: Some(summarize_rebuilt_db(&replayed, inputs)?),
             judged: Ok(Diagnosis {
                 verdict,
                 findings: wal_facts.findings().to_vec(),
@@ -406,18 +407,23 @@ impl RecoveryCandidate {
 
         self.applied_entry_count += replay.applied;
         self.applied_logs.extend(AppliedWal::from_last_replay(wal_input, &replayed));
-        self.built = Some(BuiltState { opened: replayed, facts });
+        self.rebuilt_state = Some(RebuiltState { opened: replayed, facts });
 
         Ok(Some(self))
     }
 }
 
-/// Returns `None` if `input` is no member.
-fn wal_dir_of<'i>(inputs: &RecoveryInputs<'i>, input: InputIndex) -> Option<&'i Path> {
-    Some(&inputs.opened(input)?.files()?.wal_dir)
+pub(super) fn diagnosis_of_rebuilt_db(verdict: Verdict, findings: Vec<Finding>) -> Diagnosis {
+    let default_recovery_method = Way::Plain;
+    Diagnosis { verdict, findings, ways: vec![default_recovery_method] }
 }
 
-fn summarize_built_db(
+/// Returns `None` if `input` is no member.
+fn wal_dir_of<'i>(inputs: &RecoveryInputs<'i>, input: InputIndex) -> Option<&'i Path> {
+    Some(&inputs.opened(input)?.member_files()?.wal_dir)
+}
+
+fn summarize_rebuilt_db(
     opened: &Opened,
     inputs: &RecoveryInputs<'_>,
 ) -> Result<StateFacts, mvcc::Error> {
@@ -438,8 +444,8 @@ fn distinct_backups_newest_first<'f, 'i>(
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
     backups.shared_sort_by_key(|backup| {
-        let applied_index = backup.facts.usable().map(|state| state.contained);
-        (Reverse(applied_index), &backup.facts.path)
+        let consistent_index = backup.facts.recoverable_state().map(StateFacts::consistent_index);
+        (Reverse(consistent_index), &backup.facts.path)
     });
 
     let mut distinct_backups: Vec<OpenedInput<'_, '_>> = Vec::new();

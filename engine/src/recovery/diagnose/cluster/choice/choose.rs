@@ -10,7 +10,7 @@ use super::{
     best_state::Choice,
     other_histories::{dirs_of_other_histories, find_diverged_histories},
     proposal::RecoveryProposal,
-    rules::{AmbiguousRestore, ProposalSearch},
+    rules::{AmbiguousRestore, RecoveryProposalSearch},
 };
 use crate::{
     base::collections::SharedSort,
@@ -18,6 +18,7 @@ use crate::{
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         divergence::{DataDivergence, DivergenceEvidence},
+        facts::Facts,
         inputs::RecoveryInputs,
         repaired_members::RepairedMembers,
         survey::Survey,
@@ -30,18 +31,18 @@ pub(crate) struct RecoveryDecision {
     /// `None` if no state would be right.
     pub chosen: Option<RecoveryProposal>,
     /// A newer state with holes, unless the caller has asked for that.
-    pub salvage: Option<RecoveryProposal>,
+    pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// Without a chosen state: those among which the user must choose.
     pub choices: Vec<Choice>,
     /// The comparison of the WALs with the state.
-    pub survey: Survey,
+    pub log_comparison: Survey,
     /// The comparison of the members' dbs before any repair.
-    pub contents: Contents,
+    pub data_groups: Contents,
     pub divergence: Option<DataDivergence>,
-    pub backup_standings: Vec<FileStanding>,
+    pub backup_comparisons: Vec<FileStanding>,
     /// The chosen state has all their writes nevertheless.
     pub dirs_of_other_histories: Vec<InputIndex>,
-    pub ambiguous_restore: Option<AmbiguousRestore>,
+    pub wal_with_unknown_restore_source: Option<AmbiguousRestore>,
 }
 
 /// Builds the possible states of the `inputs`, and chooses the newest one that leaves out no writes
@@ -49,17 +50,27 @@ pub(crate) struct RecoveryDecision {
 /// choose.
 pub(crate) fn choose_best_state(
     inputs: &RecoveryInputs<'_>,
-    contents: Contents,
+    data_groups: Contents,
     divergence: Option<DataDivergence>,
 ) -> Result<RecoveryDecision, AgainstError> {
     let repaired_members = RepairedMembers::repair_from_wals(inputs)?;
-    let MemberComparison { survey, divergence, excluded_inputs } =
-        compare_members_after_repair(inputs, &repaired_members, &contents, divergence)?;
+    let MemberComparison { log_comparison, divergence, inputs_with_wrong_data } =
+        compare_members_after_repair(inputs, &repaired_members, &data_groups, divergence)?;
 
-    let ProposalSearch { mut proposals, mut salvage, ambiguous_restore, .. } =
-        ProposalSearch::run(inputs, &survey, &contents, repaired_members, &excluded_inputs)?;
+    let RecoveryProposalSearch {
+        mut proposals,
+        mut newer_state_with_missing_data,
+        wal_with_unknown_restore_source,
+        ..
+    } = RecoveryProposalSearch::run(
+        inputs,
+        &log_comparison,
+        &data_groups,
+        repaired_members,
+        &inputs_with_wrong_data,
+    )?;
     if inputs.settings.prefers_salvage
-        && let Some(requested_salvage) = salvage.take()
+        && let Some(requested_salvage) = newer_state_with_missing_data.take()
     {
         proposals = vec![requested_salvage];
     }
@@ -72,25 +83,29 @@ pub(crate) fn choose_best_state(
     });
     let mut decision = RecoveryDecision {
         chosen: None,
-        salvage,
+        newer_state_with_missing_data,
         choices: Vec::new(),
-        survey,
-        contents,
+        log_comparison,
+        data_groups,
         divergence,
-        backup_standings: Vec::new(),
+        backup_comparisons: Vec::new(),
         dirs_of_other_histories: Vec::new(),
-        ambiguous_restore: if has_reliable_state { None } else { ambiguous_restore },
+        wal_with_unknown_restore_source: if has_reliable_state {
+            None
+        } else {
+            wal_with_unknown_restore_source
+        },
     };
 
     let shortlist = shortlist_newest_first(inputs, &proposals);
     let winner =
         shortlist.iter().find(|entry| decision.can_choose(inputs, entry.proposal, &shortlist));
-    let can_compare_backups = winner.is_some() || !decision.survey.is_contradictory();
+    let can_compare_backups = winner.is_some() || !decision.log_comparison.is_contradictory();
     if can_compare_backups
         && let Some(reference) =
             state_to_compare_backups_with(inputs, &proposals, &shortlist, winner)
     {
-        decision.backup_standings = compare_backups_with(inputs, reference)?;
+        decision.backup_comparisons = compare_backups_with(inputs, reference)?;
     }
 
     match winner.map(|winner| winner.position) {
@@ -102,45 +117,46 @@ pub(crate) fn choose_best_state(
 }
 
 struct MemberComparison {
-    survey: Survey,
+    log_comparison: Survey,
     divergence: Option<DataDivergence>,
     /// No state may start from these, because they are known to have wrong data.
-    excluded_inputs: Vec<InputIndex>,
+    inputs_with_wrong_data: Vec<InputIndex>,
 }
 
 fn compare_members_after_repair(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
-    contents_before_repair: &Contents,
+    data_groups_before_repair: &Contents,
     divergence: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
-    let survey_of_wals_only = Survey::new(&inputs.facts);
-    let contents = if repaired_members.is_empty() {
-        contents_before_repair
+    let comparison_of_wals_only = Survey::new(&inputs.facts);
+    let data_groups = if repaired_members.is_empty() {
+        data_groups_before_repair
     } else {
-        &repaired_members.group_dirs_by_data(inputs, &survey_of_wals_only)?
+        &repaired_members.group_dirs_by_data(inputs, &comparison_of_wals_only)?
     };
-    let mut survey = survey_of_wals_only.corrected(&inputs.facts, contents);
-    survey.apply_contents(&inputs.facts, contents);
+    let mut log_comparison =
+        comparison_of_wals_only.with_histories_split_by_data(&inputs.facts, data_groups);
+    log_comparison.restrict_recovery_source_to_correct_data(&inputs.facts, data_groups);
 
-    let divergence = if survey.has_single_history() { divergence } else { None };
-    let mut excluded_inputs = match &divergence {
+    let divergence = if log_comparison.has_single_history() { divergence } else { None };
+    let mut inputs_with_wrong_data = match &divergence {
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
     };
-    let all_agree_after_repair = !contents.has_differing_groups();
+    let all_agree_after_repair = !data_groups.has_differing_groups();
     if all_agree_after_repair {
-        excluded_inputs.retain(|&input| !repaired_members.contains(input));
+        inputs_with_wrong_data.retain(|&input| !repaired_members.contains(input));
     }
 
-    let is_allowed = |input| !excluded_inputs.contains(&input);
-    let must_choose_again =
-        !excluded_inputs.is_empty() && !survey.chosen_input().is_some_and(is_allowed);
+    let is_allowed = |input| !inputs_with_wrong_data.contains(&input);
+    let must_choose_again = !inputs_with_wrong_data.is_empty()
+        && !log_comparison.recovery_source().is_some_and(is_allowed);
     if must_choose_again {
-        survey.choose_among(&inputs.facts, is_allowed);
+        log_comparison.choose_recovery_source_among(&inputs.facts, is_allowed);
     }
 
-    Ok(MemberComparison { survey, divergence, excluded_inputs })
+    Ok(MemberComparison { log_comparison, divergence, inputs_with_wrong_data })
 }
 
 struct ShortlistEntry<'p> {
@@ -194,16 +210,16 @@ fn state_to_compare_backups_with<'p>(
     shortlist: &[ShortlistEntry<'p>],
     winner: Option<&ShortlistEntry<'p>>,
 ) -> Option<&'p RecoveryProposal> {
-    let first_proposal = proposals.first()?;
-    let is_first_from_member =
-        first_proposal.candidate.facts(inputs).is_some_and(|facts| !facts.is_file);
-    let is_backup_continuing_first = |winner: &ShortlistEntry<'_>| {
+    let likeliest_proposal = proposals.first()?;
+    let is_likeliest_from_member =
+        likeliest_proposal.candidate.facts(inputs).is_some_and(Facts::is_data_dir);
+    let is_backup_continuing_member_state = |winner: &ShortlistEntry<'_>| {
         !winner.proposal.candidate.is_member_with_data(inputs)
-            && !first_proposal.possible_losses().any(LedgerLine::has_diverged)
+            && !likeliest_proposal.possible_losses().any(LedgerLine::has_diverged)
     };
 
-    if is_first_from_member && winner.is_none_or(is_backup_continuing_first) {
-        return Some(first_proposal);
+    if is_likeliest_from_member && winner.is_none_or(is_backup_continuing_member_state) {
+        return Some(likeliest_proposal);
     }
 
     winner.or(shortlist.first()).map(|entry| entry.proposal)
@@ -223,14 +239,20 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
 }
 
 impl RecoveryDecision {
+    pub(super) fn inputs_grouped_by_equal_data(&self) -> &Contents {
+        let groups_including_snapshots =
+            self.divergence.as_ref().map(|divergence| &divergence.contents);
+        groups_including_snapshots.unwrap_or(&self.data_groups)
+    }
+
     fn can_choose(
         &self,
         inputs: &RecoveryInputs<'_>,
         proposal: &RecoveryProposal,
         shortlist: &[ShortlistEntry<'_>],
     ) -> bool {
-        let keeps_writes_of_other_histories = self.survey.has_single_history()
-            || dirs_of_other_histories(inputs, &self.survey, proposal)
+        let keeps_writes_of_other_histories = self.log_comparison.has_single_history()
+            || dirs_of_other_histories(inputs, &self.log_comparison, proposal)
                 .into_iter()
                 .all(|dir| proposal.has_all_writes_of(dir));
         let is_data_trusted = self
@@ -238,7 +260,7 @@ impl RecoveryDecision {
             .as_ref()
             .is_none_or(|divergence| is_safe_despite_divergence(proposal, divergence));
 
-        self.ambiguous_restore.is_none()
+        self.wal_with_unknown_restore_source.is_none()
             && keeps_writes_of_other_histories
             && is_data_trusted
             && !shortlist.iter().any(|other| proposal.loses_writes_kept_by(other.proposal))
@@ -247,23 +269,22 @@ impl RecoveryDecision {
     /// Also updates the survey, so that it compares each WAL of the same history with the chosen
     /// state.
     fn set_chosen(&mut self, inputs: &RecoveryInputs<'_>, proposal: RecoveryProposal) {
-        self.dirs_of_other_histories = dirs_of_other_histories(inputs, &self.survey, &proposal);
-        let same_history_facts =
-            inputs.facts_of_selected_dirs(|dir| !self.dirs_of_other_histories.contains(&dir));
+        self.dirs_of_other_histories =
+            dirs_of_other_histories(inputs, &self.log_comparison, &proposal);
+        let same_history_facts = inputs
+            .facts_ignoring_unselected_dirs(|dir| !self.dirs_of_other_histories.contains(&dir));
         if !self.dirs_of_other_histories.is_empty() {
-            self.survey = Survey::new(&same_history_facts);
+            self.log_comparison = Survey::new(&same_history_facts);
         }
 
         let chosen_input = proposal.candidate.input_with_last_entry();
         let db_and_wal = proposal.candidate.db_and_last_wal();
-        match db_and_wal {
-            Some(pair) => self.survey.use_pair(&same_history_facts, pair),
-            None => self.survey.choose_among(&same_history_facts, |input| input == chosen_input),
-        }
-
-        self.survey.chosen = Some(chosen_input.as_usize());
-        self.survey.pair = db_and_wal;
-        self.survey.undecided = false;
+        self.log_comparison.compare_logs_with_proposed_source(
+            &same_history_facts,
+            chosen_input,
+            db_and_wal,
+        );
+        self.log_comparison.set_recovery_source(chosen_input, db_and_wal);
         self.chosen = Some(proposal);
     }
 
@@ -272,9 +293,8 @@ impl RecoveryDecision {
         inputs: &RecoveryInputs<'_>,
         shortlist: &[ShortlistEntry<'_>],
     ) {
-        self.survey.chosen = None;
-        self.survey.pair = None;
-        if self.ambiguous_restore.is_some() {
+        self.log_comparison.clear_recovery_source();
+        if self.wal_with_unknown_restore_source.is_some() {
             return;
         }
 
@@ -286,13 +306,14 @@ impl RecoveryDecision {
 
         let differs_within_one_log =
             self.divergence.as_ref().is_some_and(|divergence| divergence.shares_wal);
-        let is_conflict_explained = self.survey.is_contradictory() || differs_within_one_log;
-        if !is_conflict_explained
+        let is_cause_of_conflict_known =
+            self.log_comparison.is_contradictory() || differs_within_one_log;
+        if !is_cause_of_conflict_known
             && let Some(histories) = find_diverged_histories(inputs, &self.choices)
         {
             // Keep only the histories: a quorum or a most up-to-date WAL has no meaning across
             // them.
-            self.survey = Survey::with_history_groups_only(histories, inputs.facts.len());
+            self.log_comparison = Survey::with_history_groups_only(histories, inputs.facts.len());
         }
     }
 }
@@ -307,24 +328,24 @@ fn describe_choice(
     let candidate = &proposal.candidate;
     let state = candidate.state_facts(inputs)?;
 
-    let inputs_to_pass = Vec::from_iter(inputs.indexes().filter(|&input| {
+    let inputs_for_recover_command = Vec::from_iter(inputs.indexes().filter(|&input| {
         let is_source = input == candidate.db_input || input == candidate.input_with_last_entry();
         let has_diverged = proposal.possible_losses_of(input).any(LedgerLine::has_diverged);
-        let loses_least = || {
+        let no_other_choice_keeps_more_of_input = || {
             shortlist
                 .iter()
                 .all(|other| proposal.loss_score(input) <= other.proposal.loss_score(input))
         };
-        is_source || (!has_diverged && loses_least())
+        is_source || (!has_diverged && no_other_choice_keeps_more_of_input())
     }));
 
     Some(Choice {
-        paths: inputs_to_pass.iter().map(|&input| inputs.display_path(input)).collect(),
+        paths: inputs_for_recover_command.iter().map(|&input| inputs.display_path(input)).collect(),
         revision: state.revision,
         keys: state.keys,
         ledger: proposal.ledger.lines.clone(),
         db_input: candidate.db_input,
         input_with_last_entry: candidate.input_with_last_entry(),
-        inputs_for_recover_command: inputs_to_pass,
+        inputs_for_recover_command,
     })
 }

@@ -20,11 +20,11 @@ use crate::{
         divergence::DataDivergence,
         facts::{Facts, StateFacts},
         inputs::{RecoveryInputs, open_key_space, view_newest_revision},
-        survey::{Alone, Discount},
+        survey::{Alone, Standing},
     },
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
     recovery::input_index::{InputIndex, PerInput},
-    recovery::ledger::{self, LedgerLine, LedgerStatus},
+    recovery::ledger::{self, LedgerLine},
     recovery::start_command::DEFAULT_QUOTA,
 };
 
@@ -84,7 +84,7 @@ impl CheckedDecision {
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also
     /// `true` if no recovery is planned, because there is then no loss to report.
     pub fn is_recovery_complete(&self) -> bool {
-        self.recovery.as_ref().is_none_or(Recovery::is_whole)
+        self.recovery.as_ref().is_none_or(Recovery::is_complete_and_intact)
     }
 }
 
@@ -101,24 +101,19 @@ fn predict_start_in_cluster(
         .for_input(input)?
         .predict_server_start(inputs.settings.release, findings)?;
 
-    let contents = match &decision.divergence {
-        Some(divergence) => &divergence.contents,
-        None => &decision.contents,
-    };
-    if contents.has_differing_groups() && contents.is_in_any_group(input) {
+    let data_groups = decision.inputs_grouped_by_equal_data();
+    if data_groups.has_differing_groups() && data_groups.is_in_any_group(input) {
         let reason = "this member's data differs from that of other members";
-        let is_correct_group_known = contents.right().is_some();
+        let is_correct_group_known = data_groups.inputs_with_correct_data().is_some();
         if !is_correct_group_known {
             prediction.override_if_safe(StartOutcome::Unknown, reason);
-        } else if contents.is_in_wrong_group(input) {
+        } else if data_groups.is_in_wrong_group(input) {
             prediction.override_if_safe(StartOutcome::WrongData, reason);
         }
     }
 
-    let is_outdated_copy = matches!(
-        decision.survey.reason_to_distrust(input),
-        Some(Discount::RolledBack | Discount::Forgetful)
-    );
+    let member_log = decision.log_comparison.standings.for_input(input);
+    let is_outdated_copy = member_log.is_some_and(Standing::has_lost_raft_state);
     if is_outdated_copy || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
         prediction.override_if_safe(StartOutcome::Unknown, reason);
@@ -133,7 +128,7 @@ pub(crate) fn check_decision(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
 ) -> Result<CheckedDecision, AgainstError> {
-    let has_single_history = decision.survey.has_single_history();
+    let has_single_history = decision.log_comparison.has_single_history();
     let mut checked = CheckedDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
         choices: decision.choices.clone(),
@@ -144,7 +139,7 @@ pub(crate) fn check_decision(
 
     let may_offer_salvage = checked.obstacle.is_none() && has_single_history;
     if may_offer_salvage
-        && let Some(salvage) = &decision.salvage
+        && let Some(salvage) = &decision.newer_state_with_missing_data
         && let Some(state) = salvage.candidate.state_facts(inputs)
     {
         checked.salvage = Some(describe_recovery(inputs, salvage, state)?);
@@ -179,7 +174,7 @@ fn find_obstacle_in_inputs(
     }
 
     decision
-        .ambiguous_restore
+        .wal_with_unknown_restore_source
         .map(|restore| RecoveryObstacle::AmbiguousRestore(restore.wal_input, restore.cause))
 }
 
@@ -198,7 +193,7 @@ fn add_chosen_recovery(
     }
 
     if checked.obstacle.is_none() {
-        let was_never_written_to = !state.has_stored_keys() && recovery.is_whole();
+        let was_never_written_to = !state.has_stored_keys() && recovery.is_complete_and_intact();
         if candidate.facts(inputs).is_some_and(Facts::has_ambiguous_state) {
             checked.obstacle = Some(RecoveryObstacle::DbAndWalDisagree);
         } else if was_never_written_to {
@@ -224,23 +219,24 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
     let proposed_input = proposal.candidate.input_with_last_entry();
 
     let mut missing_ranges = Vec::new();
-    for line in &proposal.ledger.lines {
-        let is_about_input_itself = line.origin == ledger::PartOrigin::Input;
-        if !is_about_input_itself || line.status == LedgerStatus::Unknown {
+    for loss_check in &proposal.ledger.lines {
+        let is_about_input_itself = loss_check.origin == ledger::PartOrigin::Input;
+        if !is_about_input_itself || loss_check.is_inconclusive() {
             continue;
         }
-        let Some((first_index, last_index)) = line.entries else { continue };
-        let Some(key_count) = line.keys_written else { continue };
-
-        let entry_range = Alone {
-            place: line.input_index.as_usize(),
-            lacking: proposed_input.as_usize(),
-            from: first_index,
-            to: last_index,
+        let Some((first_index, last_index)) = loss_check.unrecovered_entry_range() else {
+            continue;
         };
+        let Some(key_count) = loss_check.keys_written else { continue };
+
+        let entry_range = Alone::entries_missing_from(
+            proposed_input,
+            loss_check.input_index,
+            first_index..=last_index,
+        );
         let missing_writes = Held {
             entries: last_index.saturating_sub(first_index).saturating_add(1),
-            keys: line.keys.iter().map(|KeyName(key)| key.clone()).collect(),
+            keys: loss_check.keys.iter().map(|KeyName(key)| key.clone()).collect(),
             count: key_count,
         };
         missing_ranges.push((entry_range, missing_writes));
@@ -257,7 +253,8 @@ fn attribute_losses_to_divergence(
     recovered_db_input: InputIndex,
     ledger_lines: &mut [LedgerLine],
 ) {
-    let possible_losses = ledger_lines.iter_mut().filter(|line| line.is_open());
+    let possible_losses =
+        ledger_lines.iter_mut().filter(|loss_check| loss_check.is_possible_loss());
 
     for loss in possible_losses {
         let is_in_db =
@@ -277,7 +274,8 @@ fn entries_only_in_one_wal(
     decision: &RecoveryDecision,
 ) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
     let mut unshared_ranges = Vec::new();
-    let ranges_in_one_wal = decision.survey.alone(&inputs.facts);
+    let ranges_in_one_wal =
+        decision.log_comparison.entry_ranges_missing_from_another_input(&inputs.facts);
     for range in ranges_in_one_wal {
         let holding_input = InputIndex::new(range.place);
         let lacking_input = InputIndex::new(range.lacking);
@@ -285,9 +283,12 @@ fn entries_only_in_one_wal(
             continue;
         };
 
-        let keys_without_entries = view_live_keys(inputs, lacking_input)?;
-        let missing_writes =
-            Held::in_log(&raft_files.log(), (range.from, range.to), keys_without_entries.as_ref())?;
+        let live_keys_of_lacking_input = view_live_keys(inputs, lacking_input)?;
+        let missing_writes = Held::in_log(
+            &raft_files.log(),
+            (range.from, range.to),
+            live_keys_of_lacking_input.as_ref(),
+        )?;
         if let Some(missing_writes) = missing_writes {
             unshared_ranges.push((range, missing_writes));
         }
@@ -339,12 +340,12 @@ fn describe_recovery(
         unsettled: remaining_damage,
         left_out: ledger.lines.iter().filter_map(LeftOut::from_ledger_line).collect(),
         ledger: ledger.lines.clone(),
-        initial_cluster: String::new(),
         highest_revision: ledger.highest_revision,
         bump_revision: choose_revision_bump(proposal, state.revision),
         db_bytes: state.bytes,
         quota_bytes: inputs.settings.quota_bytes.unwrap_or(DEFAULT_QUOTA),
         quota_assumed: inputs.settings.quota_bytes.is_none(),
+        ..Recovery::default()
     };
 
     if !recovery.fits_quota()

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 
 use super::{
-    candidate::{BuiltState, RecoveryCandidate},
+    candidate::{RebuiltState, RecoveryCandidate, diagnosis_of_rebuilt_db},
     proposal::RecoveryProposal,
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, comma_list_up_to},
+    base::finding::{Code, Finding, Severity, comma_list_up_to},
     base::parallel,
     base::source::Source,
     forensics::salvage::keys_with_overwritten_values,
@@ -17,10 +17,10 @@ use crate::{
     keyspace::{mvcc, schema::Store},
     recovery::diagnose::cluster::comparison::{
         facts::{Facts, StateFacts},
-        inputs::{OpenedInput, RecoveryInputs, open_key_space},
+        inputs::{OpenedInput, RecoveryInputs, open_key_space, unresolved_damage_finding},
         read_facts::read_state_facts,
     },
-    recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, replayed::has_emptied_leaf},
+    recovery::diagnose::{AgainstError, Verdict, replayed::has_emptied_leaf},
     recovery::input_index::{InputIndex, PerInput},
     recovery::join::{FileChecksum, InputFiles, JoinedDb, ReadableCopy, SameHistoryCopies},
 };
@@ -33,13 +33,13 @@ const LOST_WAL_END_CODES: [Code; 3] = [Code::NextSegmentMissing, Code::WalBehind
 
 /// Which inputs count as damaged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum SuspectedInputs {
+pub(super) enum InputsSuspectedOfDamage {
     VisiblyDamaged,
     /// Inputs that look intact disagree.
     All,
 }
 
-impl SuspectedInputs {
+impl InputsSuspectedOfDamage {
     fn includes(self, input: &Facts) -> bool {
         self == Self::All || has_damage(input)
     }
@@ -89,26 +89,26 @@ pub(super) fn find_overwritten_values(
         "a sector of {} appears to be overwritten, affecting the value of {key_list}",
         inputs.display_path(candidate.db_input)
     );
-    Ok(Some(Finding::damage(Code::NotSettled, Place::File, message)))
+    Ok(Some(unresolved_damage_finding(message)))
 }
 
 /// Proposes states that are pieced together (joined) from the intact pages and WAL entries of
 /// several copies of the data. Each group of inputs with one history is joined if one of them is
 /// suspected. The remaining groups are skipped once a state lacks nothing.
-pub(super) fn join_damaged_inputs(
+pub(super) fn merge_intact_parts_of_damaged_inputs(
     inputs: &RecoveryInputs<'_>,
-    suspected: SuspectedInputs,
+    damage_suspects: InputsSuspectedOfDamage,
 ) -> Result<Vec<RecoveryProposal>, AgainstError> {
     if !can_piece_inputs_together(inputs)
-        || !inputs.facts.iter().any(|input| suspected.includes(input))
+        || !inputs.facts.iter().any(|input| damage_suspects.includes(input))
     {
         return Ok(Vec::new());
     }
 
     let progress = inputs.progress;
-    let joinable = open_joinable_inputs(inputs)?;
-    let (readable_inputs, copies): (Vec<&JoinableInput<'_>>, Vec<ReadableCopy<'_>>) =
-        parallel::filter_map(&joinable, |input| {
+    let inputs_to_merge = open_inputs_to_merge(inputs)?;
+    let (readable_inputs, copies): (Vec<&InputToMerge<'_>>, Vec<ReadableCopy<'_>>) =
+        parallel::filter_map(&inputs_to_merge, |input| {
             Some((input, ReadableCopy::read(&input.files, progress)?))
         })
         .into_iter()
@@ -119,21 +119,29 @@ pub(super) fn join_damaged_inputs(
     for history in SameHistoryCopies::group_by_history(&copies) {
         let has_suspected_input = history
             .positions_sharing_raft_log()
-            .any(|copy| suspected.includes(readable_inputs[copy].facts));
+            .any(|copy| damage_suspects.includes(readable_inputs[copy].facts));
         if !has_suspected_input || proposals.iter().any(RecoveryProposal::is_complete_and_intact) {
             continue;
         }
 
         let newest_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
             let facts = readable_inputs[copy].facts;
-            let is_data_dir = !facts.is_file;
             let last_raft_index = copies[copy].last_raft_index();
-            (is_data_dir, last_raft_index, !may_lack_last_entries(facts), Reverse(&facts.path))
+            (
+                facts.is_data_dir(),
+                last_raft_index,
+                !may_lack_last_entries(facts),
+                Reverse(&facts.path),
+            )
         });
         let Some(newest_copy) = newest_copy else { continue };
 
-        for joined in history.join(progress)? {
-            proposals.extend(evaluate_joined_db(inputs, readable_inputs[newest_copy], joined)?);
+        for merged_db in history.join(progress)? {
+            proposals.extend(evaluate_db_merged_from_copies(
+                inputs,
+                readable_inputs[newest_copy],
+                merged_db,
+            )?);
         }
     }
 
@@ -143,8 +151,9 @@ pub(super) fn join_damaged_inputs(
 fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
     // A single db has nothing to join, so it is only read this way on request.
     if let [only_input] = inputs.facts.as_slice() {
-        let has_no_wal = only_input.is_file || only_input.has(Code::WalMissing);
-        let should_salvage = inputs.settings.prefers_salvage && only_input.usable().is_none();
+        let has_no_wal = only_input.is_backup_file() || only_input.has(Code::WalMissing);
+        let should_salvage =
+            inputs.settings.prefers_salvage && only_input.recoverable_state().is_none();
         if has_no_wal && !should_salvage {
             return false;
         }
@@ -152,22 +161,23 @@ fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
 
     // A compressed snapshot that was read without its values cannot fill any gap. The caller
     // unpacks it, and asks again.
-    let is_any_still_compressed =
+    let must_decompress_an_input_first =
         inputs.all_opened().any(|input| input.opened.still_compressed_db().is_some());
     let is_any_running = inputs.facts.iter().any(|input| input.running);
 
-    !is_any_still_compressed && !is_any_running
+    !must_decompress_an_input_first && !is_any_running
 }
 
-fn evaluate_joined_db(
+fn evaluate_db_merged_from_copies(
     inputs: &RecoveryInputs<'_>,
-    newest_input: &JoinableInput<'_>,
-    mut joined: JoinedDb<'_>,
+    newest_input: &InputToMerge<'_>,
+    mut merged_db: JoinedDb<'_>,
 ) -> Result<Option<RecoveryProposal>, AgainstError> {
-    let wal_entries = std::mem::take(&mut joined.entries);
-    let mut candidate = candidate_from_joined_db(inputs, newest_input, joined)?;
+    let wal_entries = std::mem::take(&mut merged_db.entries);
+    let mut candidate = candidate_from_merged_copies(inputs, newest_input, merged_db)?;
 
-    if wal_entries.is_empty() {
+    let can_check_db_against_wal = !wal_entries.is_empty();
+    if !can_check_db_against_wal {
         candidate.remaining_damage.extend(check_for_stale_root_page(inputs, &candidate));
     }
     candidate.remaining_damage.extend(check_for_lost_writes(&candidate, &wal_entries)?);
@@ -188,12 +198,9 @@ fn check_for_stale_root_page(
     let db_facts = inputs.facts.for_input(candidate.db_input)?;
     let state = candidate.state_facts(inputs)?;
 
-    let mut damage =
-        db_facts.findings().iter().filter(|finding| finding.severity == Severity::Damage);
-    let has_stale_page = db_facts.has(Code::RevisionGap)
-        && damage.all(|finding| matches!(finding.code, Code::RevisionGap | Code::Generation));
+    let has_stale_page = lacks_records_despite_intact_pages(db_facts);
     let is_confirmed_by_intact_input =
-        inputs.facts.iter().filter_map(Facts::usable).any(|intact| {
+        inputs.facts.iter().filter_map(Facts::recoverable_state).any(|intact| {
             intact.consistent_index() == state.consistent_index()
                 && intact.revision == state.revision
         });
@@ -206,7 +213,7 @@ fn check_for_stale_root_page(
          are up to date",
         inputs.display_path(candidate.db_input)
     );
-    Some(Finding::damage(Code::NotSettled, Place::File, message))
+    Some(unresolved_damage_finding(message))
 }
 
 /// Returns a finding if `candidate`, a state that was pieced together from damaged inputs, lacks
@@ -225,37 +232,44 @@ fn check_for_lost_writes(
     if !seems_intact {
         return Ok(None);
     }
-    let Some(BuiltState { opened, facts }) = &candidate.built else { return Ok(None) };
+    let Some(RebuiltState { opened, facts }) = &candidate.rebuilt_state else { return Ok(None) };
 
     let store = Store::new(opened.database()?);
-    let knows_leases = true;
-    let mut write_checker = Outcomes::new(&store, knows_leases)?;
+    let are_leases_comparable = true;
+    let mut write_checker = Outcomes::new(&store, are_leases_comparable)?;
 
-    let applied_index = facts.state.as_ref().map_or(0, |state| state.contained);
+    let applied_index = facts.state.as_ref().map_or(0, StateFacts::consistent_index);
     let forced_start_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
     let expected_indexes = forced_start_index..=applied_index;
-    let lowest_revision = 0;
+    let min_revision_created_by_entry = 0;
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes.rev()) {
         let is_gap_in_wal = entry.index != expected_index;
         if is_gap_in_wal {
             break;
         }
-        write_checker.visit(entry, lowest_revision)?;
+        write_checker.visit(entry, min_revision_created_by_entry)?;
     }
 
     Ok(write_checker.finding())
 }
 
-struct JoinableInput<'i> {
+fn lacks_records_despite_intact_pages(input: &Facts) -> bool {
+    let indicates_missing_records =
+        |finding: &Finding| matches!(finding.code, Code::RevisionGap | Code::Generation);
+    let mut damage = input.findings().iter().filter(|finding| finding.severity == Severity::Damage);
+    input.has(Code::RevisionGap) && damage.all(indicates_missing_records)
+}
+
+struct InputToMerge<'i> {
     index: InputIndex,
     facts: &'i Facts,
     files: InputFiles<'i>,
 }
 
-fn open_joinable_inputs<'i>(
+fn open_inputs_to_merge<'i>(
     inputs: &'i RecoveryInputs<'_>,
-) -> Result<Vec<JoinableInput<'i>>, AgainstError> {
-    let mut joinable = Vec::new();
+) -> Result<Vec<InputToMerge<'i>>, AgainstError> {
+    let mut inputs_to_merge = Vec::new();
     for OpenedInput { index, facts, opened } in inputs.all_opened() {
         if has_db_and_wal_of_different_histories(facts) {
             continue;
@@ -263,13 +277,13 @@ fn open_joinable_inputs<'i>(
 
         let options = inputs.reopen_options(index);
         let db_file = opened.reopen_db_file(options.access)?;
-        let with_applied_entries = true;
-        let archived_wal = opened.read_archived_wal(with_applied_entries, &options)?;
+        let includes_entries_already_in_db = true;
+        let archived_wal = opened.read_archived_wal(includes_entries_already_in_db, &options)?;
 
         // The records of an emptied leaf would count as compacted, so only the WAL is used.
         let has_empty_leaf_page =
             opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
-        let pages_look_intact = facts.usable().is_some() || facts.differs_from_log();
+        let pages_look_intact = facts.recoverable_state().is_some() || facts.differs_from_log();
         let would_db_hide_lost_records = has_empty_leaf_page && pages_look_intact;
 
         let files = InputFiles {
@@ -279,10 +293,10 @@ fn open_joinable_inputs<'i>(
             wal: opened.raft_files(),
             archived_wal,
         };
-        joinable.push(JoinableInput { index, facts, files });
+        inputs_to_merge.push(InputToMerge { index, facts, files });
     }
 
-    Ok(joinable)
+    Ok(inputs_to_merge)
 }
 
 fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {
@@ -298,7 +312,7 @@ fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
 
     if has_checksum_mismatch {
         FileChecksum::Fails
-    } else if opened.is_snapshot() && facts.usable().is_some() {
+    } else if opened.is_snapshot() && facts.recoverable_state().is_some() {
         FileChecksum::Matches
     } else {
         FileChecksum::Absent
@@ -306,12 +320,12 @@ fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
 }
 
 /// The candidate takes its path and ids from `newest_input`.
-fn candidate_from_joined_db(
+fn candidate_from_merged_copies(
     inputs: &RecoveryInputs<'_>,
-    newest_input: &JoinableInput<'_>,
-    joined: JoinedDb<'_>,
+    newest_input: &InputToMerge<'_>,
+    merged_db: JoinedDb<'_>,
 ) -> Result<RecoveryCandidate, mvcc::Error> {
-    let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = joined;
+    let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = merged_db;
     let input_facts = newest_input.facts;
     let opened = Opened::without_wal(Located::file(&input_facts.path), db);
     let no_revision_times = Clock::default();
@@ -321,7 +335,7 @@ fn candidate_from_joined_db(
         verification.live_keys,
         &no_revision_times,
     )?;
-    let applied_index = state.contained;
+    let applied_index = state.consistent_index();
 
     let remains_after_join = |finding: &&Finding| {
         finding.code == Code::V2Data || LOST_WAL_END_CODES.contains(&finding.code)
@@ -334,12 +348,12 @@ fn candidate_from_joined_db(
     };
     let facts = Facts {
         state: Some(StateFacts { applied: Some(applied_index), ..state }),
-        judged: Ok(Diagnosis { verdict, findings, ways: vec![Way::Plain] }),
+        judged: Ok(diagnosis_of_rebuilt_db(verdict, findings)),
         ..input_facts.clone()
     };
 
     Ok(RecoveryCandidate {
-        built: Some(BuiltState { opened, facts }),
+        rebuilt_state: Some(RebuiltState { opened, facts }),
         applied_entry_count: applied_index.saturating_sub(start_index),
         remaining_damage: join_report.unverified_data.clone(),
         join_report: Some(join_report),

@@ -13,16 +13,15 @@ use crate::recovery::{
 
 pub(super) fn dirs_of_other_histories(
     inputs: &RecoveryInputs<'_>,
-    survey: &Survey,
+    log_comparison: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
-    let histories = survey.kinship.inputs_by_history();
+    let histories_shown_by_logs = log_comparison.kinship.inputs_by_history();
 
-    let has_single_history = histories.is_empty();
-    if has_single_history {
+    if histories_shown_by_logs.is_empty() {
         dirs_separated_by_restore(inputs, proposal)
     } else {
-        dirs_outside_proposed_history(inputs, &histories, proposal)
+        dirs_outside_proposed_history(inputs, &histories_shown_by_logs, proposal)
     }
 }
 
@@ -32,16 +31,16 @@ fn dirs_separated_by_restore(
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
     let Some(proposed) = proposal.candidate.facts(inputs) else { return Vec::new() };
-    let comes_from_backup = proposed.is_file || proposal.candidate.restore_origin.is_some();
+    let comes_from_backup =
+        proposed.is_backup_file() || proposal.candidate.restore_origin.is_some();
 
     select_dirs_with_log(inputs, |input, dir| {
-        let last_applied = Facts::reach;
-        let same_member_was_further_ahead =
-            proposed.member == dir.member && last_applied(dir) > last_applied(proposed);
-        let may_restore_lie_between = comes_from_backup || same_member_was_further_ahead;
+        let has_raft_log_of_member_gone_back = proposed.member == dir.member
+            && dir.last_recoverable_entry() > proposed.last_recoverable_entry();
+        let may_restore_lie_between = comes_from_backup || has_raft_log_of_member_gone_back;
 
         may_restore_lie_between
-            && !dir.has_nothing()
+            && !dir.never_stored_data()
             && !shares_raft_log(proposal, input)
             && proposal.has_all_writes_of(input)
     })
@@ -80,8 +79,7 @@ fn select_dirs_with_log(
 ) -> Vec<InputIndex> {
     let mut selected = Vec::new();
     for (input, facts) in inputs.facts.with_input_indexes() {
-        let is_data_dir = !facts.is_file;
-        if facts.log.is_some() && is_data_dir && is_selected(input, facts) {
+        if facts.log.is_some() && facts.is_data_dir() && is_selected(input, facts) {
             selected.push(input);
         }
     }
@@ -92,20 +90,21 @@ fn select_dirs_with_log(
 fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
     input == proposal.candidate.input_with_last_entry()
         || proposal
-            .ledger_lines_of(input)
-            .any(|line| line.shares_log_entries() && !line.has_diverged())
+            .loss_checks_of(input)
+            .any(|loss_check| loss_check.shares_log_entries() && !loss_check.has_diverged())
 }
 
 /// Returns the histories if two data dirs that the user could recover from have diverged. Comparing
 /// their WALs misses this if those have no entry in common.
 pub(super) fn find_diverged_histories(
     inputs: &RecoveryInputs<'_>,
-    choices: &[Choice],
+    recovery_choices: &[Choice],
 ) -> Option<Kinship> {
     let is_data_dir =
-        |input: &InputIndex| inputs.facts.for_input(*input).is_some_and(|facts| !facts.is_file);
-    let dir_choices =
-        Vec::from_iter(choices.iter().filter(|choice| is_data_dir(&choice.input_with_last_entry)));
+        |input: &InputIndex| inputs.facts.for_input(*input).is_some_and(Facts::is_data_dir);
+    let dir_choices = Vec::from_iter(
+        recovery_choices.iter().filter(|choice| is_data_dir(&choice.input_with_last_entry)),
+    );
 
     let mut splits = Vec::new();
     for first in &dir_choices {
@@ -136,10 +135,11 @@ pub(super) fn find_diverged_histories(
 }
 
 fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
-    choice.ledger.iter().any(|line| {
+    choice.ledger.iter().any(|loss_check| {
         let may_lack_writes_of_other =
-            line.input_index == other.input_with_last_entry && line.is_open();
-        let is_from_another_raft_log = !line.shares_log_entries() && line.entries.is_some();
-        may_lack_writes_of_other && (line.has_diverged() || is_from_another_raft_log)
+            loss_check.input_index == other.input_with_last_entry && loss_check.is_possible_loss();
+        let is_from_another_raft_log =
+            !loss_check.shares_log_entries() && loss_check.unrecovered_entry_range().is_some();
+        may_lack_writes_of_other && (loss_check.has_diverged() || is_from_another_raft_log)
     })
 }

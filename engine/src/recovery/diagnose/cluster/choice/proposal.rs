@@ -7,9 +7,7 @@ use crate::{
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::inputs::{RecoveryInputs, fail_if_files_changed},
     recovery::input_index::InputIndex,
-    recovery::ledger::{
-        self, Ledger, LedgerLine, LedgerReason, LedgerStatus, PartKind, PartOrigin,
-    },
+    recovery::ledger::{self, Ledger, LedgerLine, LedgerReason, PartKind, PartOrigin},
 };
 
 /// A state that could be recovered, and what that would lose.
@@ -31,7 +29,7 @@ pub(super) struct StateRecency {
 /// How much a state lacks of one input; lower is better. Scores are compared by the db first.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LossScore {
-    db_only: usize,
+    main_data: usize,
     all_files: usize,
 }
 
@@ -60,23 +58,23 @@ impl RecoveryProposal {
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let is_ambiguous = facts.has_ambiguous_state();
 
-        let ledger = build_ledger(inputs, &candidate, opened, joined_entries)?;
+        let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, joined_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
         if mixes_histories {
             return Ok(None);
         }
 
-        for disagreement in &inputs.disagreements {
+        for mismatch in &inputs.unattributed_mismatches {
             let is_joined_from_copies = joined_entries.is_some();
             let affects_candidate =
-                disagreement.newer_input == candidate.db_input || is_joined_from_copies;
+                mismatch.newer_input == candidate.db_input || is_joined_from_copies;
             // If the older db is not contained, the ledger reports it already, or it has another
             // history.
             if affects_candidate
-                && is_db_contained_in_same_raft_log(&ledger, disagreement.older_input)
-                && !candidate.remaining_damage.contains(&disagreement.finding)
+                && is_db_reported_as_fully_recovered_from_same_log(&ledger, mismatch.older_input)
+                && !candidate.remaining_damage.contains(&mismatch.finding)
             {
-                candidate.remaining_damage.push(disagreement.finding.clone());
+                candidate.remaining_damage.push(mismatch.finding.clone());
             }
         }
 
@@ -92,7 +90,7 @@ impl RecoveryProposal {
 
     pub(super) fn recency(&self, inputs: &RecoveryInputs<'_>) -> Option<StateRecency> {
         let state = self.candidate.state_facts(inputs)?;
-        Some(StateRecency { revision: state.revision, applied_index: state.contained })
+        Some(StateRecency { revision: state.revision, applied_index: state.consistent_index() })
     }
 
     /// If so, no other state can be better.
@@ -102,8 +100,8 @@ impl RecoveryProposal {
             && self.possible_losses().next().is_none()
     }
 
-    pub fn ledger_lines_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
-        self.ledger.lines.iter().filter(move |line| line.input_index == input)
+    pub fn loss_checks_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
+        self.ledger.lines.iter().filter(move |loss_check| loss_check.input_index == input)
     }
 
     /// The files with acknowledged writes that the state lacks or may lack.
@@ -112,7 +110,7 @@ impl RecoveryProposal {
     }
 
     pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
-        self.possible_losses().filter(move |line| line.input_index == input)
+        self.possible_losses().filter(move |loss_check| loss_check.input_index == input)
     }
 
     pub fn has_all_writes_of(&self, input: InputIndex) -> bool {
@@ -122,20 +120,17 @@ impl RecoveryProposal {
     pub(super) fn loss_score(&self, input: InputIndex) -> LossScore {
         let mut score = LossScore::default();
         for loss in self.possible_losses_of(input) {
-            let weight = if loss.status == LedgerStatus::LeftOut {
-                PROVEN_LOSS_WEIGHT
-            } else {
-                POSSIBLE_LOSS_WEIGHT
-            };
+            let weight =
+                if loss.is_proven_loss() { PROVEN_LOSS_WEIGHT } else { POSSIBLE_LOSS_WEIGHT };
             score.all_files += weight;
 
-            let is_in_db = loss.origin == PartOrigin::Input
+            let is_in_main_data = loss.origin == PartOrigin::Input
                 && matches!(
                     loss.kind,
                     PartKind::Db | PartKind::DbAndWal | PartKind::ArchivedTimeline
                 );
-            if is_in_db {
-                score.db_only += weight;
+            if is_in_main_data {
+                score.main_data += weight;
             }
         }
 
@@ -148,15 +143,14 @@ impl RecoveryProposal {
 
     /// Whether this state certainly loses writes of some input of which `other` loses less.
     pub fn loses_writes_kept_by(&self, other: &Self) -> bool {
-        let proven_losses =
-            self.possible_losses().filter(|line| line.status == LedgerStatus::LeftOut);
+        let proven_losses = self.possible_losses().filter(|loss_check| loss_check.is_proven_loss());
         proven_losses
-            .map(|line| line.input_index)
+            .map(|loss_check| loss_check.input_index)
             .any(|input| self.loss_score(input) > other.loss_score(input))
     }
 }
 
-fn build_ledger(
+fn check_inputs_for_lost_writes(
     inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
     opened: &Opened,
@@ -165,13 +159,13 @@ fn build_ledger(
     // The WAL of a restored cluster continues the backup that was restored. The candidate's db is
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
     // proves that an earlier recovery produced it.
-    let is_restore_confirmed =
+    let is_db_confirmed_as_restored_backup =
         inputs.settings.restored_with_bump.is_some() || inputs.settings.is_restore_source_proven();
     let state = ledger::RecoveredData {
         opened,
         base_input: candidate.db_input,
         applied_wals: &candidate.applied_logs,
-        is_restore_confirmed,
+        is_restore_confirmed: is_db_confirmed_as_restored_backup,
         joined_entries,
     };
     let file_access_options = inputs.settings.read_options.with_only_file_access_options();
@@ -199,14 +193,16 @@ fn build_ledger(
     Ok(ledger)
 }
 
-fn is_db_contained_in_same_raft_log(ledger: &Ledger, input: InputIndex) -> bool {
-    let mut db_lines =
-        ledger.lines.iter().filter(|line| line.input_index == input && line.kind != PartKind::Wal);
+fn is_db_reported_as_fully_recovered_from_same_log(ledger: &Ledger, input: InputIndex) -> bool {
+    let mut db_lines = ledger
+        .lines
+        .iter()
+        .filter(|loss_check| loss_check.input_index == input && loss_check.kind != PartKind::Wal);
 
-    db_lines.any(|line| line.shares_log_entries() && !reports_loss_or_damage(line))
+    db_lines
+        .any(|loss_check| loss_check.shares_log_entries() && !reports_loss_or_damage(loss_check))
 }
 
-pub(super) fn reports_loss_or_damage(line: &LedgerLine) -> bool {
-    let may_lose_writes = line.is_open();
-    may_lose_writes || line.cause == LedgerReason::DiffersOnlyByDamage
+pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {
+    loss_check.is_possible_loss() || loss_check.cause == LedgerReason::DiffersOnlyByDamage
 }

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 
 use super::{
     candidate::RecoveryCandidate,
-    joined_candidates::{SuspectedInputs, find_overwritten_values, join_damaged_inputs},
+    joined_candidates::{
+        InputsSuspectedOfDamage, find_overwritten_values, merge_intact_parts_of_damaged_inputs,
+    },
     proposal::{RecoveryProposal, StateRecency},
 };
 use crate::{
@@ -20,28 +22,28 @@ use crate::{
     recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::PartOrigin},
 };
 
-type ProposalRule = fn(&mut ProposalSearch<'_>) -> Result<(), AgainstError>;
+type ProposalRule = fn(&mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError>;
 
 /// The likeliest come first. Every WAL that continues a proposed state gives one more.
 const RULES_LIKELIEST_FIRST: [ProposalRule; 4] = [
     propose_newest_wal_of_each_history,
     propose_each_input_alone,
     propose_backups_with_restored_wals,
-    propose_joined_copies,
+    propose_merged_copies,
 ];
 
-pub(crate) struct ProposalSearch<'p> {
+pub(crate) struct RecoveryProposalSearch<'p> {
     inputs: &'p RecoveryInputs<'p>,
-    survey: &'p Survey,
-    contents: &'p Contents,
+    log_comparison: &'p Survey,
+    data_groups: &'p Contents,
     repaired_members: RepairedMembers,
     /// The inputs from members that are known to be wrong. No state begins with one of them.
-    excluded_inputs: &'p [InputIndex],
+    inputs_with_wrong_data: &'p [InputIndex],
     pub proposals: Vec<RecoveryProposal>,
     /// The newest joined state, if it has holes and no other state reaches as far.
-    pub salvage: Option<RecoveryProposal>,
+    pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// The first that was found.
-    pub ambiguous_restore: Option<AmbiguousRestore>,
+    pub wal_with_unknown_restore_source: Option<AmbiguousRestore>,
 }
 
 /// The WAL of a restored cluster, whose backup or revision bump cannot be determined.
@@ -51,35 +53,35 @@ pub(crate) struct AmbiguousRestore {
     pub cause: UncertainRestore,
 }
 
-impl<'p> ProposalSearch<'p> {
+impl<'p> RecoveryProposalSearch<'p> {
     pub fn run(
         inputs: &'p RecoveryInputs<'p>,
-        survey: &'p Survey,
-        contents: &'p Contents,
+        log_comparison: &'p Survey,
+        data_groups: &'p Contents,
         repaired_members: RepairedMembers,
-        excluded_inputs: &'p [InputIndex],
+        inputs_with_wrong_data: &'p [InputIndex],
     ) -> Result<Self, AgainstError> {
         let mut search = Self {
             inputs,
-            survey,
-            contents,
+            log_comparison,
+            data_groups,
             repaired_members,
-            excluded_inputs,
+            inputs_with_wrong_data,
             proposals: Vec::new(),
-            salvage: None,
-            ambiguous_restore: None,
+            newer_state_with_missing_data: None,
+            wal_with_unknown_restore_source: None,
         };
 
         let rules = RULES_LIKELIEST_FIRST.as_slice();
         #[cfg(test)]
-        let rules = if sabotage::IS_ON.get() {
+        let rules = if sabotage::PROPOSES_ONLY_OLDEST_INPUT.get() {
             &[sabotage::propose_oldest_input as ProposalRule]
         } else {
             rules
         };
 
         for apply_rule in rules {
-            if search.has_found_complete_state() {
+            if search.has_found_lossless_state() {
                 break;
             }
             apply_rule(&mut search)?;
@@ -88,7 +90,7 @@ impl<'p> ProposalSearch<'p> {
         Ok(search)
     }
 
-    fn has_found_complete_state(&self) -> bool {
+    fn has_found_lossless_state(&self) -> bool {
         self.proposals.last().is_some_and(RecoveryProposal::is_complete_and_intact)
     }
 
@@ -96,7 +98,7 @@ impl<'p> ProposalSearch<'p> {
     /// result, and adds each of those states too. Returns `false`, and adds nothing, if its db is
     /// known to be wrong, or if no cluster ever had that state.
     fn propose_if_valid(&mut self, mut candidate: RecoveryCandidate) -> Result<bool, AgainstError> {
-        if self.excluded_inputs.contains(&candidate.db_input) {
+        if self.inputs_with_wrong_data.contains(&candidate.db_input) {
             return Ok(false);
         }
 
@@ -120,18 +122,18 @@ impl<'p> ProposalSearch<'p> {
         &self,
         proposal: &RecoveryProposal,
     ) -> Result<Option<RecoveryProposal>, AgainstError> {
-        let mut wals_with_missing_entries =
-            Vec::from_iter(proposal.possible_losses().filter(|line| {
-                let has_missing_entries = line.entries.is_some();
-                let is_about_input_itself = line.origin == PartOrigin::Input;
-                has_missing_entries && !line.has_diverged() && is_about_input_itself
+        let mut wals_with_unrecovered_entries =
+            Vec::from_iter(proposal.possible_losses().filter(|loss_check| {
+                let has_unrecovered_entries = loss_check.unrecovered_entry_range().is_some();
+                let is_about_input_itself = loss_check.origin == PartOrigin::Input;
+                has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
             }));
-        wals_with_missing_entries.shared_sort_by_key(|&wal| {
-            let last_index = wal.entries.map(|(_, last_index)| last_index);
+        wals_with_unrecovered_entries.shared_sort_by_key(|&wal| {
+            let last_index = wal.unrecovered_entry_range().map(|(_, last_index)| last_index);
             (Reverse(wal.shares_log_entries()), Reverse(last_index), &wal.path, wal.input_index)
         });
 
-        for wal in wals_with_missing_entries {
+        for wal in wals_with_unrecovered_entries {
             if let Some(candidate) =
                 proposal.candidate.apply_later_entries_of(self.inputs, wal.input_index)?
                 && let Some(extended) = RecoveryProposal::evaluate(self.inputs, candidate)?
@@ -149,7 +151,7 @@ impl<'p> ProposalSearch<'p> {
                 proposal.candidate.db_input == input && proposal.candidate.applied_logs.is_empty();
             is_same_state || (proposal.has_all_writes_of(input) && !proposal.has_suspected_damage)
         };
-        if self.has_found_complete_state() || self.proposals.iter().any(makes_input_redundant) {
+        if self.has_found_lossless_state() || self.proposals.iter().any(makes_input_redundant) {
             return Ok(());
         }
 
@@ -162,14 +164,21 @@ impl<'p> ProposalSearch<'p> {
     /// Proposes the state with the most advanced WAL of one history, as a raft election would
     /// choose it. If that WAL has no usable db, it is applied to the first db of another input that
     /// fits. The best member that can be recovered alone is proposed after that.
-    fn propose_newest_wal(&mut self, survey: &Survey, facts: &[Facts]) -> Result<(), AgainstError> {
-        for db_and_wal in survey.pairs(facts) {
-            if self.has_found_complete_state() {
+    fn propose_newest_wal(
+        &mut self,
+        log_comparison: &Survey,
+        facts: &[Facts],
+    ) -> Result<(), AgainstError> {
+        for db_and_wal in log_comparison.newer_wals_with_other_dbs_best_first(facts) {
+            if self.has_found_lossless_state() {
                 return Ok(());
             }
 
-            let candidate =
-                RecoveryCandidate::from_db_and_other_wal(self.inputs, db_and_wal, self.contents)?;
+            let candidate = RecoveryCandidate::from_db_and_other_wal(
+                self.inputs,
+                db_and_wal,
+                self.data_groups,
+            )?;
             if let Some(candidate) = candidate
                 && self.propose_if_valid(candidate)?
             {
@@ -177,7 +186,7 @@ impl<'p> ProposalSearch<'p> {
             }
         }
 
-        if let Some(best_member) = survey.chosen_input() {
+        if let Some(best_member) = log_comparison.recovery_source() {
             self.propose_input_alone(best_member)?;
         }
 
@@ -187,38 +196,41 @@ impl<'p> ProposalSearch<'p> {
 
 /// Ties are broken by path, so that the order of the arguments decides nothing.
 fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
-    let mut usable =
-        Vec::from_iter(inputs.all_opened().filter(|input| input.facts.usable().is_some()));
+    let mut usable = Vec::from_iter(
+        inputs.all_opened().filter(|input| input.facts.recoverable_state().is_some()),
+    );
     usable.shared_sort_by_key(|input| {
-        let recency = input
-            .facts
-            .usable()
-            .map(|state| StateRecency { revision: state.revision, applied_index: state.contained });
+        let recency = input.facts.recoverable_state().map(|state| StateRecency {
+            revision: state.revision,
+            applied_index: state.consistent_index(),
+        });
         (Reverse(recency), &input.facts.path)
     });
 
     usable.iter().map(|input| input.index).collect()
 }
 
-fn propose_newest_wal_of_each_history(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
-    let ProposalSearch { inputs, survey, .. } = *search;
-    if survey.has_single_history() {
-        return search.propose_newest_wal(survey, &inputs.facts);
+fn propose_newest_wal_of_each_history(
+    search: &mut RecoveryProposalSearch<'_>,
+) -> Result<(), AgainstError> {
+    let RecoveryProposalSearch { inputs, log_comparison, .. } = *search;
+    if log_comparison.has_single_history() {
+        return search.propose_newest_wal(log_comparison, &inputs.facts);
     }
 
-    for history in survey.kinship.inputs_by_history() {
-        if search.has_found_complete_state() {
+    for history in log_comparison.kinship.inputs_by_history() {
+        if search.has_found_lossless_state() {
             break;
         }
 
-        let facts = inputs.facts_of_selected_dirs(|dir| history.contains(&dir));
+        let facts = inputs.facts_ignoring_unselected_dirs(|dir| history.contains(&dir));
         search.propose_newest_wal(&Survey::new(&facts), &facts)?;
     }
 
     Ok(())
 }
 
-fn propose_each_input_alone(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+fn propose_each_input_alone(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
     for input in usable_inputs_newest_first(search.inputs) {
         search.propose_input_alone(input)?;
     }
@@ -228,17 +240,19 @@ fn propose_each_input_alone(search: &mut ProposalSearch<'_>) -> Result<(), Again
 
 /// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored
 /// backup with that WAL applied.
-fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
-    for wal_input in restored_wals_without_db(search.inputs) {
+fn propose_backups_with_restored_wals(
+    search: &mut RecoveryProposalSearch<'_>,
+) -> Result<(), AgainstError> {
+    for wal_input in post_restore_wals_without_own_db(search.inputs) {
         let accounts_for_wal = |proposal: &RecoveryProposal| {
-            let is_in_same_raft_log = proposal.ledger_lines_of(wal_input).any(|line| {
-                line.origin == PartOrigin::Input
-                    && line.shares_log_entries()
-                    && line.entries.is_some()
+            let is_in_same_raft_log = proposal.loss_checks_of(wal_input).any(|loss_check| {
+                loss_check.origin == PartOrigin::Input
+                    && loss_check.shares_log_entries()
+                    && loss_check.unrecovered_entry_range().is_some()
             });
             is_in_same_raft_log || proposal.has_all_writes_of(wal_input)
         };
-        if search.has_found_complete_state() || search.proposals.iter().any(accounts_for_wal) {
+        if search.has_found_lossless_state() || search.proposals.iter().any(accounts_for_wal) {
             continue;
         }
 
@@ -247,7 +261,9 @@ fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result
                 search.propose_if_valid(candidate)?;
             }
             Some(Err(cause)) => {
-                search.ambiguous_restore.get_or_insert(AmbiguousRestore { wal_input, cause });
+                search
+                    .wal_with_unknown_restore_source
+                    .get_or_insert(AmbiguousRestore { wal_input, cause });
             }
             None => {}
         }
@@ -257,11 +273,11 @@ fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result
 }
 
 /// The most advanced WAL comes first.
-fn restored_wals_without_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
+fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
         let begins_with_restore =
             input.facts.log.as_ref().is_some_and(|log| log.restored.is_some());
-        begins_with_restore && (input.facts.has_lost_db() || input.facts.is_file)
+        begins_with_restore && (input.facts.has_lost_db() || input.facts.is_backup_file())
     }));
 
     wal_inputs.shared_sort_by_key(|input| {
@@ -273,41 +289,46 @@ fn restored_wals_without_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
 }
 
 /// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. One
-/// that still has missing data is kept apart as `salvage`, which the user must ask for.
-fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+/// that still has missing data is kept apart as `newer_state_with_missing_data`, which the user
+/// must ask for.
+fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
     let inputs = search.inputs;
 
     // The right members have an intact state, and a join could add records of the wrong ones to it.
     let has_intact_proposal =
         search.proposals.iter().any(|proposal| !proposal.has_suspected_damage);
-    let could_join_add_wrong_records = !search.excluded_inputs.is_empty();
-    if has_intact_proposal && could_join_add_wrong_records {
+    let could_merge_add_wrong_records = !search.inputs_with_wrong_data.is_empty();
+    if has_intact_proposal && could_merge_add_wrong_records {
         return Ok(());
     }
 
     let may_have_hidden_damage =
-        search.contents.has_differing_groups() || search.proposals.iter().any(may_be_damaged);
-    let suspected_inputs =
-        if may_have_hidden_damage { SuspectedInputs::All } else { SuspectedInputs::VisiblyDamaged };
-    let mut joined_proposals = join_damaged_inputs(inputs, suspected_inputs)?;
-    joined_proposals
-        .shared_sort_by_key(|joined| (joined.has_missing_data(), Reverse(joined.recency(inputs))));
+        search.data_groups.has_differing_groups() || search.proposals.iter().any(may_be_damaged);
+    let suspected_inputs = if may_have_hidden_damage {
+        InputsSuspectedOfDamage::All
+    } else {
+        InputsSuspectedOfDamage::VisiblyDamaged
+    };
+    let mut merged_proposals = merge_intact_parts_of_damaged_inputs(inputs, suspected_inputs)?;
+    merged_proposals
+        .shared_sort_by_key(|merged| (merged.has_missing_data(), Reverse(merged.recency(inputs))));
 
-    for joined in joined_proposals {
-        let mut earlier_proposals = search.proposals.iter().chain(&search.salvage);
+    for merged in merged_proposals {
+        let mut earlier_proposals =
+            search.proposals.iter().chain(&search.newer_state_with_missing_data);
         let ranks_highest = earlier_proposals
-            .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, &joined));
+            .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, &merged));
         let has_keys =
-            joined.recency(inputs).is_some_and(|recency| recency.revision > EMPTY_STORE_REVISION);
-        let is_improvement = has_keys && (ranks_highest || joined.is_complete_and_intact());
-        if search.has_found_complete_state() || !is_improvement {
+            merged.recency(inputs).is_some_and(|recency| recency.revision > EMPTY_STORE_REVISION);
+        let is_improvement = has_keys && (ranks_highest || merged.is_complete_and_intact());
+        if search.has_found_lossless_state() || !is_improvement {
             continue;
         }
 
-        if joined.has_missing_data() {
-            search.salvage = Some(joined);
+        if merged.has_missing_data() {
+            search.newer_state_with_missing_data = Some(merged);
         } else {
-            search.proposals.push(joined);
+            search.proposals.push(merged);
         }
     }
 
@@ -316,14 +337,14 @@ fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstE
 
 fn may_be_damaged(proposal: &RecoveryProposal) -> bool {
     proposal.has_suspected_damage
-        || proposal.possible_losses().any(|line| line.cause.suggests_damaged_state())
+        || proposal.possible_losses().any(|loss_check| loss_check.cause.suggests_damaged_state())
 }
 
 /// Higher is better, and earlier fields matter more.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ProposalRank {
     recency: Option<StateRecency>,
-    has_no_holes: bool,
+    has_no_missing_data: bool,
     looks_intact: bool,
     possible_loss_count: Reverse<usize>,
 }
@@ -331,7 +352,7 @@ struct ProposalRank {
 fn rank_proposal(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> ProposalRank {
     ProposalRank {
         recency: proposal.recency(inputs),
-        has_no_holes: !proposal.has_missing_data(),
+        has_no_missing_data: !proposal.has_missing_data(),
         looks_intact: !may_be_damaged(proposal),
         possible_loss_count: Reverse(proposal.possible_losses().count()),
     }
@@ -342,17 +363,17 @@ pub(crate) mod sabotage {
     use std::cell::Cell;
 
     use super::{
-        AgainstError, ProposalSearch, RecoveryCandidate, RecoveryProposal,
+        AgainstError, RecoveryCandidate, RecoveryProposal, RecoveryProposalSearch,
         usable_inputs_newest_first,
     };
 
     thread_local! {
-        pub static IS_ON: Cell<bool> = const { Cell::new(false) };
+        pub static PROPOSES_ONLY_OLDEST_INPUT: Cell<bool> = const { Cell::new(false) };
     }
 
     /// A deliberately bad rule, so that a test can check that the missing writes are reported.
     pub(crate) fn propose_oldest_input(
-        search: &mut ProposalSearch<'_>,
+        search: &mut RecoveryProposalSearch<'_>,
     ) -> Result<(), AgainstError> {
         let inputs = search.inputs;
         if let Some(oldest) = usable_inputs_newest_first(inputs).pop() {

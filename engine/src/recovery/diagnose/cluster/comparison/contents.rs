@@ -131,15 +131,16 @@ impl<'a> Content<'a> {
     ) -> Result<Difference, Error> {
         let older_revision = self.space.current_revision();
         let newer_revision = newer.space.current_revision();
-        let missing_writes = Held::behind(&newer.space, older_revision)?;
+        let missing_writes = Held::writes_after_revision(&newer.space, older_revision)?;
 
+        let differs_in_more_than_values = true;
         Ok(Difference {
             first_revision: Some(older_revision.saturating_add(1)),
             compared_to: newer_revision,
             keys_at: newer_revision,
             keys: missing_writes.keys,
             count: missing_writes.count,
-            other_revisions: true,
+            other_revisions: differs_in_more_than_values,
         })
     }
 }
@@ -175,8 +176,8 @@ impl Contents {
                     DataComparison::Different(difference) => {
                         may_start_group = true;
                         differences.push(Differing {
-                            one: group.representative.place,
-                            other: input.place,
+                            one: group.representative.input().as_usize(),
+                            other: input.input().as_usize(),
                             difference,
                         });
                     }
@@ -187,19 +188,19 @@ impl Contents {
             match equal_groups.as_mut_slice() {
                 [] if may_start_group => {
                     for group in &mut groups {
-                        group.remove_inputs_equal_to(input, &compare_data)?;
+                        group.remove_inputs_that_also_match(input, &compare_data)?;
                     }
                     groups.push(EqualDataGroup { representative: input, other_inputs: Vec::new() });
                 }
                 [only_equal_group] => only_equal_group.other_inputs.push(input),
                 // It is unrelated, or it ends before the others differ.
-                _ => {}
+                _no_single_matching_group => {}
             }
         }
 
         let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_indexes));
         groups.shared_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
-        Ok(Self { groups, differences, changed: Vec::new() })
+        Ok(Self { groups, differences, ..Self::default() })
     }
 
     pub(super) fn input_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
@@ -217,7 +218,7 @@ impl Contents {
     pub(crate) fn is_in_wrong_group(&self, input: InputIndex) -> bool {
         self.is_in_any_group(input)
             && self
-                .right()
+                .inputs_with_correct_data()
                 .is_some_and(|correct_inputs| !correct_inputs.contains(&input.as_usize()))
     }
 
@@ -240,6 +241,10 @@ impl Contents {
     /// of the grouped inputs, or else the only group with a db that its own WAL does not
     /// contradict. Returns `None` if neither rule selects a group.
     pub fn right(&self) -> Option<&[usize]> {
+        self.inputs_with_correct_data()
+    }
+
+    pub(crate) fn inputs_with_correct_data(&self) -> Option<&[usize]> {
         if self.has_majority() {
             let largest_group = self.groups.first()?;
             return Some(largest_group);
@@ -279,6 +284,10 @@ impl Contents {
         let input_count: usize = self.groups.iter().map(Vec::len).sum();
         self.groups.first().is_some_and(|largest| largest.len() * 2 > input_count)
     }
+
+    pub(crate) fn has_compared_inputs(&self) -> bool {
+        !self.groups.is_empty()
+    }
 }
 
 /// Orders the inputs by descending revision, and equal ones by their index. The first input of a
@@ -298,7 +307,7 @@ struct EqualDataGroup<'s, 'a> {
 
 impl<'a> EqualDataGroup<'_, 'a> {
     /// An input that agrees with another group too does not show which group is right.
-    fn remove_inputs_equal_to(
+    fn remove_inputs_that_also_match(
         &mut self,
         input_of_other_group: &Content<'a>,
         compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
@@ -329,13 +338,14 @@ pub(super) fn difference_in_keys(
         return None;
     }
 
+    let differs_in_more_than_values = true;
     Some(Difference {
         first_revision: None,
         compared_to: revision,
         keys_at: revision,
         count: differing_keys.len() as u64,
         keys: differing_keys.into_iter().take(MAX_LISTED_KEYS).collect(),
-        other_revisions: true,
+        other_revisions: differs_in_more_than_values,
     })
 }
 
@@ -362,16 +372,16 @@ impl Held {
     /// Summarizes what is lost without the WAL entries in the inclusive `index_range`: the keys
     /// that they put or delete. For a deleted range, only its first key is listed.
     ///
-    /// `lacking_member` is the key space of a member without these entries. A key is left out if it
-    /// already has its final value there. Returns `None` if the entries write keys and all of them
-    /// are left out.
+    /// `keys_of_member_without_entries` is the key space of a member without these entries. A key
+    /// is left out if it already has its final value there. Returns `None` if the entries write
+    /// keys and all of them are left out.
     ///
     /// # Errors
-    /// If a record of `lacking_member` is damaged.
+    /// If a record of `keys_of_member_without_entries` is damaged.
     pub fn in_log(
         log: &Log<'_>,
         index_range: (u64, u64),
-        lacking_member: Option<&View<'_>>,
+        keys_of_member_without_entries: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
         let (first_index, last_index) = index_range;
         let mut final_values = BTreeMap::new();
@@ -393,7 +403,7 @@ impl Held {
         let has_writes = !final_values.is_empty();
         let mut changed_keys = BTreeSet::new();
         for (key, final_value) in final_values {
-            let already_has_value = match lacking_member {
+            let already_has_value = match keys_of_member_without_entries {
                 Some(view) => {
                     view.get(&key)?.map(|record| record.kv.value) == final_value.as_deref()
                 }
@@ -418,6 +428,13 @@ impl Held {
     /// # Errors
     /// If a page or record is damaged.
     pub fn behind(key_space: &KeySpace<'_>, after_revision: i64) -> Result<Self, Error> {
+        Self::writes_after_revision(key_space, after_revision)
+    }
+
+    pub(crate) fn writes_after_revision(
+        key_space: &KeySpace<'_>,
+        after_revision: i64,
+    ) -> Result<Self, Error> {
         let first_record_key =
             Revision { main: after_revision.max(0).saturating_add(1), sub: 0 }.encode();
         let mut changed_keys = BTreeSet::new();

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use super::{
     divergence::DataDivergence,
-    inputs::{DbDisagreement, RecoveryInputs},
-    replay_check::{DamagedDb, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
+    inputs::{RecoveryInputs, UnattributedMismatch, unresolved_damage_finding},
+    replay_check::{DbAtFault, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
     base::collections::SharedSort,
@@ -20,21 +20,21 @@ use crate::{
 };
 
 /// After this many unexplained differences, a db is not checked against further dbs.
-const MAX_DISAGREEMENTS_PER_DB: usize = 3;
+const MAX_UNATTRIBUTED_MISMATCHES_PER_DB: usize = 3;
 
 /// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an
 /// older db. Marks them as damaged in `inputs.facts`, and returns their input indexes. A difference
-/// that cannot be blamed on one db goes into `inputs.disagreements` instead.
+/// that cannot be blamed on one db goes into `inputs.unattributed_mismatches` instead.
 pub(crate) fn mark_dbs_with_lost_writes(
     inputs: &mut RecoveryInputs<'_>,
     divergence: Option<&DataDivergence>,
 ) -> Result<Vec<InputIndex>, AgainstError> {
-    let oldest_first = checkable_inputs_oldest_first(inputs);
+    let oldest_first = inputs_checkable_by_wal_replay_oldest_first(inputs);
     let mut search = LostWriteSearch {
         inputs,
         divergence,
         damaged_dbs: BTreeMap::new(),
-        disagreements: Vec::new(),
+        unattributed_mismatches: Vec::new(),
     };
     for (position, &input) in oldest_first.iter().enumerate() {
         let older_inputs = oldest_first.iter().take(position).rev();
@@ -42,15 +42,15 @@ pub(crate) fn mark_dbs_with_lost_writes(
         search.check_db(input, older_inputs.chain(later_inputs).copied())?;
     }
 
-    let LostWriteSearch { damaged_dbs, mut disagreements, .. } = search;
+    let LostWriteSearch { damaged_dbs, mut unattributed_mismatches, .. } = search;
     let mut damaged_inputs = Vec::new();
     for (&input, conflict) in &damaged_dbs {
         // Two members do not lose the same records. The backup may have inherited a stale page
         // instead.
-        let may_backup_be_wrong = conflict.damaged_db == DamagedDb::NewerIfBackupIsRight
+        let may_backup_be_wrong = conflict.db_at_fault == DbAtFault::NewerIfBackupIsRight
             && has_other_member_same_mismatch(inputs, &damaged_dbs, input, conflict);
         if may_backup_be_wrong {
-            disagreements.push(describe_disagreement(inputs, conflict));
+            unattributed_mismatches.push(describe_unattributed_mismatch(inputs, conflict));
         } else {
             mark_db_as_damaged(inputs, input, conflict);
             damaged_inputs.push(input);
@@ -59,25 +59,26 @@ pub(crate) fn mark_dbs_with_lost_writes(
 
     let has_readable_db =
         |input| inputs.facts.for_input(input).is_some_and(|facts| facts.state.is_some());
-    disagreements.retain(|disagreement| has_readable_db(disagreement.older_input));
-    inputs.disagreements = disagreements;
+    unattributed_mismatches.retain(|mismatch| has_readable_db(mismatch.older_input));
+    inputs.unattributed_mismatches = unattributed_mismatches;
 
     Ok(damaged_inputs)
 }
 
-fn checkable_inputs_oldest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
+fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     // Deltas add revisions without their entries. A complete WAL has replaced a db that differs
     // from it.
     let mut checkable = Vec::from_iter(inputs.all_opened().filter(|input| {
         let is_rebuilt_from_wal = input.facts.recovery_methods().first() == Some(&Way::FromWal);
-        input.facts.usable().is_some() && !input.opened.has_applied_deltas() && !is_rebuilt_from_wal
+        input.facts.recoverable_state().is_some()
+            && !input.opened.has_applied_deltas()
+            && !is_rebuilt_from_wal
     }));
 
     // Among equals, a backup comes first: it has a checksum.
     checkable.shared_sort_by_key(|input| {
-        let applied_index = input.facts.usable().map(|state| state.contained);
-        let is_data_dir = !input.facts.is_file;
-        (applied_index, is_data_dir, &input.facts.path, input.index)
+        let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index());
+        (applied_index, input.facts.is_data_dir(), &input.facts.path, input.index)
     });
 
     checkable.iter().map(|input| input.index).collect()
@@ -105,7 +106,7 @@ struct LostWriteSearch<'s> {
     inputs: &'s RecoveryInputs<'s>,
     divergence: Option<&'s DataDivergence>,
     damaged_dbs: BTreeMap<InputIndex, ReplayConflict>,
-    disagreements: Vec<DbDisagreement>,
+    unattributed_mismatches: Vec<UnattributedMismatch>,
 }
 
 impl LostWriteSearch<'_> {
@@ -129,10 +130,10 @@ impl LostWriteSearch<'_> {
         input: InputIndex,
         replay_bases: impl Iterator<Item = InputIndex>,
     ) -> Result<(), AgainstError> {
-        let mut disagreements = Vec::new();
+        let mut unattributed_mismatches = Vec::new();
         for base in replay_bases {
             if self.damaged_dbs.contains_key(&input)
-                || disagreements.len() == MAX_DISAGREEMENTS_PER_DB
+                || unattributed_mismatches.len() == MAX_UNATTRIBUTED_MISMATCHES_PER_DB
             {
                 break;
             }
@@ -143,35 +144,39 @@ impl LostWriteSearch<'_> {
             match compare_by_wal_replay(self.inputs, base, input)? {
                 ReplayOutcome::Inconclusive => {}
                 ReplayOutcome::Matches => {
-                    let disagreements_of_base = self
-                        .disagreements
+                    let mismatches_of_base = self
+                        .unattributed_mismatches
                         .iter()
                         .filter(|earlier| earlier.newer_input == base)
-                        .map(|inherited| DbDisagreement {
+                        .map(|inherited| UnattributedMismatch {
                             newer_input: input,
                             ..inherited.clone()
                         });
-                    disagreements = disagreements_of_base.collect();
+                    unattributed_mismatches = mismatches_of_base.collect();
                     break;
                 }
                 ReplayOutcome::Differs(conflict) => {
                     if let Some(damaged_input) = conflict.damaged_input() {
                         self.damaged_dbs.insert(damaged_input, conflict);
                     } else {
-                        disagreements.push(describe_disagreement(self.inputs, &conflict));
+                        unattributed_mismatches
+                            .push(describe_unattributed_mismatch(self.inputs, &conflict));
                     }
                 }
             }
         }
 
-        self.disagreements.append(&mut disagreements);
+        self.unattributed_mismatches.append(&mut unattributed_mismatches);
         Ok(())
     }
 }
 
 /// Returns the report that a db differs from the WAL replay on an older db, for when neither of the
 /// two can be blamed.
-fn describe_disagreement(inputs: &RecoveryInputs<'_>, conflict: &ReplayConflict) -> DbDisagreement {
+fn describe_unattributed_mismatch(
+    inputs: &RecoveryInputs<'_>,
+    conflict: &ReplayConflict,
+) -> UnattributedMismatch {
     let ReplayConflict { older_input, newer_input, .. } = *conflict;
     let cause = match conflict.mismatch.first_ambiguous_index {
         Some(raft_index) => format!(
@@ -187,8 +192,8 @@ fn describe_disagreement(inputs: &RecoveryInputs<'_>, conflict: &ReplayConflict)
         conflict.mismatch.describe()
     );
 
-    let finding = Finding::damage(Code::NotSettled, Place::File, message);
-    DbDisagreement { older_input, newer_input, finding }
+    let finding = unresolved_damage_finding(message);
+    UnattributedMismatch { older_input, newer_input, finding }
 }
 
 /// The db is then only good for salvage: it is not chosen for recovery, and no step starts etcd on

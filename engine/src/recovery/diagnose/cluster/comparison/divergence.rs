@@ -15,7 +15,7 @@ use super::{
     history::share_entries,
     inputs::RecoveryInputs,
     repaired_members::RepairedMembers,
-    snapshot_pair::{ComparedDb, RaftPoint, compare_without_wal},
+    snapshot_pair::{ComparedDb, PositionInRaftLog, compare_without_wal},
     snapshot_source::guess_source_member,
     survey::Survey,
 };
@@ -49,7 +49,7 @@ pub(crate) struct DataDivergence {
     pub voters: Vec<MemberId>,
     member_by_input: BTreeMap<InputIndex, MemberId>,
     /// The raft position of each snapshot file among the inputs.
-    snapshot_points: BTreeMap<InputIndex, RaftPoint>,
+    snapshot_file_positions: BTreeMap<InputIndex, PositionInRaftLog>,
     /// Whether the WALs of the data dirs that differ have an entry in common, which excludes a
     /// restore between them.
     pub shares_wal: bool,
@@ -66,41 +66,47 @@ impl DataDivergence {
     /// Looks for members that applied the same raft entries but hold different data. Returns `None`
     /// if there are none.
     ///
-    /// `dir_contents` is the comparison of the data dirs as they are on disk. Snapshot files are
-    /// compared too, unless the WALs show several clusters or histories.
+    /// `dirs_grouped_by_data` is the comparison of the data dirs as they are on disk. Snapshot
+    /// files are compared too, unless the WALs show several clusters or histories.
     pub fn find(
         inputs: &RecoveryInputs<'_>,
-        survey: &Survey,
-        dir_contents: &Contents,
+        log_comparison: &Survey,
+        dirs_grouped_by_data: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let mut divergence = Self::between_data_dirs(&inputs.facts, survey, dir_contents);
-        if survey.has_single_history() {
-            divergence.regroup_with_snapshots(inputs, survey)?;
+        let mut divergence =
+            Self::between_data_dirs(&inputs.facts, log_comparison, dirs_grouped_by_data);
+        if log_comparison.has_single_history() {
+            divergence.add_snapshot_files_to_comparison(inputs, log_comparison)?;
         }
 
         Ok(divergence.none_if_all_agree())
     }
 
-    /// Combines `contents`, the grouping of the data dirs by equal data, with what is needed to
+    /// Combines `data_groups`, the grouping of the data dirs by equal data, with what is needed to
     /// tell which group is right: the voters, the member of each dir, and whether every two dirs
     /// that differ share a WAL entry. Snapshot files are left out.
-    pub fn between_data_dirs(facts: &[Facts], survey: &Survey, contents: &Contents) -> Self {
-        let voters = survey.quorum.iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
-        let data_dirs = facts.with_input_indexes().filter(|(_, input)| !input.is_file);
+    pub fn between_data_dirs(
+        facts: &[Facts],
+        log_comparison: &Survey,
+        data_groups: &Contents,
+    ) -> Self {
+        let voters =
+            log_comparison.quorum.iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
+        let data_dirs = facts.with_input_indexes().filter(|(_, input)| input.is_data_dir());
         let member_by_input =
             data_dirs.filter_map(|(input, dir)| Some((input, dir.member?))).collect_map();
 
         let log_of = |input| facts.for_input(input)?.log.as_ref();
-        let shares_wal = contents.differences.iter().all(|pair| {
+        let shares_wal = data_groups.differences.iter().all(|pair| {
             let [Some(log_a), Some(log_b)] = pair.inputs().map(log_of) else { return false };
             share_entries(log_a, log_b)
         });
 
         Self {
-            contents: contents.clone(),
+            contents: data_groups.clone(),
             voters,
             member_by_input,
-            snapshot_points: BTreeMap::new(),
+            snapshot_file_positions: BTreeMap::new(),
             shares_wal,
         }
     }
@@ -112,21 +118,20 @@ impl DataDivergence {
     }
 
     /// If no data dir names the voters, the newest snapshot does.
-    fn regroup_with_snapshots(
+    fn add_snapshot_files_to_comparison(
         &mut self,
         inputs: &RecoveryInputs<'_>,
-        survey: &Survey,
+        log_comparison: &Survey,
     ) -> Result<(), AgainstError> {
-        let has_dirs = !self.contents.groups.is_empty();
-        let mut snapshots = self.find_member_snapshots(inputs)?;
+        let has_dirs = self.contents.has_compared_inputs();
+        let mut snapshots = self.find_snapshots_representing_members(inputs)?;
         let snapshots_needed_to_compare = if has_dirs { 1 } else { 2 };
         if snapshots.len() < snapshots_needed_to_compare {
             return Ok(());
         }
 
         snapshots.shared_sort_by_key(|snapshot| {
-            let applied_index = snapshot.state.contained;
-            (Reverse(applied_index), snapshot.content.input())
+            (Reverse(snapshot.state.consistent_index()), snapshot.content.input())
         });
         if (self.voters.is_empty() || !has_dirs)
             && let Some(newest_snapshot) = snapshots.first()
@@ -137,17 +142,18 @@ impl DataDivergence {
 
         let mut snapshot_contents = Vec::new();
         for MemberSnapshot { source_member, state, content } in snapshots {
-            self.snapshot_points.insert(content.input(), infer_raft_point(inputs, state, &content));
+            self.snapshot_file_positions
+                .insert(content.input(), infer_position_in_raft_log(inputs, state, &content));
             if let Some(member) = source_member {
                 self.member_by_input.insert(content.input(), member);
             }
             snapshot_contents.push(content);
         }
 
-        let no_repairs = RepairedMembers::default();
-        self.contents = no_repairs.group_dirs_and_snapshots_by_data(
+        let members_as_on_disk = RepairedMembers::default();
+        self.contents = members_as_on_disk.group_dirs_and_snapshots_by_data(
             inputs,
-            survey,
+            log_comparison,
             &snapshot_contents,
             |first, second| self.compare_data(inputs, first, second),
         )?;
@@ -156,22 +162,22 @@ impl DataDivergence {
 
     /// A snapshot is skipped if deltas or a WAL were applied to it, or it comes from a continuous
     /// archive. If there are data dirs, it must also come from a known member that has none.
-    fn find_member_snapshots<'a>(
+    fn find_snapshots_representing_members<'a>(
         &self,
         inputs: &'a RecoveryInputs<'_>,
     ) -> Result<Vec<MemberSnapshot<'a>>, mvcc::Error> {
-        let has_dirs = !self.contents.groups.is_empty();
+        let has_dirs = self.contents.has_compared_inputs();
         let member_has_dir = |member| self.member_by_input.values().any(|&id| id == member);
 
         let mut snapshots = Vec::new();
         for backup in inputs.usable_backups() {
-            let comparable_applied_index = None;
+            let index_at_which_members_must_agree = None;
             let Some(content) =
-                Content::open(backup.index, backup.opened, comparable_applied_index)?
+                Content::open(backup.index, backup.opened, index_at_which_members_must_agree)?
             else {
                 continue;
             };
-            let Some(state) = backup.facts.usable() else { continue };
+            let Some(state) = backup.facts.recoverable_state() else { continue };
             let is_state_as_saved = backup.opened.is_single_db();
             if !is_state_as_saved {
                 continue;
@@ -179,8 +185,9 @@ impl DataDivergence {
 
             let source_member =
                 guess_source_member(&backup.facts.path, backup.opened, &state.members);
-            let is_ordinary_backup = has_dirs && source_member.is_none_or(member_has_dir);
-            if !is_ordinary_backup {
+            let represents_member_without_dir =
+                !has_dirs || source_member.is_some_and(|member| !member_has_dir(member));
+            if represents_member_without_dir {
                 snapshots.push(MemberSnapshot { source_member, state, content });
             }
         }
@@ -205,16 +212,20 @@ impl DataDivergence {
             return second.compare_with_newer(first, inputs.progress);
         }
 
-        let raft_point_of = |content: &Content<'_>| {
-            let state = inputs.facts.for_input(content.input())?.usable()?;
-            Some(infer_raft_point(inputs, state, content))
+        let raft_position_of = |content: &Content<'_>| {
+            let state = inputs.facts.for_input(content.input())?.recoverable_state()?;
+            Some(infer_position_in_raft_log(inputs, state, content))
         };
-        let Some(first_point) = raft_point_of(first) else { return Ok(DataComparison::Unknown) };
-        let Some(second_point) = raft_point_of(second) else { return Ok(DataComparison::Unknown) };
+        let Some(first_position) = raft_position_of(first) else {
+            return Ok(DataComparison::Unknown);
+        };
+        let Some(second_position) = raft_position_of(second) else {
+            return Ok(DataComparison::Unknown);
+        };
 
         let comparison = compare_without_wal(
-            ComparedDb { content: first, raft: &first_point },
-            ComparedDb { content: second, raft: &second_point },
+            ComparedDb { content: first, raft: &first_position },
+            ComparedDb { content: second, raft: &second_position },
             inputs.progress,
         )?;
         let DataComparison::Different(difference) = &comparison else { return Ok(comparison) };
@@ -226,9 +237,10 @@ impl DataDivergence {
         let may_be_uncommitted = inputs
             .facts
             .for_input(first.input())
-            .is_some_and(|dir| can_uncommitted_entries_explain(dir, &second_point, difference));
+            .is_some_and(|dir| can_uncommitted_entries_explain(dir, &second_position, difference));
 
-        Ok(if is_same_member || may_be_uncommitted { DataComparison::Unknown } else { comparison })
+        let proves_members_diverged = !is_same_member && !may_be_uncommitted;
+        Ok(if proves_members_diverged { comparison } else { DataComparison::Unknown })
     }
 
     /// The member that `input` comes from, if that is known.
@@ -238,7 +250,7 @@ impl DataDivergence {
 
     /// Whether `input` was compared as a snapshot file, rather than as a data dir.
     pub fn is_snapshot(&self, input: InputIndex) -> bool {
-        self.snapshot_points.contains_key(&input)
+        self.snapshot_file_positions.contains_key(&input)
     }
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
@@ -257,8 +269,9 @@ impl DataDivergence {
     /// members have diverged.
     pub fn has_distant_snapshots(&self) -> bool {
         self.contents.differences.iter().any(|pair| {
-            let raft_points = pair.inputs().map(|input| self.snapshot_points.get(&input));
-            matches!(raft_points, [Some(a), Some(b)] if !a.is_at_similar_raft_index(b))
+            let raft_positions =
+                pair.inputs().map(|input| self.snapshot_file_positions.get(&input));
+            matches!(raft_positions, [Some(a), Some(b)] if !a.is_at_similar_raft_index(b))
         })
     }
 
@@ -272,16 +285,19 @@ impl DataDivergence {
     /// A snapshot file of an unknown member counts as one more voter. A snapshot taken long before
     /// the newest one does not count, because it may come from the same member as a later one.
     fn voter_count(&self, group: &[InputIndex]) -> usize {
-        let snapshot_points =
-            self.compared_inputs().into_iter().filter_map(|input| self.snapshot_points.get(&input));
-        let newest_snapshot = snapshot_points.max_by_key(|point| point.index);
+        let snapshot_file_positions = self
+            .compared_inputs()
+            .into_iter()
+            .filter_map(|input| self.snapshot_file_positions.get(&input));
+        let newest_snapshot = snapshot_file_positions.max_by_key(|position| position.index);
 
         let mut voter_ids = BTreeSet::new();
         let mut unattributed_snapshots = 0;
         for &input in group {
-            let is_outdated_snapshot = self.snapshot_points.get(&input).is_some_and(|snapshot| {
-                newest_snapshot.is_some_and(|newest| !snapshot.is_at_similar_raft_index(newest))
-            });
+            let is_outdated_snapshot =
+                self.snapshot_file_positions.get(&input).is_some_and(|snapshot| {
+                    newest_snapshot.is_some_and(|newest| !snapshot.is_at_similar_raft_index(newest))
+                });
             if is_outdated_snapshot {
                 continue;
             }
@@ -327,10 +343,15 @@ impl DataDivergence {
     /// Says what shows which of the diverged members hold the correct data: a quorum that agrees,
     /// or else the WAL, if it contradicts all groups of members but at most one.
     pub fn evidence(&self) -> DivergenceEvidence {
-        match self.quorum_group() {
-            Some(group) => DivergenceEvidence::Quorum(self.voter_count(&group)),
-            None if self.groups_not_contradicted_by_wal().count() <= 1 => DivergenceEvidence::Wal,
-            None => DivergenceEvidence::Missing,
+        if let Some(group) = self.quorum_group() {
+            return DivergenceEvidence::Quorum(self.voter_count(&group));
+        }
+
+        let does_wal_identify_wrong_members = self.groups_not_contradicted_by_wal().count() <= 1;
+        if does_wal_identify_wrong_members {
+            DivergenceEvidence::Wal
+        } else {
+            DivergenceEvidence::Missing
         }
     }
 
@@ -376,7 +397,7 @@ impl DataDivergence {
             wrong_inputs.retain(|&wrong| {
                 correct_inputs
                     .iter()
-                    .any(|&correct| has_more_revisions_than_entries_allow(facts, wrong, correct))
+                    .any(|&correct| seems_to_have_applied_entries_twice(facts, wrong, correct))
             });
         }
 
@@ -414,7 +435,7 @@ impl DataDivergence {
 
         match self.evidence() {
             DivergenceEvidence::Missing => {
-                has_more_revisions_than_entries_allow(facts, base, checked_input)
+                seems_to_have_applied_entries_twice(facts, base, checked_input)
             }
             DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {
                 self.wrong_inputs().contains(&base)
@@ -429,7 +450,7 @@ impl DataDivergence {
 /// differs in no revision that is known to be committed.
 fn can_uncommitted_entries_explain(
     dir: &Facts,
-    snapshot: &RaftPoint,
+    snapshot: &PositionInRaftLog,
     difference: &Difference,
 ) -> bool {
     let Some(state) = &dir.state else { return false };
@@ -450,7 +471,7 @@ fn can_uncommitted_entries_explain(
 /// Whether `suspect` is further ahead of `reference` in revisions than in applied raft entries. An
 /// entry creates at most one revision, so this suggests that it applied entries twice. False if
 /// either db is unreadable.
-fn has_more_revisions_than_entries_allow(
+fn seems_to_have_applied_entries_twice(
     facts: &[Facts],
     suspect: InputIndex,
     reference: InputIndex,
@@ -459,9 +480,8 @@ fn has_more_revisions_than_entries_allow(
     let Some(suspect_state) = state_of(suspect) else { return false };
     let Some(reference_state) = state_of(reference) else { return false };
 
-    let suspect_raft_index = suspect_state.contained;
-    let reference_raft_index = reference_state.contained;
-    let extra_entries = suspect_raft_index.saturating_sub(reference_raft_index);
+    let extra_entries =
+        suspect_state.consistent_index().saturating_sub(reference_state.consistent_index());
     let highest_possible_revision = reference_state.revision.saturating_add_unsigned(extra_entries);
     suspect_state.revision > highest_possible_revision
 }
@@ -472,11 +492,11 @@ fn has_more_revisions_than_entries_allow(
 /// An entry creates at most one revision. So the current revision minus the entries that can have
 /// written is a lower bound for the revision at which the log began, and a bound above 1 suggests a
 /// restore.
-fn infer_raft_point(
+fn infer_position_in_raft_log(
     inputs: &RecoveryInputs<'_>,
     state: &StateFacts,
     content: &Content<'_>,
-) -> RaftPoint {
+) -> PositionInRaftLog {
     let applied_index = content.applied.unwrap_or(state.consistent_index());
 
     // Every log begins with entries that write no key: one adds each member, and one publishes each
@@ -492,15 +512,15 @@ fn infer_raft_point(
     let has_no_free_page =
         used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= meta_page_count));
 
-    RaftPoint {
+    PositionInRaftLog {
         index: applied_index,
         term: state.term.filter(|term| *term > 0),
         members: state.members.iter().map(|member| member.id).collect_set(),
-        min_start_revision: content
+        min_revision_at_log_start: content
             .space
             .current_revision()
             .saturating_sub_unsigned(max_writes)
             .max(EMPTY_STORE_REVISION),
-        is_rewritten: has_no_free_page,
+        is_rewritten_by_etcdsnap: has_no_free_page,
     }
 }

@@ -148,21 +148,10 @@ impl Examined {
         let nested_data_dir = if path.is_dir() { nearby.meant() } else { None };
 
         let facts = Facts {
-            path: path.to_path_buf(),
             is_file: archive::is_file(path),
-            member: None,
-            cluster: None,
-            log: None,
-            wal_dir: None,
-            given_wal_dir: None,
-            stranger: false,
-            state: None,
-            judged: Err(problem),
-            strays: Vec::new(),
             inside: nested_data_dir.map(Path::to_path_buf),
-            starts: None,
             running: datadir::is_in_use(path),
-            modified: None,
+            ..Facts::with_only_diagnosis(path, Err(problem))
         };
 
         Self { opened: None, verification: None, clock: Clock::default(), facts }
@@ -197,7 +186,7 @@ impl InputExaminer<'_> {
     fn examine(&self) -> Result<ExaminationResult, AgainstError> {
         let Self { path, opened, options, progress, .. } = *self;
         let is_data_dir = opened.located().member.is_some();
-        let member_files = if is_data_dir { opened.files() } else { None };
+        let member_files = if is_data_dir { opened.member_files() } else { None };
         let store = opened.database().ok().map(Store::new);
         let verification = if store.is_some() { Some(self.verify_db()?) } else { None };
 
@@ -236,22 +225,19 @@ impl InputExaminer<'_> {
             .map(|store| read_state_facts(store, opened, live_keys, &clock))
             .transpose()?;
 
+        let unused_files_with_extra_data = unused_files.into_iter().filter(|file| file.is_needed);
         let mut facts = Facts {
-            starts: None,
-            path: path.to_path_buf(),
             is_file: member_files.is_none(),
             member: wal_metadata.map(|metadata| MemberId(metadata.node_id())),
             cluster: wal_metadata.map(|metadata| ClusterId(metadata.cluster_id())),
             log,
             wal_dir: member_files.map(|files| files.wal_dir.clone()),
             given_wal_dir: member_files.and(options.wal_dir.clone()),
-            stranger: false,
             state,
-            judged: Ok(diagnosis),
-            strays: unused_files.into_iter().filter(|file| file.is_needed).collect(),
-            inside: None,
+            strays: unused_files_with_extra_data.collect(),
             running: is_running,
             modified: member_files.and_then(last_modified_seconds),
+            ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
         facts.starts = files_to_move_before_start(opened, &facts);
 
@@ -279,7 +265,10 @@ impl InputExaminer<'_> {
             self.with_revision_times && verification.is_some_and(Verification::is_usable);
         let (wal_comparison, prefetched_revision_times) = parallel::join(
             || against_log(opened, options, progress),
-            || needs_revision_times.then(|| Clock::read(opened, &Beside(progress))),
+            || {
+                let silent_progress = Beside(progress);
+                needs_revision_times.then(|| Clock::read(opened, &silent_progress))
+            },
         );
         let wal_comparison = wal_comparison?;
 
@@ -317,12 +306,12 @@ impl InputExaminer<'_> {
         let (Some(store), Some(verification)) = (store, verification) else {
             return Ok(diagnose_unopenable_db(self.opened));
         };
-        let is_wal_replayed = self.opened.report().is_some();
+        let is_wal_replayed = self.opened.wal_replay().is_some();
 
         let mut diagnosis =
             salvage_only_diagnosis(verification.findings.iter().map(with_usage_advice).collect());
         if verification.is_usable() {
-            let recovery_method = match self.opened.files() {
+            let recovery_method = match self.opened.member_files() {
                 Some(files) if is_wal_replayed => {
                     Way::LogOf { wal_dir: files.wal_dir.clone(), after_own: false, to: None }
                 }
@@ -392,9 +381,9 @@ fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<Path
 
     let recovery_methods = facts.recovery_methods();
     let is_rebuilt_from_wal = recovery_methods.first() == Some(&Way::FromWal);
-    let is_state_unambiguous = recovery_methods.len() == 1;
+    let is_correct_state_known = recovery_methods.len() == 1;
     let would_serve_wrong_values =
-        facts.differs_from_log() && !is_rebuilt_from_wal && is_state_unambiguous;
+        facts.differs_from_log() && !is_rebuilt_from_wal && is_correct_state_known;
     if would_serve_wrong_values {
         return None;
     }

@@ -1,6 +1,6 @@
 //! Facts about each path, collected before paths are compared.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub use super::log_facts::{Conf, LastChange, LogFacts, Mark, Position};
 use crate::{
@@ -99,6 +99,29 @@ pub struct Facts {
 }
 
 impl Facts {
+    pub(super) fn with_only_diagnosis(
+        path: &Path,
+        diagnosis_or_open_error: Result<Diagnosis, String>,
+    ) -> Self {
+        Self {
+            path: path.to_path_buf(),
+            judged: diagnosis_or_open_error,
+            is_file: false,
+            member: None,
+            cluster: None,
+            log: None,
+            wal_dir: None,
+            given_wal_dir: None,
+            state: None,
+            strays: Vec::new(),
+            inside: None,
+            starts: None,
+            stranger: false,
+            running: false,
+            modified: None,
+        }
+    }
+
     /// The verdict on this path, or `None` if it could not be read.
     pub fn verdict(&self) -> Option<Verdict> {
         self.judged.as_ref().ok().map(|diagnosis| diagnosis.verdict)
@@ -122,7 +145,7 @@ impl Facts {
 
     /// Unlike `log`, this is `None` if all facts come from the db.
     pub(super) fn wal_facts(&self) -> Option<&LogFacts> {
-        self.log.as_ref().filter(|log| !log.from_db)
+        self.log.as_ref().filter(|log| !log.is_wal_missing())
     }
 
     pub(super) fn is_wal_intact(&self) -> bool {
@@ -130,8 +153,7 @@ impl Facts {
     }
 
     pub(super) fn can_server_start(&self) -> bool {
-        let files_to_move_before_start = &self.starts;
-        files_to_move_before_start.is_some()
+        self.files_to_move_before_start().is_some()
     }
 
     pub(super) fn mark_unable_to_start(&mut self) {
@@ -143,7 +165,7 @@ impl Facts {
     }
 
     pub(crate) fn is_member_with_data(&self) -> bool {
-        !self.is_file && self.usable().is_some_and(StateFacts::has_stored_keys)
+        !self.is_file && self.recoverable_state().is_some_and(StateFacts::has_stored_keys)
     }
 
     /// Whether the db and the WAL give different states, and the files do not show which is right.
@@ -165,7 +187,11 @@ impl Facts {
 
     /// Whether nothing was ever stored here, as far as the files show.
     pub fn has_nothing(&self) -> bool {
-        self.verdict() == Some(Verdict::Empty) || self.is_new()
+        self.never_stored_data()
+    }
+
+    pub(crate) fn never_stored_data(&self) -> bool {
+        self.verdict() == Some(Verdict::Empty) || self.never_had_leader_or_keys()
     }
 
     /// Returns whether this data dir is empty and offers nothing to recover, not even a db received
@@ -177,6 +203,10 @@ impl Facts {
 
     /// Whether this is the dir of a new member that never had a leader or a key.
     pub fn is_new(&self) -> bool {
+        self.never_had_leader_or_keys()
+    }
+
+    pub(crate) fn never_had_leader_or_keys(&self) -> bool {
         let never_had_leader = |log: &LogFacts| {
             let covers_whole_life_of_member = log.from_start;
             covers_whole_life_of_member
@@ -191,6 +221,10 @@ impl Facts {
     /// Returns the facts about this input's db if its data can be recovered without salvage. `None`
     /// means that the input is unreadable, is too damaged, or has nothing to recover.
     pub fn usable(&self) -> Option<&StateFacts> {
+        self.recoverable_state()
+    }
+
+    pub(crate) fn recoverable_state(&self) -> Option<&StateFacts> {
         let is_recoverable =
             self.verdict()? < Verdict::SalvageOnly && !self.recovery_methods().is_empty();
         if is_recoverable { self.state.as_ref() } else { None }
@@ -202,14 +236,18 @@ impl Facts {
     pub(crate) fn has_lost_db(&self) -> bool {
         let is_empty_despite_restore =
             |state: &StateFacts| !state.has_stored_keys() && self.has(Code::RestoredLog);
-        self.usable().is_none_or(is_empty_despite_restore)
+        self.recoverable_state().is_none_or(is_empty_despite_restore)
     }
 
     /// Returns the term and index of the last raft entry in the data that this input can recover,
     /// for ranking inputs by how recent they are. An unknown term is 0, which ranks lowest. Returns
     /// `None` if the db is unusable or has no applied index, as for a snapshot file.
     pub fn reach(&self) -> Option<Position> {
-        let state = self.usable()?;
+        self.last_recoverable_entry()
+    }
+
+    pub(crate) fn last_recoverable_entry(&self) -> Option<Position> {
+        let state = self.recoverable_state()?;
         let applied_index = state.applied?;
         let term_in_db = state.term.unwrap_or_default();
         let Some(log) = &self.log else {
@@ -232,5 +270,29 @@ impl Facts {
         let member_id = self.member?;
         let member = self.state.as_ref()?.members.iter().find(|member| member.id == member_id)?;
         (!member.name.is_empty()).then_some(member.name.as_str())
+    }
+
+    pub(crate) fn proven_commit_index(&self) -> Option<u64> {
+        Some(self.log.as_ref()?.committed(self.member))
+    }
+
+    pub(crate) fn is_data_dir(&self) -> bool {
+        !self.is_file
+    }
+
+    pub(crate) fn is_backup_file(&self) -> bool {
+        self.is_file
+    }
+
+    pub(crate) fn open_error(&self) -> Option<&str> {
+        self.judged.as_ref().err().map(String::as_str)
+    }
+
+    pub(crate) fn files_to_move_before_start(&self) -> Option<&[PathBuf]> {
+        self.starts.as_deref()
+    }
+
+    pub(crate) fn is_recovered_from_own_db_and_wal(&self) -> bool {
+        self.recovery_methods().first() == Some(&Way::Plain)
     }
 }

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use super::{facts::Facts, history::relate, pair::Pair, survey::Survey};
 use crate::{
     base::collections::SharedSort,
-    recovery::diagnose::Way,
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -20,11 +19,15 @@ impl Survey {
     /// committed, then by its last term and index. It is paired with each db that it can continue,
     /// and the best pair comes first. Empty if the inputs contradict each other.
     pub fn pairs(&self, facts: &[Facts]) -> Vec<Pair> {
+        self.newer_wals_with_other_dbs_best_first(facts)
+    }
+
+    pub(crate) fn newer_wals_with_other_dbs_best_first(&self, facts: &[Facts]) -> Vec<Pair> {
         if self.is_contradictory() {
             return Vec::new();
         }
 
-        let wal_inputs = self.inputs_with_wal_ahead_of_chosen(facts);
+        let wal_inputs = self.inputs_with_wal_ahead_of_recovery_source(facts);
         wal_inputs
             .into_iter()
             .flat_map(|wal_input| pair_wal_with_other_dbs(facts, wal_input))
@@ -32,11 +35,10 @@ impl Survey {
     }
 
     /// The best WAL comes first.
-    fn inputs_with_wal_ahead_of_chosen(&self, facts: &[Facts]) -> Vec<InputIndex> {
-        let proven_commit = self.floor;
-        let chosen_rank = self.chosen_input().and_then(|input| {
-            let last_applied = facts.for_input(input)?.reach()?;
-            Some(proven_commit.rank_log(facts, input, last_applied))
+    fn inputs_with_wal_ahead_of_recovery_source(&self, facts: &[Facts]) -> Vec<InputIndex> {
+        let source_rank = self.recovery_source().and_then(|input| {
+            let last_applied = facts.for_input(input)?.last_recoverable_entry()?;
+            Some(self.rank_log_by_recency(facts, input, last_applied))
         });
 
         let mut ranked_inputs = Vec::new();
@@ -44,8 +46,8 @@ impl Survey {
             if dir.wal_dir.is_some()
                 && let Some(wal) = dir.wal_facts()
             {
-                let rank = proven_commit.rank_log(facts, input, wal.last());
-                if Some(rank) > chosen_rank {
+                let rank = self.rank_log_by_recency(facts, input, wal.last());
+                if Some(rank) > source_rank {
                     ranked_inputs.push((rank, input));
                 }
             }
@@ -61,7 +63,7 @@ impl Survey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ReplayStart {
     /// A member's db with its own log applied.
-    AfterOwnWal { applied_index: u64 },
+    DbWithItsOwnWalApplied { applied_index: u64 },
     /// A snapshot file or a db.
     DbAlone { applied_index: u64 },
 }
@@ -71,7 +73,7 @@ enum ReplayStart {
 /// are missing, the WAL adds nothing, or they have different histories.
 fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart> {
     let wal = wal_input.log.as_ref()?;
-    let db_state = db_input.usable()?;
+    let db_state = db_input.recoverable_state()?;
     let wal_continues_from = |applied_index: u64| {
         let is_index_known = applied_index > 0;
         let leaves_no_gap = wal.first <= applied_index.saturating_add(1);
@@ -79,9 +81,9 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
         is_index_known && leaves_no_gap && has_later_entries
     };
 
-    if db_input.is_file {
+    if db_input.is_backup_file() {
         // Whether the histories match is checked later, when the file is opened with the WAL.
-        let applied_index = db_state.contained;
+        let applied_index = db_state.consistent_index();
         return wal_continues_from(applied_index).then_some(ReplayStart::DbAlone { applied_index });
     }
 
@@ -95,10 +97,9 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
         return Some(ReplayStart::DbAlone { applied_index: log.db.index });
     }
 
-    let own_wal_replays_normally = db_input.recovery_methods().first() == Some(&Way::Plain);
-    let applied_index = db_input.reach()?.index;
-    (own_wal_replays_normally && can_replay_from(applied_index))
-        .then_some(ReplayStart::AfterOwnWal { applied_index })
+    let applied_index = db_input.last_recoverable_entry()?.index;
+    (db_input.is_recovered_from_own_db_and_wal() && can_replay_from(applied_index))
+        .then_some(ReplayStart::DbWithItsOwnWalApplied { applied_index })
 }
 
 struct ReplayBase {
@@ -118,12 +119,13 @@ fn pair_wal_with_other_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> 
             bases.push(ReplayBase { db_input, start });
         }
     }
-    bases.shared_sort_by_key(|base| (Reverse(base.start), base.db_input));
+    let best_start_first = |base: &ReplayBase| (Reverse(base.start), base.db_input);
+    bases.shared_sort_by_key(best_start_first);
 
     let to_pair = |base: &ReplayBase| Pair {
         log: wal_input.as_usize(),
         db: base.db_input.as_usize(),
-        after_own: matches!(base.start, ReplayStart::AfterOwnWal { .. }),
+        after_own: matches!(base.start, ReplayStart::DbWithItsOwnWalApplied { .. }),
     };
     bases.iter().map(to_pair).collect()
 }

@@ -26,6 +26,10 @@ pub enum Relation {
 }
 
 impl Relation {
+    fn same_history_up_to(last_agreeing_index: u64) -> Self {
+        Self::Same { to: last_agreeing_index, differ_from: None }
+    }
+
     /// Whether the logs have one history, and no known difference at or below `raft_index`.
     pub(super) fn agrees_up_to(self, raft_index: u64) -> bool {
         match self {
@@ -48,25 +52,25 @@ pub fn relate(a: &Facts, b: &Facts) -> Option<Relation> {
     let log_b = b.log.as_ref()?;
     let split_at_unknown_index = Relation::Split { at: None };
 
-    let is_either_wal_missing = log_a.from_db || log_b.from_db;
+    let is_either_wal_missing = log_a.is_wal_missing() || log_b.is_wal_missing();
     if is_either_wal_missing && have_disjoint_members(&log_a.conf, &log_b.conf) {
         return Some(split_at_unknown_index);
     }
 
-    let common_commit_index = log_a.committed(a.member).min(log_b.committed(b.member));
+    let common_commit_index = a.proven_commit_index()?.min(b.proven_commit_index()?);
     if let Some(split_index) = find_split_index(log_a, log_b, common_commit_index) {
         return Some(Relation::Split { at: Some(split_index) });
     }
-    if !may_share_origin(log_a, log_b) {
+    if !may_begin_with_same_bootstrap_or_restore(log_a, log_b) {
         return Some(split_at_unknown_index);
     }
 
     if !overlapping_indexes(log_a, log_b).is_empty() {
-        Some(relate_overlapping_logs(log_a, log_b, common_commit_index))
+        Some(find_agreement_within_one_history(log_a, log_b, common_commit_index))
     } else if revisions_fit_one_history(a, b) {
         // The entries that the longer log has dropped were committed, and so are those that the
         // shorter one knows to be committed.
-        Some(Relation::Same { to: common_commit_index, differ_from: None })
+        Some(Relation::same_history_up_to(common_commit_index))
     } else {
         Some(split_at_unknown_index)
     }
@@ -77,9 +81,13 @@ pub(super) fn relate_inputs(facts: &[Facts], a: InputIndex, b: InputIndex) -> Op
 }
 
 /// Finds how far two logs of one history agree.
-fn relate_overlapping_logs(a: &LogFacts, b: &LogFacts, common_commit_index: u64) -> Relation {
+fn find_agreement_within_one_history(
+    a: &LogFacts,
+    b: &LogFacts,
+    common_commit_index: u64,
+) -> Relation {
     let overlap = overlapping_indexes(a, b);
-    let indexes = recorded_indexes(a, b);
+    let indexes = indexes_to_compare(a, b);
 
     if let Some(last_agreeing_index) =
         indexes.iter().copied().rfind(|&index| terms_agree(a, b, index))
@@ -92,23 +100,28 @@ fn relate_overlapping_logs(a: &LogFacts, b: &LogFacts, common_commit_index: u64)
     }
 
     if indexes.iter().any(|&index| terms_differ(a, b, index)) {
-        return Relation::Same { to: common_commit_index, differ_from: Some(*overlap.start()) };
+        let start_of_conflicting_uncommitted_tail = Some(*overlap.start());
+        return Relation::Same {
+            to: common_commit_index,
+            differ_from: start_of_conflicting_uncommitted_tail,
+        };
     }
 
     // A db of 3.4 does not contain the term, and there is nothing else to compare.
     let assumed_last_agreeing_index = *overlap.end();
-    Relation::Same { to: assumed_last_agreeing_index, differ_from: None }
+    Relation::same_history_up_to(assumed_last_agreeing_index)
 }
 
 /// Whether both logs have an entry with the same index and term. By raft's log matching, they then
 /// agree up to that entry.
 pub fn share_entries(a: &LogFacts, b: &LogFacts) -> bool {
-    recorded_indexes(a, b).into_iter().any(|index| terms_agree(a, b, index))
+    indexes_to_compare(a, b).into_iter().any(|index| terms_agree(a, b, index))
 }
 
 fn overlapping_indexes(a: &LogFacts, b: &LogFacts) -> RangeInclusive<u64> {
-    let first_common_index = a.lowest().max(b.lowest());
-    let last_common_index = a.tip().index.min(b.tip().index);
+    let first_common_index = a.first_comparable_index().max(b.first_comparable_index());
+    let last_common_index =
+        a.last_entry_in_wal_or_db().index.min(b.last_entry_in_wal_or_db().index);
     first_common_index..=last_common_index
 }
 
@@ -119,7 +132,7 @@ fn terms_agree(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
 /// The raft indexes in both logs at which they are worth comparing, ascending: those at which
 /// either has a WAL entry, the raft snapshot that it starts from, or the last entry applied to its
 /// db.
-fn recorded_indexes(a: &LogFacts, b: &LogFacts) -> Vec<u64> {
+fn indexes_to_compare(a: &LogFacts, b: &LogFacts) -> Vec<u64> {
     let overlap = overlapping_indexes(a, b);
     let indexes_of = |log: &LogFacts| {
         let entry_count = log.marks.len() as u64;
@@ -155,7 +168,7 @@ fn terms_differ(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
 /// agree, or differ only in an uncommitted tail.
 fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64> {
     let mut first_difference = None;
-    for index in recorded_indexes(a, b) {
+    for index in indexes_to_compare(a, b) {
         if terms_differ(a, b, index) {
             first_difference = first_difference.or(Some(index));
             if index <= commit_index {
@@ -183,7 +196,7 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
 
 /// Whether both logs can have the same beginning. A restore starts a new log, so they cannot if
 /// both reach back to entry 1 and disagree on whether, or at which index, a restore created them.
-fn may_share_origin(a: &LogFacts, b: &LogFacts) -> bool {
+fn may_begin_with_same_bootstrap_or_restore(a: &LogFacts, b: &LogFacts) -> bool {
     let both_begin_at_first_entry = a.is_complete() && b.is_complete();
     let have_same_restore_index = a.restored == b.restored;
     !both_begin_at_first_entry || have_same_restore_index

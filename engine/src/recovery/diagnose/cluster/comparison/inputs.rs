@@ -2,7 +2,7 @@
 
 use super::{examined::Examined, facts::Facts, given::RecoverySettings};
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
     base::progress::Progress,
     input::member::{self, Opened, Options},
@@ -22,7 +22,7 @@ pub(crate) struct RecoveryInputs<'i> {
     pub progress: &'i dyn Progress,
     /// One finding for each db that a replay shows to be damaged.
     pub lost_write_findings: Vec<Finding>,
-    pub disagreements: Vec<DbDisagreement>,
+    pub unattributed_mismatches: Vec<UnattributedMismatch>,
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ pub(crate) struct OpenedInput<'f, 'i> {
 
 /// The WALs do not lead from the older db to the newer one, and nothing shows which is wrong.
 #[derive(Clone)]
-pub(crate) struct DbDisagreement {
+pub(crate) struct UnattributedMismatch {
     pub older_input: InputIndex,
     pub newer_input: InputIndex,
     pub finding: Finding,
@@ -55,7 +55,7 @@ impl<'i> RecoveryInputs<'i> {
             settings,
             progress,
             lost_write_findings: Vec::new(),
-            disagreements: Vec::new(),
+            unattributed_mismatches: Vec::new(),
         }
     }
 
@@ -78,15 +78,18 @@ impl<'i> RecoveryInputs<'i> {
 
     /// Copies the facts, so that a subset of the data dirs can be compared. The other dirs are
     /// blanked rather than removed, so that the indexes stay valid. Backup files are always kept.
-    pub fn facts_of_selected_dirs(&self, is_selected: impl Fn(InputIndex) -> bool) -> Vec<Facts> {
+    pub fn facts_ignoring_unselected_dirs(
+        &self,
+        is_selected: impl Fn(InputIndex) -> bool,
+    ) -> Vec<Facts> {
         let mut copies = Vec::new();
         for (input, facts) in self.facts.with_input_indexes() {
-            if is_selected(input) || facts.is_file {
+            if is_selected(input) || facts.is_backup_file() {
                 copies.push(facts.clone());
             } else {
-                let blanked =
+                let placeholder_without_data =
                     Facts { member: None, cluster: None, log: None, state: None, ..facts.clone() };
-                copies.push(blanked);
+                copies.push(placeholder_without_data);
             }
         }
 
@@ -98,13 +101,12 @@ impl<'i> RecoveryInputs<'i> {
         for (input, examined) in self.examined.with_input_indexes() {
             let Examined { opened, facts, verification, .. } = examined;
 
-            // Only `self.facts` has the results of replays across inputs.
-            let is_contradicted_by_wal =
-                self.facts.for_input(input).is_some_and(Facts::differs_from_log);
+            let cross_checked_facts = self.facts.for_input(input);
+            let is_contradicted_by_wal = cross_checked_facts.is_some_and(Facts::differs_from_log);
             let has_intact_state = facts.state.is_some() && !is_contradicted_by_wal;
             let is_intact_and_empty =
                 facts.is_wiped() && verification.as_ref().is_some_and(Verification::is_usable);
-            let open_error = facts.judged.as_ref().err().map_or("", String::as_str);
+            let open_error = facts.open_error().unwrap_or_default();
 
             ledger_inputs.push(ledger::LedgerInput {
                 path: &facts.path,
@@ -129,7 +131,9 @@ impl<'i> RecoveryInputs<'i> {
 
     /// The snapshots and copies of a db that are intact enough to recover from.
     pub fn usable_backups(&self) -> impl Iterator<Item = OpenedInput<'_, 'i>> {
-        self.all_opened().filter(|input| input.facts.is_file && input.facts.usable().is_some())
+        self.all_opened().filter(|input| {
+            input.facts.is_backup_file() && input.facts.recoverable_state().is_some()
+        })
     }
 
     /// The user's settings for file access, without those for WAL replay, and the separate WAL
@@ -156,7 +160,11 @@ pub(crate) fn view_newest_revision<'a>(
 }
 
 pub(crate) fn fail_if_files_changed(opened: &Opened) -> Result<(), member::Error> {
-    opened.check()
+    opened.check_files_unchanged()
+}
+
+pub(crate) fn unresolved_damage_finding(message: String) -> Finding {
+    Finding::damage(Code::NotSettled, Place::File, message)
 }
 
 struct KnownCluster {

@@ -44,7 +44,7 @@ impl Parting {
     }
 }
 
-pub(super) fn group_by_cluster_and_history(facts: &[Facts], contents: &Contents) -> Kinship {
+pub(super) fn group_by_cluster_and_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
     let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<usize>> = BTreeMap::new();
     for (input_index, input) in facts.iter().enumerate() {
         if let Some(cluster) = input.cluster {
@@ -52,7 +52,7 @@ pub(super) fn group_by_cluster_and_history(facts: &[Facts], contents: &Contents)
         }
     }
     if inputs_by_cluster.len() <= 1 {
-        return group_by_history(facts, contents);
+        return group_by_history(facts, data_groups);
     }
 
     // Keep the order of the paths.
@@ -62,19 +62,20 @@ pub(super) fn group_by_cluster_and_history(facts: &[Facts], contents: &Contents)
 }
 
 /// Each input joins the first group from which it has not split, or starts a new one.
-fn group_by_history(facts: &[Facts], contents: &Contents) -> Kinship {
+fn group_by_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
     let mut groups: Vec<Vec<InputIndex>> = Vec::new();
     let mut splits = Vec::new();
 
     'inputs: for (input, input_facts) in facts.with_input_indexes() {
-        let has_history = input_facts.log.is_some() && !input_facts.is_new();
+        let has_history = input_facts.log.is_some() && !input_facts.never_had_leader_or_keys();
         if !has_history {
             continue;
         }
 
         let mut splits_of_input = Vec::new();
         for group in &mut groups {
-            let Some(split) = find_split_from_group(facts, contents, group, input) else {
+            let Some(split) = find_history_split_from_group(facts, data_groups, group, input)
+            else {
                 group.push(input);
                 continue 'inputs;
             };
@@ -89,14 +90,14 @@ fn group_by_history(facts: &[Facts], contents: &Contents) -> Kinship {
         return Kinship::One;
     }
 
-    add_inputs_to_every_matching_group(facts, contents, &mut groups);
+    add_inputs_to_every_compatible_history(facts, data_groups, &mut groups);
     Kinship::from_histories(&groups, splits)
 }
 
 /// A log that ends before a split belongs to both sides.
-fn add_inputs_to_every_matching_group(
+fn add_inputs_to_every_compatible_history(
     facts: &[Facts],
-    contents: &Contents,
+    data_groups: &Contents,
     groups: &mut [Vec<InputIndex>],
 ) {
     let all_inputs = groups.concat();
@@ -105,7 +106,7 @@ fn add_inputs_to_every_matching_group(
         let mut additions = all_inputs.clone();
         additions.retain(|&input| {
             !group.contains(&input)
-                && find_split_from_group(facts, contents, group, input).is_none()
+                && find_history_split_from_group(facts, data_groups, group, input).is_none()
         });
 
         group.extend(additions);
@@ -113,22 +114,22 @@ fn add_inputs_to_every_matching_group(
     }
 }
 
-fn find_split_from_group(
+fn find_history_split_from_group(
     facts: &[Facts],
-    contents: &Contents,
+    data_groups: &Contents,
     group: &[InputIndex],
     input: InputIndex,
 ) -> Option<Parting> {
     group
         .iter()
-        .find_map(|&grouped_input| find_history_split(facts, contents, grouped_input, input))
+        .find_map(|&grouped_input| find_history_split(facts, data_groups, grouped_input, input))
 }
 
 /// Either the logs show the split, or they share no entry and the data differs by more than one
 /// damaged value. In that case the raft index of the split is unknown.
 fn find_history_split(
     facts: &[Facts],
-    contents: &Contents,
+    data_groups: &Contents,
     input_a: InputIndex,
     input_b: InputIndex,
 ) -> Option<Parting> {
@@ -138,7 +139,7 @@ fn find_history_split(
         return Some(Parting::between(input_a, input_b, split_index));
     }
 
-    let difference = contents.difference_between(input_a, input_b)?;
+    let difference = data_groups.difference_between(input_a, input_b)?;
     let data_shows_split =
         !difference.may_be_damage() && !share_entries(facts_a.log.as_ref()?, facts_b.log.as_ref()?);
     data_shows_split.then(|| Parting::between(input_a, input_b, Parting::UNKNOWN_RAFT_INDEX))

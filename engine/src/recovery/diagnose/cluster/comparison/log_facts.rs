@@ -23,6 +23,8 @@ use crate::{
     keyspace::schema::MetaRecords,
 };
 
+const FIRST_RAFT_INDEX: u64 = 1;
+
 /// The position of an entry. Positions are ordered as raft compares the last entries of logs: by
 /// term, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -116,9 +118,9 @@ impl Proposer {
     /// A starting etcd publishes its attributes, and serves clients only once it has applied that
     /// entry. A later request (one with a higher id) therefore proves that the member had applied
     /// the publication.
-    fn record_proposal(&mut self, raft_index: u64, sender: Sender) {
-        let publishes_member_attributes = sender.publishes;
-        let request_id = sender.id;
+    fn record_proposal(&mut self, raft_index: u64, request_origin: Sender) {
+        let publishes_member_attributes = request_origin.publishes;
+        let request_id = request_origin.id;
         if publishes_member_attributes {
             self.last_publication = Some(AttributePublication { raft_index, request_id });
         } else if let Some(publication) = self.last_publication
@@ -185,13 +187,15 @@ impl LogFacts {
         let start = Position { term: raft_snapshot.term, index: raft_snapshot.index };
         let EffectiveEntries { first_index, entries } = effective_entries(&log.entries, start);
         let membership = replay_membership_changes(log, &raft_snapshot, &entries);
-        let (marks, senders): (Vec<_>, Vec<_>) =
-            parallel::map(&entries, |logged| (hash_entry(logged), sender_of(logged)))
+        let (marks, request_origins): (Vec<_>, Vec<_>) =
+            parallel::map(&entries, |logged| (hash_entry(logged), request_origin_of(logged)))
                 .into_iter()
                 .unzip();
 
-        let is_damaged = matches!(log.end, LogEnd::Damaged(..)) || log.is_rejoined;
+        let is_damaged =
+            matches!(log.end, LogEnd::Damaged(..)) || log.has_reattached_records_after_gap();
         let has_first_segment = log.segments.first().is_some_and(|segment| segment.sequence == 0);
+        let has_records_after_end = log.behind.is_some();
         let commit_index_in_wal = log.hard_state.commit().max(start.index);
         let mut facts = Self {
             start,
@@ -202,15 +206,15 @@ impl LogFacts {
             change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
-            from_start: has_first_segment && log.behind.is_none() && !is_damaged,
-            proposers: collect_proposers(&entries, senders),
+            from_start: has_first_segment && !has_records_after_end && !is_damaged,
+            proposers: collect_proposers(&entries, request_origins),
             starts_at: commit_index_in_wal,
             ..Self::default()
         };
 
         let commit_index = commit_index_in_wal.max(last_db_entry.index);
-        facts.term = log.hard_state.term().max(facts.tip().term);
-        facts.known = commit_index.min(facts.tip().index);
+        facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
+        facts.known = commit_index.min(facts.last_entry_in_wal_or_db().index);
 
         let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.shows_lost_end(log))
             || commit_index > facts.last().index;
@@ -271,11 +275,11 @@ impl LogFacts {
     /// Returns the term and index of the last entry, by which raft compares logs. If no entry
     /// reaches the raft snapshot from which the log starts, returns the position of that snapshot.
     pub fn last(&self) -> Position {
-        let entry_count = self.marks.len() as u64;
-        let last_index = self.first.saturating_add(entry_count).saturating_sub(1);
+        let Self { first: first_entry_index, marks: entries, .. } = self;
+        let last_index = first_entry_index.saturating_add(entries.len() as u64).saturating_sub(1);
 
         let raft_snapshot = self.start;
-        match self.marks.last() {
+        match entries.last() {
             Some(last_entry) if last_index >= raft_snapshot.index => {
                 Position { term: last_entry.term, index: last_index }
             }
@@ -286,6 +290,10 @@ impl LogFacts {
     /// The last entry that the member is known to have had: that of its log, or that of its db if
     /// the log has lost its end.
     pub fn tip(&self) -> Position {
+        self.last_entry_in_wal_or_db()
+    }
+
+    pub(crate) fn last_entry_in_wal_or_db(&self) -> Position {
         let last_wal_entry = self.last();
         let is_db_ahead_of_wal = self.db.index > last_wal_entry.index;
 
@@ -343,11 +351,15 @@ impl LogFacts {
     /// Returns the lowest raft index whose term the log records: that of its first entry or of its
     /// raft snapshot. Returns 1 if it has neither.
     pub fn lowest(&self) -> u64 {
+        self.first_comparable_index()
+    }
+
+    pub(crate) fn first_comparable_index(&self) -> u64 {
         let first_entry_index = self.first;
         let snapshot_index = self.start.index;
 
         if !self.has_entries() {
-            snapshot_index.max(1)
+            snapshot_index.max(FIRST_RAFT_INDEX)
         } else if snapshot_index == 0 {
             first_entry_index
         } else {
@@ -365,7 +377,7 @@ impl LogFacts {
     /// Whether the log starts with the first entry of the cluster.
     pub fn is_complete(&self) -> bool {
         let first_entry_index = self.first;
-        first_entry_index <= 1 && self.has_entries()
+        first_entry_index <= FIRST_RAFT_INDEX && self.has_entries()
     }
 
     fn has_entries(&self) -> bool {
@@ -396,6 +408,18 @@ impl LogFacts {
 
     pub(super) fn has_vote(&self, vote: RaftVote) -> bool {
         self.recorded_votes().any(|recorded| recorded == vote)
+    }
+
+    pub(crate) fn recorded_commit_index(&self) -> u64 {
+        self.known
+    }
+
+    pub(crate) fn is_wal_missing(&self) -> bool {
+        self.from_db
+    }
+
+    pub(crate) fn last_membership_change(&self) -> Option<&LastChange> {
+        self.change.as_ref()
     }
 }
 
@@ -496,20 +520,21 @@ fn replay_membership_changes(
 
 fn collect_proposers(
     entries: &[&LoggedEntry<'_>],
-    senders: Vec<Option<Sender>>,
+    request_origins: Vec<Option<Sender>>,
 ) -> BTreeMap<u16, Proposer> {
     let mut proposers = BTreeMap::new();
-    for (LoggedEntry { entry, .. }, sender) in entries.iter().zip(senders) {
-        let Some(sender) = sender else { continue };
+    for (LoggedEntry { entry, .. }, request_origin) in entries.iter().zip(request_origins) {
+        let Some(request_origin) = request_origin else { continue };
         let new_proposer = || Proposer { term: entry.term, ..Proposer::default() };
-        let proposer = proposers.entry(sender.member).or_insert_with(new_proposer);
-        proposer.record_proposal(entry.index, sender);
+        let low_bits_of_member_id = request_origin.member;
+        let proposer = proposers.entry(low_bits_of_member_id).or_insert_with(new_proposer);
+        proposer.record_proposal(entry.index, request_origin);
     }
 
     proposers
 }
 
-fn sender_of(logged: &LoggedEntry<'_>) -> Option<Sender> {
+fn request_origin_of(logged: &LoggedEntry<'_>) -> Option<Sender> {
     Sender::of(logged.entry.r#type.unwrap_or_default(), logged.entry.data)
 }
 

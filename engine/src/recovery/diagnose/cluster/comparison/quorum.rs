@@ -11,30 +11,30 @@ use super::{
 use crate::base::{collections::SharedSort, ids::MemberId};
 
 /// Uses the membership of `newest_log`, which belongs to `newest_input`. The unreliable dirs must
-/// already be marked in `standings`.
+/// already be marked in `log_statuses`.
 pub(super) fn assess_quorum(
     facts: &[Facts],
-    standings: &[Standing],
+    log_statuses: &[Standing],
     newest_input: &Facts,
     newest_log: &LogFacts,
 ) -> Quorum {
-    let reliable_dirs = ReliableDirs::select(facts, standings);
+    let trusted_dirs = DirsWithTrustedWal::select(facts, log_statuses);
     let conf = &newest_log.conf;
-    let commit_indexes =
-        facts.iter().filter_map(|input| Some(input.log.as_ref()?.committed(input.member)));
+    let commit_indexes = facts.iter().filter_map(Facts::proven_commit_index);
     let commit_index = commit_indexes.max().unwrap_or_default();
 
     // If a membership change is pending, majorities of both the old and the new membership are
     // required.
-    let pending_change = newest_log.change.as_ref().filter(|change| change.index > commit_index);
+    let pending_change =
+        newest_log.last_membership_change().filter(|change| change.index > commit_index);
     let mut required_confs = vec![conf];
     required_confs.extend(pending_change.map(|change| &change.before));
 
-    let blocking_change = reliable_dirs.find_change_that_blocks_election(newest_log);
+    let blocking_change = trusted_dirs.find_change_that_blocks_election(newest_log);
     let can_elect_leader = blocking_change.is_none()
-        && required_confs.iter().all(|conf| reliable_dirs.can_elect_leader(conf));
+        && required_confs.iter().all(|conf| trusted_dirs.can_elect_leader(conf));
     let has_all_acknowledged_entries =
-        required_confs.iter().all(|conf| reliable_dirs.overlaps_every_quorum(conf));
+        required_confs.iter().all(|conf| trusted_dirs.overlaps_every_quorum(conf));
 
     let inputs_with_log = facts.iter().filter(|input| input.log.is_some());
     let last_index_in_all_logs =
@@ -46,25 +46,25 @@ pub(super) fn assess_quorum(
         pending: pending_change.map(|change| (change.index, change.before.clone())),
         outvoted: blocking_change.map(|change| (change.index, change.before.clone())),
         here: conf.voter_ids().filter(has_dir).collect(),
-        intact: conf.voter_ids().filter(|&voter| reliable_dirs.can_start(voter)).collect(),
+        intact: conf.voter_ids().filter(|&voter| trusted_dirs.can_start(voter)).collect(),
         majority: can_elect_leader,
         complete: has_all_acknowledged_entries,
         agreed: last_index_in_all_logs,
-        held: reliable_dirs.last_index_held_by_quorum(conf, newest_input),
+        held: trusted_dirs.last_index_held_by_quorum(conf, newest_input),
         committed: commit_index,
     }
 }
 
 /// The inputs whose WAL counts towards a quorum.
-struct ReliableDirs<'a> {
+struct DirsWithTrustedWal<'a> {
     dirs: Vec<&'a Facts>,
 }
 
-impl<'a> ReliableDirs<'a> {
-    fn select(facts: &'a [Facts], standings: &[Standing]) -> Self {
-        let reliable =
-            facts.iter().zip(standings).filter(|(_, standing)| standing.is_wal_trusted());
-        Self { dirs: reliable.map(|(dir, _)| dir).collect() }
+impl<'a> DirsWithTrustedWal<'a> {
+    fn select(facts: &'a [Facts], log_statuses: &[Standing]) -> Self {
+        let trusted =
+            facts.iter().zip(log_statuses).filter(|(_, log_status)| log_status.is_wal_trusted());
+        Self { dirs: trusted.map(|(dir, _)| dir).collect() }
     }
 
     fn dirs_of(&self, member: MemberId) -> impl Iterator<Item = &'a Facts> {
@@ -82,7 +82,7 @@ impl<'a> ReliableDirs<'a> {
     fn overlaps_every_quorum(&self, conf: &Conf) -> bool {
         // An empty WAL proves nothing: the member may have lost its disk.
         let has_nonempty_wal =
-            |voter: &MemberId| self.dirs_of(*voter).any(|dir| !dir.has_nothing());
+            |voter: &MemberId| self.dirs_of(*voter).any(|dir| !dir.never_stored_data());
         let voters_needed_to_overlap = conf.covering();
         conf.voter_ids().filter(has_nonempty_wal).count() >= voters_needed_to_overlap
     }
@@ -93,7 +93,7 @@ impl<'a> ReliableDirs<'a> {
         &self,
         newest_log: &'l LogFacts,
     ) -> Option<&'l LastChange> {
-        let change = newest_log.change.as_ref()?;
+        let change = newest_log.last_membership_change()?;
 
         // A damaged WAL has lost what it knew.
         let is_wal_intact = newest_log.whole;

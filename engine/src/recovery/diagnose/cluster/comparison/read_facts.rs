@@ -45,7 +45,7 @@ pub(super) fn read_raft_facts(
         Some(store) => read_db_raft_state(store, opened)?,
         None => None,
     };
-    let last_replayed_index = opened.report().map_or(0, Report::applied_to);
+    let last_replayed_index = opened.wal_replay().map_or(0, Report::applied_to);
     let wal = raft_files.log().bridged(last_replayed_index);
 
     let is_wal_unusable = wal.metadata.is_none() && (wal.entries.is_empty() || db_state.is_none());
@@ -62,18 +62,19 @@ pub(super) fn read_raft_facts(
     log.dependent = log.restored.map_or(0, |restore_index| wal.dependent_after(restore_index));
 
     // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
-    let wal_fits_db = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
+    let wal_contradicts_intact_db =
+        opened.wal_replay_failure().is_some() && opened.db_state() == Some(DbState::Sound);
     let lacks_next_segment =
         diagnosis.findings.iter().any(|finding| finding.code == Code::NextSegmentMissing);
-    log.whole &= wal_fits_db && !lacks_next_segment;
+    log.whole &= !wal_contradicts_intact_db && !lacks_next_segment;
 
     let server_reads_membership_from_db =
-        opened.report().is_some_and(|replay| replay.line >= Line::V3_7);
+        opened.wal_replay().is_some_and(|replay| replay.etcd_release_line() >= Line::V3_7);
     if server_reads_membership_from_db {
         log.starts_at = log.starts_at.max(last_db_entry.index);
     }
 
-    let is_db_ahead_of_wal = log.tip() > log.last();
+    let is_db_ahead_of_wal = log.last_entry_in_wal_or_db() > log.last();
     let lacks_entries = is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
     if lacks_entries && let Some(db) = &db_state {
         log.conf_by_db(&db.conf);
@@ -93,7 +94,7 @@ fn read_db_raft_state(
     store: &Store<'_>,
     opened: &Opened,
 ) -> Result<Option<DbRaftState>, bolt::Error> {
-    let wal_replay = opened.report();
+    let wal_replay = opened.wal_replay();
     if opened.db_state() != Some(DbState::Sound) && wal_replay.is_none() {
         return Ok(None);
     }
@@ -117,7 +118,7 @@ fn read_db_raft_state(
 }
 
 fn is_wal_missing_or_behind(opened: &Opened) -> bool {
-    let boot_error = opened.not_replayed().and_then(NotReplayed::boot);
+    let boot_error = opened.wal_replay_failure().and_then(NotReplayed::boot);
     matches!(boot_error, Some(BootError::LogBehind { .. } | BootError::NoLog { .. }))
         || opened.wal().is_some_and(|wal| wal.last_index.is_none())
 }
@@ -150,8 +151,8 @@ pub(crate) fn read_state_facts(
     let alarms = small::alarms(store)?.records;
     let committed = opened.committed();
 
-    let has_member_files = opened.files().is_some();
-    let applied_index = match opened.report() {
+    let has_member_files = opened.member_files().is_some();
+    let applied_index = match opened.wal_replay() {
         Some(replay) => Some(replay.applied_to()),
         None => meta.consistent_index,
     };
@@ -199,7 +200,7 @@ fn read_cluster_members(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member
 }
 
 fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
-    let applied_index = opened.report()?.applied_to();
+    let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
     membership::proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
 }

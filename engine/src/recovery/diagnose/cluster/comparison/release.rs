@@ -73,7 +73,7 @@ impl Examined {
         findings: &[Finding],
     ) -> Option<ServerStart> {
         let opened = self.opened.as_ref()?;
-        if self.facts.is_file || self.facts.running {
+        if self.facts.is_backup_file() || self.facts.running {
             return None;
         }
 
@@ -103,7 +103,7 @@ impl Examined {
         }
         let target_release = requested_release.map_or(writing_release, Line::from);
 
-        let compatibilities = self.compatibility_by_release();
+        let compatibilities = self.compatibility_of_releases_oldest_first();
         let Some(target) = compatibilities.iter().find(|result| result.release == target_release)
         else {
             if target_release == writing_release {
@@ -141,7 +141,9 @@ impl Examined {
         let Some(writing_release) = self.release_that_wrote_files() else { return Vec::new() };
 
         let mut refusals = Vec::new();
-        for ReleaseCompatibility { release, obstacle } in self.compatibility_by_release() {
+        for ReleaseCompatibility { release, obstacle } in
+            self.compatibility_of_releases_oldest_first()
+        {
             if let Some(obstacle) = obstacle
                 && is_within_one_release(release, writing_release)
             {
@@ -156,15 +158,17 @@ impl Examined {
     /// db's storage version and is not older than the WAL suggests. Returns `None` for a snapshot
     /// file, a data dir on which etcd cannot start, or a WAL that was not replayed.
     fn release_that_wrote_files(&self) -> Option<Line> {
-        let is_startable_data_dir = self.facts.can_server_start() && !self.facts.is_file;
+        let is_startable_data_dir = self.facts.can_server_start() && self.facts.is_data_dir();
         if !is_startable_data_dir {
             return None;
         }
-        let release_by_wal = self.opened.as_ref()?.report()?.line;
+        let release_by_wal = self.opened.as_ref()?.wal_replay()?.etcd_release_line();
 
         // Entries keep the form that their leader gave them, but no release stores a later version
         // than its own.
-        for ReleaseCompatibility { release, obstacle } in self.compatibility_by_release() {
+        for ReleaseCompatibility { release, obstacle } in
+            self.compatibility_of_releases_oldest_first()
+        {
             let accepts_storage_version = !matches!(obstacle, Some(Obstacle::StorageVersion(_)));
             if accepts_storage_version && release >= release_by_wal {
                 return Some(release);
@@ -177,10 +181,11 @@ impl Examined {
     /// Returns, for each etcd minor release, whether it starts on this data dir or what prevents
     /// that. The list is empty unless the files can be used unchanged: the WAL continues the
     /// member's own db, and no file must be moved away first.
-    fn compatibility_by_release(&self) -> Vec<ReleaseCompatibility> {
+    fn compatibility_of_releases_oldest_first(&self) -> Vec<ReleaseCompatibility> {
         let Some(opened) = &self.opened else { return Vec::new() };
-        let wal_continues_db = opened.report().is_some_and(|replay| replay.base == Base::Db);
-        let starts_without_moving_files = self.facts.starts.as_ref().is_some_and(Vec::is_empty);
+        let wal_continues_db = opened.wal_replay().is_some_and(|replay| replay.base == Base::Db);
+        let starts_without_moving_files =
+            self.facts.files_to_move_before_start().is_some_and(|files| files.is_empty());
         if !wal_continues_db || !starts_without_moving_files {
             return Vec::new();
         }

@@ -6,7 +6,7 @@ use super::{
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
     inputs::{RecoveryInputs, fail_if_files_changed},
-    survey::Survey,
+    survey::{Comparable, Survey},
 };
 use crate::{
     input::member::{self, Opened, Options},
@@ -24,7 +24,7 @@ pub(crate) struct RepairedMembers {
 struct DirToCompare {
     input: InputIndex,
     /// The member without its last entries, if a later leader may have replaced them.
-    reopened: Option<Opened>,
+    without_unconfirmed_entries: Option<Opened>,
 }
 
 impl RepairedMembers {
@@ -61,63 +61,72 @@ impl RepairedMembers {
     pub fn group_dirs_by_data(
         &self,
         inputs: &RecoveryInputs<'_>,
-        survey: &Survey,
+        log_comparison: &Survey,
     ) -> Result<Contents, AgainstError> {
         let no_snapshots = [];
-        self.group_dirs_and_snapshots_by_data(inputs, survey, &no_snapshots, |newer, older| {
-            older.compare_with_newer(newer, inputs.progress)
-        })
+        self.group_dirs_and_snapshots_by_data(
+            inputs,
+            log_comparison,
+            &no_snapshots,
+            |newer, older| older.compare_with_newer(newer, inputs.progress),
+        )
     }
 
     pub fn group_dirs_and_snapshots_by_data(
         &self,
         inputs: &RecoveryInputs<'_>,
-        survey: &Survey,
+        log_comparison: &Survey,
         snapshots: &[Content<'_>],
         compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
     ) -> Result<Contents, AgainstError> {
-        let dirs = self.open_dirs_to_compare(inputs, survey)?;
-        let mut dir_contents = Vec::new();
+        let dirs = self.open_dirs_to_compare(inputs, log_comparison)?;
+        let mut dir_dbs = Vec::new();
         for dir in &dirs {
             let repaired = self.by_input.get(&dir.input).map(|repaired| &repaired.opened);
-            if let Some(opened) = dir.reopened.as_ref().or(repaired).or(inputs.opened(dir.input)) {
-                dir_contents.extend(Content::open(
+            if let Some(opened) =
+                dir.without_unconfirmed_entries.as_ref().or(repaired).or(inputs.opened(dir.input))
+            {
+                dir_dbs.extend(Content::open(
                     dir.input,
                     opened,
-                    comparable_applied_index(opened),
+                    index_at_which_members_must_agree(opened),
                 )?);
             }
         }
 
-        let mut dirs_and_snapshots = newest_first(&dir_contents);
+        let mut dirs_and_snapshots = newest_first(&dir_dbs);
         dirs_and_snapshots.extend(snapshots);
         let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
 
         // If the files changed, an error may only be a consequence of that.
-        for reopened in dirs.iter().filter_map(|dir| dir.reopened.as_ref()) {
+        for reopened in dirs.iter().filter_map(|dir| dir.without_unconfirmed_entries.as_ref()) {
             fail_if_files_changed(reopened)?;
         }
 
-        let mut contents = grouping_result?;
-        contents.mark_contradicted_by_wal(
+        let mut data_groups = grouping_result?;
+        data_groups.mark_contradicted_by_wal(
             inputs.indexes().filter(|&input| self.still_contradicts_wal(inputs, input)),
         );
-        Ok(contents)
+        Ok(data_groups)
     }
 
     fn open_dirs_to_compare(
         &self,
         inputs: &RecoveryInputs<'_>,
-        survey: &Survey,
+        log_comparison: &Survey,
     ) -> Result<Vec<DirToCompare>, AgainstError> {
         let mut dirs = Vec::new();
-        for dir in survey.comparable(&inputs.facts) {
-            let input = InputIndex::new(dir.place);
-            let reopened = match dir.to {
-                Some(last_agreed_index) => self.reopen_up_to(inputs, input, last_agreed_index)?,
+        for Comparable { place: input_index, to: replay_limit } in
+            log_comparison.dirs_expected_to_hold_equal_data(&inputs.facts)
+        {
+            let input = InputIndex::new(input_index);
+            let without_unconfirmed_entries = match replay_limit {
+                Some(last_index_shared_with_recovery_source) => {
+                    self.reopen_up_to(inputs, input, last_index_shared_with_recovery_source)?
+                }
                 None => None,
             };
-            dirs.push(DirToCompare { input, reopened });
+            dirs.push(DirToCompare { input, without_unconfirmed_entries });
         }
 
         Ok(dirs)
@@ -153,13 +162,13 @@ impl RepairedMembers {
 fn is_repairable_from_wal(input: &Facts) -> bool {
     let only_way_uses_own_wal =
         matches!(input.recovery_methods(), [Way::Plain | Way::FromWal | Way::To(_)]);
-    input.differs_from_log() && input.usable().is_some() && only_way_uses_own_wal
+    input.differs_from_log() && input.recoverable_state().is_some() && only_way_uses_own_wal
 }
 
 /// The index of the last raft entry applied to `opened`, provided that every member must hold the
 /// same data at that index. Returns `None` if no WAL was replayed.
-fn comparable_applied_index(opened: &Opened) -> Option<u64> {
-    let replay = opened.report()?;
+fn index_at_which_members_must_agree(opened: &Opened) -> Option<u64> {
+    let replay = opened.wal_replay()?;
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing
     // more.

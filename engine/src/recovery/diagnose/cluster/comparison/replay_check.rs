@@ -4,7 +4,7 @@ use super::{
     facts::Facts,
     history::relate_inputs,
     inputs::RecoveryInputs,
-    replay_route::{IndexedDb, ReplayRoute},
+    replay_route::{ConsecutiveWalEntries, IndexedDb},
 };
 use crate::{
     base::limits::Limits,
@@ -23,7 +23,7 @@ use crate::{
 
 /// People choose multiples of this as a bump. Another one suggests that a restore used another
 /// backup.
-const ROUND_REVISION_BUMP: i64 = 1000;
+const TYPICAL_REVISION_BUMP_UNIT: i64 = 1000;
 /// A revision bump leaves a record with this key.
 const REVISION_BUMP_KEY: &[u8] = b"";
 
@@ -39,11 +39,11 @@ pub(super) struct ReplayConflict {
     pub older_input: InputIndex,
     pub newer_input: InputIndex,
     pub mismatch: ReplayMismatch,
-    pub damaged_db: DamagedDb,
+    pub db_at_fault: DbAtFault,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DamagedDb {
+pub(super) enum DbAtFault {
     Older,
     Newer,
     /// Only follows if a backup is more likely to be right than a member.
@@ -53,10 +53,10 @@ pub(super) enum DamagedDb {
 
 impl ReplayConflict {
     pub fn damaged_input(&self) -> Option<InputIndex> {
-        match self.damaged_db {
-            DamagedDb::Older => Some(self.older_input),
-            DamagedDb::Newer | DamagedDb::NewerIfBackupIsRight => Some(self.newer_input),
-            DamagedDb::Unknown => None,
+        match self.db_at_fault {
+            DbAtFault::Older => Some(self.older_input),
+            DbAtFault::Newer | DbAtFault::NewerIfBackupIsRight => Some(self.newer_input),
+            DbAtFault::Unknown => None,
         }
     }
 }
@@ -79,16 +79,16 @@ pub(super) fn compare_by_wal_replay(
     if is_older_file_ahead {
         return Ok(ReplayOutcome::Inconclusive);
     }
-    let Some(route) = ReplayRoute::find_leading_to(inputs, newer, &newer_db) else {
+    let Some(wal_entries) = ConsecutiveWalEntries::find_leading_to(inputs, newer, &newer_db) else {
         return Ok(ReplayOutcome::Inconclusive);
     };
 
-    let older_file = if older_file_index.is_some() {
+    let older_file_without_wal = if older_file_index.is_some() {
         Some(older.reopen_db_file(inputs.settings.read_options.access)?)
     } else {
         None
     };
-    let older_bolt_db = match &older_file {
+    let older_bolt_db = match &older_file_without_wal {
         Some(file) => Image::of_member(file.bytes()).db(Limits::default()),
         None => older.database(),
     };
@@ -102,14 +102,14 @@ pub(super) fn compare_by_wal_replay(
             newer,
             older_db: &older_db,
             newer_db: &newer_db,
-            route: &route,
+            wal_entries: &wal_entries,
         };
-        check.compare()
+        check.compare_newer_db_with_replay_on_older()
     });
 
     // Pages that the disk did not deliver look like damage.
-    if let Some(file) = &older_file {
-        file.check().map_err(|source| older.file_changed_error(source))?;
+    if let Some(file) = &older_file_without_wal {
+        file.require_readable_and_unchanged().map_err(|source| older.file_changed_error(source))?;
     }
 
     Ok(outcome?)
@@ -117,14 +117,14 @@ pub(super) fn compare_by_wal_replay(
 
 /// The consistent index of a member's db file, if entries of its WAL were applied on top of it.
 fn db_file_index_if_behind_wal(input: &Opened) -> Option<u64> {
-    let replay = input.report()?;
+    let replay = input.wal_replay()?;
     let is_data_dir = input.located().member.is_some();
     let wal_continues_db = replay.applied > 0 && replay.base != Base::Empty;
     (is_data_dir && wal_continues_db).then_some(replay.consistent_index)
 }
 
 fn is_rebuilt_from_wal(input: &Opened) -> bool {
-    input.report().is_some_and(|replay| replay.base == Base::Empty)
+    input.wal_replay().is_some_and(|replay| replay.base == Base::Empty)
 }
 
 /// Two dbs, and the WAL entries that should turn the older into the newer.
@@ -136,17 +136,19 @@ struct ReplayCheck<'a> {
     newer: &'a Opened,
     older_db: &'a IndexedDb<'a>,
     newer_db: &'a IndexedDb<'a>,
-    route: &'a ReplayRoute<'a>,
+    wal_entries: &'a ConsecutiveWalEntries<'a>,
 }
 
 impl ReplayCheck<'_> {
-    fn compare(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
+    fn compare_newer_db_with_replay_on_older(
+        &self,
+    ) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
         let outcome = self.compare_within_one_raft_log()?;
 
         if matches!(outcome, ReplayOutcome::Inconclusive)
             && let Some(mismatch) = self.find_writes_lost_since_restore()?
         {
-            return Ok(ReplayOutcome::Differs(self.conflict(mismatch, DamagedDb::Newer)));
+            return Ok(ReplayOutcome::Differs(self.conflict(mismatch, DbAtFault::Newer)));
         }
 
         Ok(outcome)
@@ -159,7 +161,7 @@ impl ReplayCheck<'_> {
         if log_relation.is_some_and(|relation| !relation.agrees_up_to(start_index)) {
             return Ok(ReplayOutcome::Inconclusive);
         }
-        let Some(entries) = self.route.entries_to_replay_after(start_index) else {
+        let Some(entries) = self.wal_entries.entries_to_replay_after(start_index) else {
             return Ok(ReplayOutcome::Inconclusive);
         };
 
@@ -173,18 +175,18 @@ impl ReplayCheck<'_> {
             return Ok(ReplayOutcome::Inconclusive);
         }
 
-        let damaged_db = self.identify_damaged_db(&mismatch)?;
-        Ok(ReplayOutcome::Differs(self.conflict(mismatch, damaged_db)))
+        let db_at_fault = self.identify_db_at_fault(&mismatch)?;
+        Ok(ReplayOutcome::Differs(self.conflict(mismatch, db_at_fault)))
     }
 
     fn do_wals_belong_to_both_dbs(&self) -> Result<bool, mvcc::Error> {
-        let Self { older_db, newer_db, route, .. } = *self;
-        let is_wal_replayed_on_newer = self.newer.report().is_some();
+        let Self { older_db, newer_db, wal_entries, .. } = *self;
+        let is_wal_replayed_on_newer = self.newer.wal_replay().is_some();
 
-        Ok(route.connects(older_db, newer_db)?
-            && self.has_values_written_by_wal(older_db, route.first_wal)?
+        Ok(wal_entries.can_lead_from_older_to_newer_db(older_db, newer_db)?
+            && self.has_values_written_by_wal(older_db, wal_entries.first_wal)?
             && (is_wal_replayed_on_newer
-                || self.has_values_written_by_wal(newer_db, route.last_wal)?))
+                || self.has_values_written_by_wal(newer_db, wal_entries.last_wal)?))
     }
 
     fn has_values_written_by_wal(
@@ -196,27 +198,28 @@ impl ReplayCheck<'_> {
         Ok(none_if_wal_unusable(same_history_check)?.is_some())
     }
 
-    fn identify_damaged_db(&self, mismatch: &ReplayMismatch) -> Result<DamagedDb, mvcc::Error> {
-        if has_emptied_leaf(&self.older_db.store)? {
+    fn identify_db_at_fault(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
+        let older_db_shows_damage = has_emptied_leaf(&self.older_db.store)?;
+        if older_db_shows_damage {
             let is_older_at_fault =
                 self.can_loss_in_older_db_explain(mismatch) && !self.newer_db_shows_damage()?;
-            return Ok(if is_older_at_fault { DamagedDb::Older } else { DamagedDb::Unknown });
+            return Ok(if is_older_at_fault { DbAtFault::Older } else { DbAtFault::Unknown });
         }
 
         let newer_may_have_lost_writes =
             mismatch.is_explained_by_lost_writes() && !is_rebuilt_from_wal(self.newer);
         if !newer_may_have_lost_writes {
-            return Ok(DamagedDb::Unknown);
+            return Ok(DbAtFault::Unknown);
         }
         if self.newer_db_shows_damage()? {
-            return Ok(DamagedDb::Newer);
+            return Ok(DbAtFault::Newer);
         }
 
         // Our own commands make a snapshot of some keys or of an earlier revision, and leave its
         // index.
-        let may_be_filtered_copy = self.newer.is_snapshot();
-        if may_be_filtered_copy {
-            return Ok(DamagedDb::Unknown);
+        let may_omit_keys_on_purpose = self.newer.is_snapshot();
+        if may_omit_keys_on_purpose {
+            return Ok(DbAtFault::Unknown);
         }
 
         let older_may_lack_records = mismatch.has_record_missing_from_base;
@@ -225,11 +228,11 @@ impl ReplayCheck<'_> {
         if is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records)
         {
-            Ok(DamagedDb::Newer)
+            Ok(DbAtFault::Newer)
         } else if self.older.is_snapshot() && !older_may_lack_records {
-            Ok(DamagedDb::NewerIfBackupIsRight)
+            Ok(DbAtFault::NewerIfBackupIsRight)
         } else {
-            Ok(DamagedDb::Unknown)
+            Ok(DbAtFault::Unknown)
         }
     }
 
@@ -240,23 +243,24 @@ impl ReplayCheck<'_> {
             .first_unexpected_revision
             .is_none_or(|unexpected_revision| unexpected_revision > older_revision);
 
-        let older_state = self.inputs.facts.for_input(self.older_input).and_then(Facts::usable);
-        let is_older_input_ahead =
+        let older_state =
+            self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
+        let does_older_wal_reach_past_newer_db =
             older_state.is_some_and(|state| state.consistent_index() > self.newer_db.applied_index);
 
-        older_may_lack_records && shares_older_revisions && !is_older_input_ahead
+        older_may_lack_records && shares_older_revisions && !does_older_wal_reach_past_newer_db
     }
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
     /// have been restored from. Returns `None` if no loss is proven.
     fn find_writes_lost_since_restore(&self) -> Result<Option<ReplayMismatch>, mvcc::Error> {
-        let is_older_a_backup = self.older.report().is_none();
+        let is_older_a_backup = self.older.wal_replay().is_none();
         if !is_older_a_backup {
             return Ok(None);
         }
-        let Some(member_replay) = self.newer.report() else { return Ok(None) };
-        let Some(restore_index) = self.route.first_wal.restored() else { return Ok(None) };
-        let Some(entries) = self.route.entries_to_replay_after(restore_index) else {
+        let Some(member_replay) = self.newer.wal_replay() else { return Ok(None) };
+        let Some(restore_index) = self.wal_entries.first_wal.restored() else { return Ok(None) };
+        let Some(entries) = self.wal_entries.entries_to_replay_after(restore_index) else {
             return Ok(None);
         };
 
@@ -273,9 +277,11 @@ impl ReplayCheck<'_> {
             return Ok(None);
         };
 
-        let has_written_since_restore = member_replay.revision_before > start_revision;
+        let revision_in_member_db = member_replay.revision_before;
+        let has_written_since_restore = revision_in_member_db > start_revision;
         let backup_may_lack_records = mismatch.has_record_missing_from_base;
-        let is_bump_plausible = || (start_revision - backup_revision) % ROUND_REVISION_BUMP == 0;
+        let is_bump_plausible =
+            || (start_revision - backup_revision) % TYPICAL_REVISION_BUMP_UNIT == 0;
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
             && !backup_may_lack_records
             && has_written_since_restore
@@ -302,28 +308,30 @@ impl ReplayCheck<'_> {
         entries: &[EntryRef<'_>],
         revision_after_restore: Option<i64>,
     ) -> Result<ReplayOutcome<ReplayMismatch>, mvcc::Error> {
-        let Self { older_db, newer_db, route, .. } = *self;
-        let newer_wal_replay = self.newer.report();
+        let Self { older_db, newer_db, wal_entries, .. } = *self;
+        let newer_wal_replay = self.newer.wal_replay();
         let etcd_release = match newer_wal_replay {
-            Some(replay) => replay.line,
-            None => Line::detect(&newer_db.meta, route.last_wal),
+            Some(replay) => replay.etcd_release_line(),
+            None => Line::detect(&newer_db.meta, wal_entries.last_wal),
         };
         let revision_in_db_file = match newer_wal_replay {
             Some(replay) if replay.base != Base::Empty => replay.revision_before,
             _ => newer_db.key_space.current_revision(),
         };
 
+        let all_entries_are_in_file = u64::MAX;
         let expected = CheckedDb {
             store: &newer_db.store,
             last_revision_in_file: revision_in_db_file,
-            last_index_in_file: newer_wal_replay.map_or(u64::MAX, |replay| replay.consistent_index),
+            last_index_in_file: newer_wal_replay
+                .map_or(all_entries_are_in_file, |replay| replay.consistent_index),
             are_leases_comparable: self.are_leases_comparable(etcd_release),
         };
         let rerun = InMemoryReplay {
             base: &older_db.store,
             restored_start_revision: revision_after_restore,
             entries,
-            log: route.last_wal,
+            log: wal_entries.last_wal,
             line: etcd_release,
             with_values: false,
         };
@@ -344,11 +352,13 @@ impl ReplayCheck<'_> {
             && newer_db.meta.term.is_some()
             && older_db.meta.term.is_some();
         let is_newer_wal_fully_applied =
-            self.newer.report().is_some_and(|replay| replay.has_applied_whole_wal());
+            self.newer.wal_replay().is_some_and(|replay| replay.has_applied_whole_wal());
         let has_later_writes =
             newer_db.key_space.current_revision() > older_db.key_space.current_revision();
 
-        both_store_exact_index || (is_newer_wal_fully_applied && has_later_writes)
+        let replay_covers_leases_stored_without_index =
+            is_newer_wal_fully_applied && has_later_writes;
+        both_store_exact_index || replay_covers_leases_stored_without_index
     }
 
     /// Needs no comparison with the older db. bbolt never keeps an empty leaf page.
@@ -358,12 +368,12 @@ impl ReplayCheck<'_> {
         Ok(contradicts_own_wal || has_emptied_leaf(&self.newer_db.store)?)
     }
 
-    fn conflict(&self, mismatch: ReplayMismatch, damaged_db: DamagedDb) -> ReplayConflict {
+    fn conflict(&self, mismatch: ReplayMismatch, db_at_fault: DbAtFault) -> ReplayConflict {
         ReplayConflict {
             older_input: self.older_input,
             newer_input: self.newer_input,
             mismatch,
-            damaged_db,
+            db_at_fault,
         }
     }
 }

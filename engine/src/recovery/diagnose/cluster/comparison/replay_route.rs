@@ -33,7 +33,7 @@ impl<'a> IndexedDb<'a> {
         let key_space = KeySpace::open(&store)?;
         let (meta, _) = MetaRecords::read(&store)?;
 
-        let is_wal_replayed = input.report().is_some();
+        let is_wal_replayed = input.wal_replay().is_some();
         let applied_index = match input.archived() {
             Some(state_from_archive) if !is_wal_replayed => state_from_archive.index,
             _ => meta.consistent_index.unwrap_or_default(),
@@ -56,16 +56,16 @@ impl<'a> IndexedDb<'a> {
 }
 
 /// The entries up to a db, without a gap, as far back as the WALs reach.
-pub(super) struct ReplayRoute<'a> {
+pub(super) struct ConsecutiveWalEntries<'a> {
     entries: Vec<EntryRef<'a>>,
     pub first_wal: &'a Log<'a>,
     pub last_wal: &'a Log<'a>,
     /// Whether it begins after entries that `--force-new-cluster` overwrote. Nothing is added
     /// before these.
-    follows_force_new_cluster: bool,
+    begins_after_force_new_cluster: bool,
 }
 
-impl<'a> ReplayRoute<'a> {
+impl<'a> ConsecutiveWalEntries<'a> {
     /// Returns `None` if no suitable WAL has the applied index of `target_db`.
     ///
     /// The entries come from the WAL that was replayed on this db or, for a backup, from the first
@@ -78,27 +78,32 @@ impl<'a> ReplayRoute<'a> {
         let mut inputs_by_path = Vec::from_iter(inputs.all_opened());
         inputs_by_path.shared_sort_by_key(|input| &input.facts.path);
 
-        let has_replayed_wal = target_input.report().is_some();
-        let mut route = if has_replayed_wal {
+        let has_replayed_wal = target_input.wal_replay().is_some();
+        let mut wal_entries = if has_replayed_wal {
             Self::within_one_wal(target_input, target_db.applied_index)?
         } else {
             inputs_by_path
                 .iter()
                 .filter_map(|input| Self::within_one_wal(input.opened, target_db.applied_index))
-                .find(|route| route.entries.iter().all(|entry| target_db.accepts_term_of(entry)))?
+                .find(|wal_entries| {
+                    wal_entries.entries.iter().all(|entry| target_db.accepts_term_of(entry))
+                })?
         };
-        if route.follows_force_new_cluster {
-            return Some(route);
+        if wal_entries.begins_after_force_new_cluster {
+            return Some(wal_entries);
         }
 
         for input in inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input))
         {
             // Only a request has an id that no other history repeats.
-            let Some(first_request) = route.first_request() else { break };
-            route.prepend_earlier_entries(input.opened, first_request);
+            let Some(first_entry_with_request_id) = wal_entries.first_entry_with_request_id()
+            else {
+                break;
+            };
+            wal_entries.prepend_earlier_entries(input.opened, first_entry_with_request_id);
         }
 
-        Some(route)
+        Some(wal_entries)
     }
 
     fn within_one_wal(input: &'a Opened, last_index: u64) -> Option<Self> {
@@ -107,7 +112,7 @@ impl<'a> ReplayRoute<'a> {
         let mut entries =
             Vec::from_iter(consecutive_entries.into_iter().map(|logged| logged.entry));
 
-        let is_only_voter = input.report().is_some_and(|replay| replay.target.alone);
+        let is_only_voter = input.wal_replay().is_some_and(|replay| replay.is_member_only_voter());
         let last_overridden_index = wal.last_index_overridden_by_force(is_only_voter);
         entries.retain(|entry| Some(entry.index) > last_overridden_index);
         if entries.is_empty() {
@@ -118,11 +123,11 @@ impl<'a> ReplayRoute<'a> {
             entries,
             first_wal: wal,
             last_wal: wal,
-            follows_force_new_cluster: last_overridden_index.is_some(),
+            begins_after_force_new_cluster: last_overridden_index.is_some(),
         })
     }
 
-    fn first_request(&self) -> Option<EntryRef<'a>> {
+    fn first_entry_with_request_id(&self) -> Option<EntryRef<'a>> {
         self.entries
             .iter()
             .find(|entry| matches!(decode_entry(entry), Decoded::Request(_)))
@@ -133,16 +138,25 @@ impl<'a> ReplayRoute<'a> {
         self.entries.first().map(|entry| entry.index)
     }
 
-    fn prepend_earlier_entries(&mut self, other_input: &'a Opened, first_request: EntryRef<'a>) {
-        let Some(mut earlier) = Self::within_one_wal(other_input, first_request.index) else {
+    fn prepend_earlier_entries(
+        &mut self,
+        other_input: &'a Opened,
+        first_entry_with_request_id: EntryRef<'a>,
+    ) {
+        let Some(mut earlier) =
+            Self::within_one_wal(other_input, first_entry_with_request_id.index)
+        else {
             return;
         };
         let has_same_request = earlier.entries.last().is_some_and(|entry| {
-            entry.term == first_request.term && entry.data == first_request.data
+            entry.term == first_entry_with_request_id.term
+                && entry.data == first_entry_with_request_id.data
         });
 
         if has_same_request && earlier.first_index() < self.first_index() {
-            earlier.entries.extend_from_slice(self.entries_after(first_request.index));
+            earlier
+                .entries
+                .extend_from_slice(self.entries_after(first_entry_with_request_id.index));
             self.entries = earlier.entries;
             self.first_wal = earlier.first_wal;
         }
@@ -167,7 +181,7 @@ impl<'a> ReplayRoute<'a> {
 
     /// Whether these entries really lead from one db to the other, so that a mismatch after a
     /// replay means damage.
-    pub fn connects(
+    pub fn can_lead_from_older_to_newer_db(
         &self,
         older_db: &IndexedDb<'_>,
         newer_db: &IndexedDb<'_>,

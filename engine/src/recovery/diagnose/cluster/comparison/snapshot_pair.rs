@@ -24,11 +24,11 @@ const MAX_SEARCHED_RECORDS: usize = 4096;
 const PREFIX_OF_ALL_KEYS: &[u8] = b"";
 
 /// A heuristic for the error in the estimated revision at which a log began.
-const START_REVISION_MARGIN: i64 = 4;
+const LOG_START_REVISION_MARGIN: i64 = 4;
 
 /// Where in its raft log an input was taken.
 #[derive(Clone, Debug)]
-pub(crate) struct RaftPoint {
+pub(crate) struct PositionInRaftLog {
     /// The consistent index. etcd 3.4 only stores it with a write, so it stays behind on a member
     /// whose transactions fail.
     pub index: u64,
@@ -36,13 +36,18 @@ pub(crate) struct RaftPoint {
     pub term: Option<u64>,
     pub members: BTreeSet<MemberId>,
     /// The revision at which the log began, or a lower one. It is above 1 only after a restore.
-    pub min_start_revision: i64,
+    pub min_revision_at_log_start: i64,
     /// Whether the db has no free page, as after a rewrite by this library. The db of a server
     /// always has some.
-    pub is_rewritten: bool,
+    pub is_rewritten_by_etcdsnap: bool,
 }
 
-impl RaftPoint {
+impl PositionInRaftLog {
+    /// etcd 3.5 began to store the term, and to store the index with every entry.
+    fn is_from_release_that_stores_exact_index(&self) -> bool {
+        self.term.is_some()
+    }
+
     /// Whether two dbs can have been captured at about the same time. As a heuristic, their
     /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
     pub fn is_at_similar_raft_index(&self, other: &Self) -> bool {
@@ -56,9 +61,9 @@ impl RaftPoint {
     ///
     /// Both must list the same members, and at least two, since a single member cannot diverge.
     /// Without a term, as in etcd 3.4, the index is unreliable too, so the members alone decide.
-    fn may_share_log(&self, later: &Self) -> bool {
-        let has_too_few_members_to_diverge = self.members.len() < 2;
-        if self.members != later.members || has_too_few_members_to_diverge {
+    fn may_be_from_peers_at_similar_time(&self, later: &Self) -> bool {
+        let has_no_peers = self.members.len() < 2;
+        if self.members != later.members || has_no_peers {
             return false;
         }
         let Some(earlier_term) = self.term else { return true };
@@ -76,7 +81,7 @@ impl RaftPoint {
 #[derive(Clone, Copy)]
 pub(crate) struct ComparedDb<'s, 'a> {
     pub content: &'s Content<'a>,
-    pub raft: &'s RaftPoint,
+    pub raft: &'s PositionInRaftLog,
 }
 
 /// Decides whether two inputs, of which at least one is a snapshot file, come from members that
@@ -92,7 +97,9 @@ pub(super) fn compare_without_wal(
 ) -> Result<DataComparison, Error> {
     let recency = |db: ComparedDb<'_, '_>| (db.raft.index, db.content.space.current_revision());
     let [earlier, later] = if recency(a) <= recency(b) { [a, b] } else { [b, a] };
-    if !earlier.raft.may_share_log(later.raft) || is_rewritten_copy(earlier, later) {
+    if !earlier.raft.may_be_from_peers_at_similar_time(later.raft)
+        || is_rewritten_copy(earlier, later)
+    {
         return Ok(DataComparison::Unknown);
     }
 
@@ -112,7 +119,7 @@ pub(super) fn compare_without_wal(
 /// and the bbolt transaction id.
 fn is_rewritten_copy(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
     let bolt_txid = |db: ComparedDb<'_, '_>| db.content.store.db().meta().txid;
-    let is_either_rewritten = a.raft.is_rewritten || b.raft.is_rewritten;
+    let is_either_rewritten = a.raft.is_rewritten_by_etcdsnap || b.raft.is_rewritten_by_etcdsnap;
     is_either_rewritten && a.raft.index == b.raft.index && bolt_txid(a) == bolt_txid(b)
 }
 
@@ -146,17 +153,16 @@ fn find_unexplained_difference(
         return earlier.content.describe_missing_revisions(later.content).map(Some);
     }
 
-    let is_index_reliable = earlier.raft.term.is_some();
     let are_shared_revisions_compacted = new_keys.compact_revision() > old_keys.current_revision();
     let mut differing_keys = Vec::new();
-    if entries_between == 0 && is_index_reliable {
+    if entries_between == 0 && earlier.raft.is_from_release_that_stores_exact_index() {
         differing_keys =
             records::differing_non_key_records(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
         let is_dropped_by_recovery = |key: &[u8]| key.starts_with(bucket::ALARM.as_bytes());
         differing_keys.retain(|key| !is_dropped_by_recovery(key));
     } else if are_shared_revisions_compacted {
-        differing_keys = keys_created_differently(old_keys, new_keys, progress)?;
+        differing_keys = keys_with_conflicting_create_revision(old_keys, new_keys, progress)?;
     }
 
     Ok(difference_in_keys(differing_keys, old_keys.current_revision()))
@@ -165,7 +171,7 @@ fn find_unexplained_difference(
 /// The live keys of `new` that `old` must have too, going by their create revision, but that it
 /// lacks or created at another revision. This shows divergence even after `new` has compacted all
 /// revisions of `old`.
-fn keys_created_differently(
+fn keys_with_conflicting_create_revision(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -213,8 +219,9 @@ fn shared_raft_log_before_difference(
         None => last_shared_revision(old_keys, new_keys, progress)?,
     };
 
-    let min_start_revision = earlier.raft.min_start_revision.max(later.raft.min_start_revision);
-    let looks_restored = min_start_revision > EMPTY_STORE_REVISION;
+    let min_revision_at_log_start =
+        earlier.raft.min_revision_at_log_start.max(later.raft.min_revision_at_log_start);
+    let looks_restored = min_revision_at_log_start > EMPTY_STORE_REVISION;
     if !looks_restored {
         let share_a_write = shared_revision > EMPTY_STORE_REVISION;
         let may_compaction_hide_shared_writes = compact_revision > 0;
@@ -222,23 +229,25 @@ fn shared_raft_log_before_difference(
             || (may_compaction_hide_shared_writes && has_same_last_write(earlier, later)?));
     }
 
-    // Each entry without a write makes `min_start_revision` too low by one. If only one input looks
-    // restored, it may instead have applied a few entries twice.
-    let only_one_looks_restored = earlier.raft.min_start_revision == EMPTY_STORE_REVISION
-        || later.raft.min_start_revision == EMPTY_STORE_REVISION;
-    let estimated_max_start_revision = if only_one_looks_restored {
+    // Each entry without a write makes `min_revision_at_log_start` too low by one. If only one
+    // input looks restored, it may instead have applied a few entries twice.
+    let only_one_looks_restored = earlier.raft.min_revision_at_log_start == EMPTY_STORE_REVISION
+        || later.raft.min_revision_at_log_start == EMPTY_STORE_REVISION;
+    let estimated_max_revision_at_log_start = if only_one_looks_restored {
         let safety_factor = 3;
-        min_start_revision.saturating_mul(safety_factor).saturating_add(START_REVISION_MARGIN)
+        min_revision_at_log_start
+            .saturating_mul(safety_factor)
+            .saturating_add(LOG_START_REVISION_MARGIN)
     } else {
         let estimated_entries_without_write = 8 + later.raft.index / 8;
-        min_start_revision.saturating_add_unsigned(estimated_entries_without_write)
+        min_revision_at_log_start.saturating_add_unsigned(estimated_entries_without_write)
     };
-    if shared_revision > estimated_max_start_revision {
+    if shared_revision > estimated_max_revision_at_log_start {
         return Ok(true);
     }
 
     let may_share_writes_since_restore =
-        shared_revision > min_start_revision.saturating_add(START_REVISION_MARGIN);
+        shared_revision > min_revision_at_log_start.saturating_add(LOG_START_REVISION_MARGIN);
     Ok(may_share_writes_since_restore && has_same_last_write(earlier, later)?)
 }
 
@@ -293,7 +302,8 @@ fn has_same_last_write(
     for item in new_records.last_items(MAX_SEARCHED_RECORDS)? {
         let record = Record::decode(&item)?;
         let revisions_since_record = new_keys.current_revision().abs_diff(record.key.revision.main);
-        if revisions_since_record <= entries_between
+        let may_come_from_same_entry = revisions_since_record <= entries_between;
+        if may_come_from_same_entry
             && record.kv.key == last_old_write.kv.key
             && new_keys.value_form().value(record.kv.value)
                 == old_keys.value_form().value(last_old_write.kv.value)

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::ids::{ClusterId, MemberId},
-    recovery::diagnose::{Verdict, Way},
+    recovery::diagnose::Verdict,
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -107,6 +107,22 @@ impl Standing {
         let reason_to_distrust = self.discount;
         reason_to_distrust.is_none()
     }
+
+    pub(crate) fn exclude_from_quorum(&mut self, reason: Discount) {
+        self.discount = Some(reason);
+    }
+
+    pub(crate) fn has_newer_dir_of_same_member(&self) -> bool {
+        matches!(self.discount, Some(Discount::Older(_)))
+    }
+
+    pub(crate) fn has_lost_raft_state(&self) -> bool {
+        matches!(self.discount, Some(Discount::RolledBack | Discount::Forgetful))
+    }
+
+    pub(crate) fn last_index_shared_with_recovery_source(&self) -> Option<u64> {
+        self.agrees_to
+    }
 }
 
 /// A state that should be compared with others.
@@ -175,7 +191,7 @@ impl Floor {
     /// lost them since.
     fn highest_proven_commit(facts: &[Facts]) -> Self {
         let proven_commits = facts.with_input_indexes().filter_map(|(input, input_facts)| {
-            let commit_index = input_facts.log.as_ref()?.committed(input_facts.member);
+            let commit_index = input_facts.proven_commit_index()?;
             Some(Self { place: input.as_usize(), index: commit_index })
         });
 
@@ -183,31 +199,21 @@ impl Floor {
     }
 
     /// Whether the log of `input`, read up to `last_index`, has every entry known to be committed.
-    pub(super) fn is_contained_in_log(
+    pub(super) fn are_committed_entries_in_log(
         self,
         facts: &[Facts],
         input: InputIndex,
         last_index: u64,
     ) -> bool {
         let commit_index = self.index;
-        let proving_input = InputIndex::new(self.place);
+        let input_proving_commit = InputIndex::new(self.place);
         if last_index < commit_index {
             return false;
         }
 
-        input == proving_input
-            || relate_inputs(facts, proving_input, input)
+        input == input_proving_commit
+            || relate_inputs(facts, input_proving_commit, input)
                 .is_some_and(|relation| relation.agrees_up_to(commit_index))
-    }
-
-    pub(super) fn rank_log(
-        self,
-        facts: &[Facts],
-        input: InputIndex,
-        last_entry: Position,
-    ) -> LogRank {
-        let has_all_committed = self.is_contained_in_log(facts, input, last_entry.index);
-        LogRank { has_all_committed, last_entry }
     }
 }
 
@@ -224,7 +230,7 @@ pub(super) struct LogRank {
 struct RecoveryRank {
     has_all_committed: bool,
     /// If intact WALs contain every acknowledged entry, a damaged WAL cannot be better.
-    is_preferred_as_intact: bool,
+    is_intact_while_intact_wals_suffice: bool,
     last_applied: Position,
     is_current_copy: bool,
     is_wal_intact: bool,
@@ -263,27 +269,35 @@ impl Survey {
         Self::from_logs_and_data(facts, &no_known_data_differences)
     }
 
-    /// Repeats the comparison of the raft logs with `contents`, the differences in the inputs' keys
-    /// and values. These can reveal separate histories where the logs do not overlap. Returns the
-    /// new survey if it groups the inputs differently, or else `self`.
-    pub fn corrected(self, facts: &[Facts], contents: &Contents) -> Self {
-        let with_data = Self::from_logs_and_data(facts, contents);
+    /// Repeats the comparison of the raft logs with `data_groups`, the differences in the inputs'
+    /// keys and values. These can reveal separate histories where the logs do not overlap. Returns
+    /// the new survey if it groups the inputs differently, or else `self`.
+    pub fn corrected(self, facts: &[Facts], data_groups: &Contents) -> Self {
+        self.with_histories_split_by_data(facts, data_groups)
+    }
+
+    pub(crate) fn with_histories_split_by_data(
+        self,
+        facts: &[Facts],
+        data_groups: &Contents,
+    ) -> Self {
+        let with_data = Self::from_logs_and_data(facts, data_groups);
         let finds_same_histories = with_data.kinship == self.kinship;
         if finds_same_histories { self } else { with_data }
     }
 
-    /// Groups the inputs by cluster and history, using their raft logs and `contents`, the known
+    /// Groups the inputs by cluster and history, using their raft logs and `data_groups`, the known
     /// differences in their keys and values. Only if all share one history does it go on to
     /// determine the quorum and choose the input to recover from.
-    fn from_logs_and_data(facts: &[Facts], contents: &Contents) -> Self {
-        let kinship = group_by_cluster_and_history(facts, contents);
-        let mut survey = Self::with_history_groups_only(kinship, facts.len());
+    fn from_logs_and_data(facts: &[Facts], data_groups: &Contents) -> Self {
+        let kinship = group_by_cluster_and_history(facts, data_groups);
+        let mut log_comparison = Self::with_history_groups_only(kinship, facts.len());
 
-        if survey.has_single_history() {
-            survey.find_quorum_and_choose(facts);
+        if log_comparison.has_single_history() {
+            log_comparison.assess_quorum_and_choose_recovery_source(facts);
         }
 
-        survey
+        log_comparison
     }
 
     /// For one history, the caller fills in the other fields. For several, they stay empty, because
@@ -296,7 +310,7 @@ impl Survey {
             chosen: None,
             pair: None,
             newest_log: None,
-            standings: vec![Standing::unknown(); input_count],
+            standings: vec![Standing::before_log_comparison(); input_count],
             undecided: false,
         }
     }
@@ -305,13 +319,38 @@ impl Survey {
         self.kinship == Kinship::One
     }
 
-    pub(crate) fn chosen_input(&self) -> Option<InputIndex> {
+    pub(crate) fn recovery_source(&self) -> Option<InputIndex> {
         self.chosen.map(InputIndex::new)
     }
 
-    /// Why the WAL of `input` does not count towards a quorum.
-    pub(crate) fn reason_to_distrust(&self, input: InputIndex) -> Option<Discount> {
-        self.standings.for_input(input)?.discount
+    pub(super) fn rank_log_by_recency(
+        &self,
+        facts: &[Facts],
+        input: InputIndex,
+        last_entry: Position,
+    ) -> LogRank {
+        let has_all_committed = self.highest_proven_commit().are_committed_entries_in_log(
+            facts,
+            input,
+            last_entry.index,
+        );
+        LogRank { has_all_committed, last_entry }
+    }
+
+    fn highest_proven_commit(&self) -> Floor {
+        self.floor
+    }
+
+    pub(crate) fn compare_logs_with_proposed_source(
+        &mut self,
+        facts: &[Facts],
+        proposed_source: InputIndex,
+        db_with_other_wal: Option<Pair>,
+    ) {
+        match db_with_other_wal {
+            Some(db_and_wal) => self.use_pair(facts, db_and_wal),
+            None => self.choose_recovery_source_among(facts, |input| input == proposed_source),
+        }
     }
 
     fn has_all_acknowledged_entries(&self) -> bool {
@@ -319,7 +358,7 @@ impl Survey {
     }
 
     /// Fills in the survey for inputs that share one raft history.
-    fn find_quorum_and_choose(&mut self, facts: &[Facts]) {
+    fn assess_quorum_and_choose_recovery_source(&mut self, facts: &[Facts]) {
         mark_unreliable_dirs(facts, &mut self.standings);
         self.floor = Floor::highest_proven_commit(facts);
         self.newest_log = self.find_input_with_newest_log(facts).map(InputIndex::as_usize);
@@ -334,7 +373,7 @@ impl Survey {
         }
 
         let every_input = |_: InputIndex| true;
-        self.choose_among(facts, every_input);
+        self.choose_recovery_source_among(facts, every_input);
     }
 
     fn find_input_with_newest_log(&self, facts: &[Facts]) -> Option<InputIndex> {
@@ -345,10 +384,9 @@ impl Survey {
             return None;
         }
 
-        let proven_commit = self.floor;
         first_input_with_highest_rank(facts, |input| {
-            let last_entry = facts.for_input(input)?.log.as_ref()?.tip();
-            Some(proven_commit.rank_log(facts, input, last_entry))
+            let last_entry = facts.for_input(input)?.log.as_ref()?.last_entry_in_wal_or_db();
+            Some(self.rank_log_by_recency(facts, input, last_entry))
         })
     }
 
@@ -358,10 +396,10 @@ impl Survey {
     /// Having every committed entry matters most, then the term and index of the last applied
     /// entry. Among equals, the more reliable and less damaged dir wins, and then the first.
     pub fn choose(&mut self, facts: &[Facts], allowed: impl Fn(usize) -> bool) {
-        self.choose_among(facts, |input| allowed(input.as_usize()));
+        self.choose_recovery_source_among(facts, |input| allowed(input.as_usize()));
     }
 
-    pub(crate) fn choose_among(
+    pub(crate) fn choose_recovery_source_among(
         &mut self,
         facts: &[Facts],
         is_allowed: impl Fn(InputIndex) -> bool,
@@ -372,32 +410,35 @@ impl Survey {
         self.chosen = best_input.map(InputIndex::as_usize);
 
         if let Some(best_input) = best_input
-            && let Some(last_applied) = facts.for_input(best_input).and_then(Facts::reach)
+            && let Some(last_applied) =
+                facts.for_input(best_input).and_then(Facts::last_recoverable_entry)
         {
-            self.compare_logs_with_chosen(facts, best_input, last_applied);
+            self.compare_logs_with_recovery_source(facts, best_input, last_applied);
         }
     }
 
     fn rank_for_recovery(&self, facts: &[Facts], input: InputIndex) -> Option<RecoveryRank> {
         let dir = facts.for_input(input)?;
-        let last_applied = dir.reach()?;
-        let is_outdated_copy = matches!(
-            self.reason_to_distrust(input),
-            Some(Discount::RolledBack | Discount::Older(_) | Discount::Forgetful)
-        );
+        let last_applied = dir.last_recoverable_entry()?;
+        let is_outdated_copy = self.standings.for_input(input).is_some_and(|log_status| {
+            log_status.has_lost_raft_state() || log_status.has_newer_dir_of_same_member()
+        });
 
-        let proven_commit = self.floor;
-        let verdict_at_best_recoverable = dir.verdict().max(Some(Verdict::Recoverable));
+        let verdict_counting_healthy_as_recoverable = dir.verdict().max(Some(Verdict::Recoverable));
 
         Some(RecoveryRank {
-            has_all_committed: proven_commit.is_contained_in_log(facts, input, last_applied.index),
-            is_preferred_as_intact: self.has_all_acknowledged_entries() && dir.is_wal_intact(),
+            has_all_committed: self.highest_proven_commit().are_committed_entries_in_log(
+                facts,
+                input,
+                last_applied.index,
+            ),
+            is_intact_while_intact_wals_suffice: self.has_all_acknowledged_entries()
+                && dir.is_wal_intact(),
             last_applied,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
-            replays_normally: dir.recovery_methods().first() == Some(&Way::Plain)
-                && !dir.differs_from_log(),
-            verdict: Reverse(verdict_at_best_recoverable),
+            replays_normally: dir.is_recovered_from_own_db_and_wal() && !dir.differs_from_log(),
+            verdict: Reverse(verdict_counting_healthy_as_recoverable),
         })
     }
 
@@ -410,7 +451,7 @@ impl Survey {
 
         self.chosen = Some(wal_input.as_usize());
         self.pair = Some(pair);
-        self.compare_logs_with_chosen(facts, wal_input, last_entry);
+        self.compare_logs_with_recovery_source(facts, wal_input, last_entry);
     }
 
     /// Chooses to recover from the snapshot file at `input_index`, in place of any data dir or pair
@@ -424,44 +465,47 @@ impl Survey {
     /// Records for each input up to which index its log agrees with the chosen one, which of its
     /// entries conflict, and how many entries it lacks. Inputs without a log or with another
     /// history are skipped.
-    fn compare_logs_with_chosen(
+    fn compare_logs_with_recovery_source(
         &mut self,
         facts: &[Facts],
-        chosen_input: InputIndex,
-        last_chosen_entry: Position,
+        recovery_source: InputIndex,
+        last_source_entry: Position,
     ) {
-        let Some(chosen_facts) = facts.for_input(chosen_input) else { return };
+        let Some(source_facts) = facts.for_input(recovery_source) else { return };
         let has_all_acknowledged = self.has_all_acknowledged_entries();
 
-        for ((input, input_facts), standing) in facts.with_input_indexes().zip(&mut self.standings)
+        for ((input, input_facts), log_status) in
+            facts.with_input_indexes().zip(&mut self.standings)
         {
             let Some(Relation::Same { to: last_agreed_index, differ_from }) =
-                relate(chosen_facts, input_facts)
+                relate(source_facts, input_facts)
             else {
                 continue;
             };
             let Some(last_entry) = last_log_entry(facts, input) else { continue };
 
-            let is_older_than_chosen = last_entry < last_chosen_entry;
+            let is_older_than_source = last_entry < last_source_entry;
             let conflicting_entries = match differ_from {
                 Some(first_conflict)
-                    if is_older_than_chosen && first_conflict <= last_entry.index =>
+                    if is_older_than_source && first_conflict <= last_entry.index =>
                 {
                     Some((first_conflict, last_entry.index))
                 }
                 _ => None,
             };
-            let missing_entry_count = if input == chosen_input {
+            let missing_entry_count = if input == recovery_source {
                 0
             } else {
-                last_chosen_entry.index.saturating_sub(last_agreed_index)
+                last_source_entry.index.saturating_sub(last_agreed_index)
             };
 
-            standing.agrees_to = Some(last_agreed_index);
-            standing.diverged = conflicting_entries;
+            log_status.agrees_to = Some(last_agreed_index);
+            log_status.diverged = conflicting_entries;
             // With five members, the three missing ones may have committed these entries later.
-            standing.overruled = if has_all_acknowledged { conflicting_entries } else { None };
-            standing.behind = Some(missing_entry_count);
+            let never_acknowledged_entries =
+                if has_all_acknowledged { conflicting_entries } else { None };
+            log_status.overruled = never_acknowledged_entries;
+            log_status.behind = Some(missing_entry_count);
         }
     }
 
@@ -472,26 +516,31 @@ impl Survey {
     /// index at which to stop, because members need not agree on those. Backup files, unusable dirs
     /// and older copies of a member's dir are left out.
     pub fn comparable(&self, facts: &[Facts]) -> Vec<Comparable> {
-        if self.chosen.is_none() {
+        self.dirs_expected_to_hold_equal_data(facts)
+    }
+
+    pub(crate) fn dirs_expected_to_hold_equal_data(&self, facts: &[Facts]) -> Vec<Comparable> {
+        if self.recovery_source().is_none() {
             return Vec::new();
         }
 
         let mut comparable_dirs = Vec::new();
-        for ((input, dir), standing) in facts.with_input_indexes().zip(&self.standings) {
-            let is_older_copy = matches!(standing.discount, Some(Discount::Older(_)));
-            if is_older_copy || dir.is_file {
+        for ((input, dir), log_status) in facts.with_input_indexes().zip(&self.standings) {
+            if log_status.has_newer_dir_of_same_member() || dir.is_backup_file() {
                 continue;
             }
-            let Some(applied_index) = dir.usable().and_then(|state| state.applied) else {
+            let Some(applied_index) = dir.recoverable_state().and_then(|state| state.applied)
+            else {
                 continue;
             };
             let Some(last_entry) = last_log_entry(facts, input) else { continue };
 
             // If the logs do not overlap, it is unknown whether the end of the shorter one was
             // overruled.
-            let replay_limit = standing.agrees_to.filter(|&agreed_index| {
-                agreed_index < last_entry.index && agreed_index < applied_index
-            });
+            let replay_limit =
+                log_status.last_index_shared_with_recovery_source().filter(|&agreed_index| {
+                    agreed_index < last_entry.index && agreed_index < applied_index
+                });
             comparable_dirs.push(Comparable { place: input.as_usize(), to: replay_limit });
         }
 
@@ -506,14 +555,22 @@ impl Survey {
     }
 
     /// Revises the choice of the input to recover from, if members of one raft history hold
-    /// different data. It chooses again among the inputs that `contents` takes to be correct, or
+    /// different data. It chooses again among the inputs that `data_groups` takes to be correct, or
     /// chooses none if it cannot tell.
-    pub fn apply_contents(&mut self, facts: &[Facts], contents: &Contents) {
-        if !contents.has_differing_groups() || !self.has_single_history() {
+    pub fn apply_contents(&mut self, facts: &[Facts], data_groups: &Contents) {
+        self.restrict_recovery_source_to_correct_data(facts, data_groups)
+    }
+
+    pub(crate) fn restrict_recovery_source_to_correct_data(
+        &mut self,
+        facts: &[Facts],
+        data_groups: &Contents,
+    ) {
+        if !data_groups.has_differing_groups() || !self.has_single_history() {
             return;
         }
 
-        match contents.right() {
+        match data_groups.inputs_with_correct_data() {
             Some(correct_inputs) => self.choose(facts, |input| correct_inputs.contains(&input)),
             None => self.undecide(),
         }
@@ -537,21 +594,40 @@ impl Survey {
     /// which means that the membership is unknown.
     fn assign_roles(&mut self, facts: &[Facts], conf: &Conf) {
         let is_membership_known = !conf.voters.is_empty();
-        for (input, standing) in facts.iter().zip(&mut self.standings) {
-            standing.role = match input.member {
+        for (input, log_status) in facts.iter().zip(&mut self.standings) {
+            log_status.role = match input.member {
                 Some(id) if conf.has_voter(id) => Role::Voter,
                 Some(id) if conf.has_learner(id) => Role::Learner,
-                Some(_unlisted_id) if !input.is_file && is_membership_known => Role::Former,
+                Some(_unlisted_id) if input.is_data_dir() && is_membership_known => Role::Former,
                 _ => Role::Unknown,
             };
         }
+    }
+
+    pub(crate) fn db_and_wal_to_combine(&self) -> Option<Pair> {
+        self.pair
+    }
+
+    pub(crate) fn set_recovery_source(
+        &mut self,
+        input: InputIndex,
+        db_with_other_wal: Option<Pair>,
+    ) {
+        self.chosen = Some(input.as_usize());
+        self.pair = db_with_other_wal;
+        self.undecided = false;
+    }
+
+    pub(crate) fn clear_recovery_source(&mut self) {
+        self.chosen = None;
+        self.pair = None;
     }
 }
 
 impl Standing {
     /// The initial result for an input whose raft log has not been compared yet: its role is
     /// unknown, and it does not count towards a majority, as if its log were unreadable.
-    fn unknown() -> Self {
+    fn before_log_comparison() -> Self {
         let distrusted_as_unreadable = Some(Discount::Log);
         Self {
             role: Role::Unknown,

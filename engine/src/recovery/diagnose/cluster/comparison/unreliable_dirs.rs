@@ -3,7 +3,7 @@
 
 use super::{
     facts::{BOOTSTRAP_TERM, Conf, Facts, LogFacts, Position},
-    log_facts::RaftVote,
+    log_facts::{Proposer, RaftVote},
     survey::{Discount, Floor, Standing},
 };
 use crate::{
@@ -11,9 +11,9 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
-    for ((input, dir), standing) in facts.with_input_indexes().zip(standings) {
-        standing.discount = find_reason_to_distrust(facts, input, dir);
+pub(super) fn mark_unreliable_dirs(facts: &[Facts], log_statuses: &mut [Standing]) {
+    for ((input, dir), log_status) in facts.with_input_indexes().zip(log_statuses) {
+        log_status.discount = find_reason_to_distrust(facts, input, dir);
     }
 }
 
@@ -23,17 +23,18 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
 
     for (other_input, other_dir) in facts.with_input_indexes() {
         let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
-        if other_input == input || !is_same_member || other_dir.is_file {
+        if other_input == input || !is_same_member || other_dir.is_backup_file() {
             continue;
         }
 
         // If two dirs are equal, use the first one.
         let is_other_preferred = recency(other_dir) > recency(dir)
             || (recency(other_dir) == recency(dir) && other_input < input);
-        let is_other_damaged = other_dir.log.is_some() && !other_dir.is_wal_intact();
+        let may_damage_hide_that_other_is_newer =
+            other_dir.log.is_some() && !other_dir.is_wal_intact();
         if is_other_preferred {
             reason = Some(Discount::Older(other_input.as_usize()));
-        } else if is_other_damaged && reason.is_none() {
+        } else if may_damage_hide_that_other_is_newer && reason.is_none() {
             reason = Some(Discount::Doubtful(other_input.as_usize()));
         }
     }
@@ -42,7 +43,7 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
         && let Some(member) = dir.member
         && let Some(wal) = dir.wal_facts()
         && (has_lost_own_proposals(facts, member, wal) || has_lost_own_vote(facts, member, wal))
-        && !is_record_loss_harmless(facts, member, wal)
+        && !has_caught_up_with_intact_quorum(facts, member, wal)
     {
         reason = Some(Discount::Forgetful);
     }
@@ -61,12 +62,12 @@ struct DirRecency {
 
 fn recency(dir: &Facts) -> Option<DirRecency> {
     let log = dir.log.as_ref()?;
-    let last_entry = log.tip();
+    let last_entry = log.last_entry_in_wal_or_db();
 
     Some(DirRecency {
         term: log.term.max(last_entry.term),
         last_entry,
-        commit_index: log.known,
+        commit_index: log.recorded_commit_index(),
         applied_index: dir.state.as_ref().and_then(|state| state.applied),
     })
 }
@@ -105,15 +106,21 @@ fn has_lost_own_proposals(facts: &[Facts], member: MemberId, member_wal: &LogFac
         member_wal.recorded_votes().map(|vote| vote.term).find(|&term| term > BOOTSTRAP_TERM);
 
     all_logs(facts).filter_map(|log| log.proposers.get(&id_in_requests)).any(|proposer| {
-        let proposed_before_first_election = member_wal.from_start
-            && proposer.term > BOOTSTRAP_TERM
-            && first_election_term.is_none_or(|term| proposer.term < term);
-        let applied_beyond_wal = proposer.applied > member_wal.tip().index;
+        let Proposer { term: first_proposal_term, applied: proven_applied_index, .. } = *proposer;
+        let has_all_records_since_first_start = member_wal.from_start;
+        let proposed_before_first_election = has_all_records_since_first_start
+            && first_proposal_term > BOOTSTRAP_TERM
+            && first_election_term.is_none_or(|term| first_proposal_term < term);
+        let applied_beyond_wal = proven_applied_index > member_wal.last_entry_in_wal_or_db().index;
         proposed_before_first_election || applied_beyond_wal
     })
 }
 
-fn is_record_loss_harmless(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
+fn has_caught_up_with_intact_quorum(
+    facts: &[Facts],
+    member: MemberId,
+    member_wal: &LogFacts,
+) -> bool {
     let other_intact_voters = facts
         .iter()
         .filter(|dir| dir.wal_facts().is_some() && dir.is_wal_intact())
@@ -122,7 +129,8 @@ fn is_record_loss_harmless(facts: &[Facts], member: MemberId, member_wal: &LogFa
         .collect_set();
     let others_form_quorum = other_intact_voters.len() >= member_wal.conf.majority();
 
-    let commit_index = all_logs(facts).map(|log| log.known).max().unwrap_or_default();
+    let commit_index =
+        all_logs(facts).map(LogFacts::recorded_commit_index).max().unwrap_or_default();
     let has_caught_up = member_wal.last().index >= commit_index;
 
     others_form_quorum && has_caught_up
@@ -130,8 +138,12 @@ fn is_record_loss_harmless(facts: &[Facts], member: MemberId, member_wal: &LogFa
 
 /// Marks the data dir of a leader that lacks an entry of its own term which another log knows to be
 /// committed. A leader sends a commit index only after it has written the entries up to there.
-pub(super) fn mark_rolled_back_leaders(facts: &[Facts], standings: &mut [Standing], conf: &Conf) {
-    for (dir, standing) in facts.iter().zip(standings) {
+pub(super) fn mark_rolled_back_leaders(
+    facts: &[Facts],
+    log_statuses: &mut [Standing],
+    conf: &Conf,
+) {
+    for (dir, log_status) in facts.iter().zip(log_statuses) {
         let Some(member) = dir.member else { continue };
         let Some(log) = &dir.log else { continue };
 
@@ -140,13 +152,13 @@ pub(super) fn mark_rolled_back_leaders(facts: &[Facts], standings: &mut [Standin
                 >= conf.majority()
         };
         let proves_lost_entry = |other_log: &LogFacts| {
-            let commit_index = other_log.known;
-            commit_index > log.tip().index
+            let commit_index = other_log.recorded_commit_index();
+            commit_index > log.last_entry_in_wal_or_db().index
                 && other_log.term_at(commit_index).is_some_and(was_leader_in)
         };
 
-        if standing.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
-            standing.discount = Some(Discount::RolledBack);
+        if log_status.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
+            log_status.exclude_from_quorum(Discount::RolledBack);
         }
     }
 }
@@ -163,17 +175,17 @@ fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize 
 /// none of them counts.
 pub(super) fn mark_rolled_back_voters(
     facts: &[Facts],
-    standings: &mut [Standing],
+    log_statuses: &mut [Standing],
     proven_commit: Floor,
     newest_log: &LogFacts,
 ) {
     let mut lagging_dirs = Vec::new();
-    for ((input, facts_of_dir), standing) in facts.with_input_indexes().zip(standings) {
+    for ((input, facts_of_dir), log_status) in facts.with_input_indexes().zip(log_statuses) {
         let Some(log) = &facts_of_dir.log else { continue };
-        if standing.is_wal_trusted()
-            && !proven_commit.is_contained_in_log(facts, input, log.last().index)
+        if log_status.is_wal_trusted()
+            && !proven_commit.are_committed_entries_in_log(facts, input, log.last().index)
         {
-            lagging_dirs.push(LaggingDir { facts: facts_of_dir, standing });
+            lagging_dirs.push(LaggingDir { facts: facts_of_dir, log_status });
         }
     }
 
@@ -184,7 +196,7 @@ pub(super) fn mark_rolled_back_voters(
 
     // A membership change takes effect when its entry is applied, so the old voters may have
     // committed entries after it.
-    let previous_conf = newest_log.change.as_ref().map(|change| &change.before);
+    let previous_conf = newest_log.last_membership_change().map(|change| &change.before);
     let conf = &newest_log.conf;
     let is_membership_unknown = conf.voters.is_empty();
     if is_membership_unknown
@@ -196,7 +208,7 @@ pub(super) fn mark_rolled_back_voters(
 
     for dir in lagging_dirs {
         if dir.facts.is_voter_in(conf) {
-            dir.standing.discount = Some(Discount::RolledBack);
+            dir.log_status.exclude_from_quorum(Discount::RolledBack);
         }
     }
 }
@@ -204,5 +216,5 @@ pub(super) fn mark_rolled_back_voters(
 /// A data dir that lacks committed entries.
 struct LaggingDir<'a> {
     facts: &'a Facts,
-    standing: &'a mut Standing,
+    log_status: &'a mut Standing,
 }

@@ -13,9 +13,9 @@ fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input(
         progress::Silent,
     };
     let tally = harness::run(harness::Checks::default(), &|paths, options| {
-        sabotage::IS_ON.set(true);
+        sabotage::PROPOSES_ONLY_OLDEST_INPUT.set(true);
         let result = recover::find(paths, options, &Silent, &PlainWords);
-        sabotage::IS_ON.set(false);
+        sabotage::PROPOSES_ONLY_OLDEST_INPUT.set(false);
         let answer = result.as_ref().map(|result| &result.answer);
         assert!(
             answer.iter().all(|answer| answer.choices.len() < 2 && answer.db_from.is_none()),
