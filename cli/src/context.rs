@@ -143,7 +143,7 @@ impl Context {
     }
 
     /// Prints notes on the state that a job read, and returns its answer.
-    pub fn told<T>(&self, answered: Answered<T>) -> Answered<T> {
+    pub fn with_input_notes_printed<T>(&self, answered: Answered<T>) -> Answered<T> {
         self.say_state(&answered.state);
         answered
     }
@@ -163,5 +163,5 @@ impl Context {
 /// Prints findings of damage, such as records that cannot be decoded.
 pub fn say_findings(findings: &[Finding]) -> Exit {
     findings.iter().for_each(|finding| say(&output::finding(finding)));
-    if findings.is_empty() { Exit::Sound } else { Exit::Damage }
+    if findings.is_empty() { Exit::Success } else { Exit::Damage }
 }

@@ -20,20 +20,20 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
     /// The command succeeded, and the input is sound.
-    Sound = 0,
+    Success = 0,
     /// The command succeeded but found damage or a difference, or it failed because the input is damaged.
     Damage = 1,
     /// The command failed.
-    CouldNot = 2,
+    Failure = 2,
 }
 
 impl Exit {
     /// As in grep: 0 with a match, and 1 without. But only a search of everything shows that there is none.
     pub fn of_search(has_match: bool, is_whole: bool) -> Self {
         match (has_match, is_whole) {
-            (true, _) => Self::Sound,
+            (true, _) => Self::Success,
             (false, true) => Self::Damage,
-            (false, false) => Self::CouldNot,
+            (false, false) => Self::Failure,
         }
     }
 }
@@ -51,8 +51,8 @@ pub struct Answer {
 
 impl Answer {
     /// Creates an answer about a sound input.
-    pub fn sound(text: impl Into<Vec<u8>>) -> Self {
-        Self::new(text, Exit::Sound)
+    pub fn success(text: impl Into<Vec<u8>>) -> Self {
+        Self::new(text, Exit::Success)
     }
 
     /// Creates an answer with the exit code `exit`.
@@ -84,7 +84,7 @@ pub fn finish(answer: Answer) -> ExitCode {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => answer.exit.into(),
         Err(error) => {
             say(&format!("error: write to standard output: {error}"));
-            Exit::CouldNot.into()
+            Exit::Failure.into()
         }
     }
 }
@@ -115,7 +115,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
 pub fn usage(error: &clap::Error) -> ExitCode {
     let Some(text) = secret::discreet(error) else { error.exit() };
     say_whole(&text);
-    Exit::CouldNot.into()
+    Exit::Failure.into()
 }
 
 /// After all other output, prints how to look up the codes of findings.
@@ -192,7 +192,7 @@ fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
 pub fn fail_code(error: &anyhow::Error) -> Exit {
     match kind(error) {
         Some(ErrorKind::Damage) => Exit::Damage,
-        _ => Exit::CouldNot,
+        _ => Exit::Failure,
     }
 }
 
@@ -201,7 +201,7 @@ pub fn fail_code(error: &anyhow::Error) -> Exit {
 pub fn on_abort() {
     let always = Arc::new(AtomicBool::new(true));
     // If the system refuses the handler, an abort stays an abort.
-    let _refused = register_conditional_shutdown(SIGABRT, Exit::CouldNot as i32, always);
+    let _refused = register_conditional_shutdown(SIGABRT, Exit::Failure as i32, always);
 }
 
 /// Turns a panic into one sentence and exit code 2. Libraries panic if they cannot get memory or a thread. Any other
@@ -220,7 +220,7 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
         };
         say(&for_terminal(line.as_bytes()));
     }));
-    panic::catch_unwind(work).unwrap_or_else(|_| Exit::CouldNot.into())
+    panic::catch_unwind(work).unwrap_or_else(|_| Exit::Failure.into())
 }
 
 /// Describes what the system has refused, if that has caused the panic with this `text`.

@@ -93,7 +93,7 @@ pub fn at_moment(context: &Context, args: &InputAt) -> Result<Options> {
 }
 
 /// Gives `reading` the moment that the flags select, and returns the revision for the job. Prints what became of a time.
-pub fn revision(
+pub fn select_revision(
     context: &Context,
     path: &Path,
     reading: &mut Options,
@@ -102,7 +102,7 @@ pub fn revision(
     past_revision(context, path, reading, moment, false)
 }
 
-/// Like [`revision`]. With `past`, a time may lie before the last compaction.
+/// Like [`select_revision`]. With `past`, a time may lie before the last compaction.
 pub fn past_revision(
     context: &Context,
     path: &Path,

@@ -58,7 +58,7 @@ fn main() -> ExitCode {
         let prints_errors = matches!(arguments.command, args::Command::Verify(_));
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
-                let may_be_mistake = prints_errors && answer.exit == Exit::CouldNot;
+                let may_be_mistake = prints_errors && answer.exit == Exit::Failure;
                 let code = exit::finish(answer);
                 exit::offer_explanation(quiet);
                 let guess = may_be_mistake.then(args::mistake).flatten();
@@ -88,7 +88,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     let next = suggest::after_damage(error).or_else(|| suggest::command(error));
     // The parser cannot tell a path from a key, so some mistakes only show when the command fails.
     let may_be_mistake = next.is_none()
-        && exit::fail_code(error) == Exit::CouldNot
+        && exit::fail_code(error) == Exit::Failure
         && !exit::is_system_failure(error);
     let mistake = may_be_mistake.then(args::mistake).flatten();
     if let Some(mistake) = mistake.as_ref().filter(|mistake| !mistake.is_guess) {
@@ -113,7 +113,7 @@ fn say_mistake(mistake: &args::Mistake, mut lead: &str) -> ExitCode {
     for example in &mistake.examples {
         exit::say_command("example: ", example);
     }
-    Exit::CouldNot.into()
+    Exit::Failure.into()
 }
 
 /// Returns the command line of `words`, in the user's own spelling unless it contains a password or a consent.

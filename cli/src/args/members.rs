@@ -36,7 +36,7 @@ pub struct Restore {
     pub wal_dir: Option<PathBuf>,
     /// Which parts of the input to restore.
     #[command(flatten)]
-    pub parts: Parts,
+    pub parts: RestoreContents,
     /// The owner of the created files, by name or number. `USER:` means the user's login group.
     #[arg(long, value_name = "USER:GROUP", value_parser = owner)]
     pub owner: Option<Owner>,
@@ -78,7 +78,7 @@ pub struct Restore {
 
 /// Selects the parts of a state that go into new data dirs.
 #[derive(Debug, Args)]
-pub struct Parts {
+pub struct RestoreContents {
     /// Restore the keys as they were at this revision.
     ///
     /// 0 means the latest. Leases, users and alarms are not rolled back, unless the input is a continuous archive.

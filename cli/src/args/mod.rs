@@ -44,7 +44,7 @@ pub use inside::{
     Carve, Choosing, Diff, Events, Get, HashKv, History, Keys, Log, Page, Showing, Top, Values,
 };
 pub use judging::{Doctor, Evidence, Explain, Report, Verify};
-pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
+pub use members::{OrphanLeases, RepairMembership, Restore, RestoreContents, Salvage};
 pub use mistakes::{Mistake, mistake};
 pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use etcdsnap_engine::staging::Owner;
 
-use super::{Apply, Evidence, Packing, Parts, owner::owner};
+use super::{Apply, Evidence, Packing, RestoreContents, owner::owner};
 
 /// The flags that only make sense for data dirs.
 const OF_DATA_DIRS: [&str; 18] = [
@@ -87,7 +87,7 @@ pub struct Recover {
     pub mark_compacted: Option<String>,
     /// Which parts of the state to write.
     #[command(flatten)]
-    pub parts: Parts,
+    pub parts: RestoreContents,
     /// The owner of the created files, by name or number. `USER:` means the user's login group.
     #[arg(long, value_name = "USER:GROUP", value_parser = owner)]
     pub owner: Option<Owner>,

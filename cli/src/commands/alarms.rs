@@ -14,14 +14,15 @@ use crate::{
 /// Lists the active alarms.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
-    let answered = context.told(alarms(&args.input.path, &reading, &context.ui)?);
+    let answered =
+        context.with_input_notes_printed(alarms(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let alarms = &answered.answer.alarms;
     let text = match context.global.format {
         Format::Simple => alarms.iter().map(line).collect(),
         Format::Fields => alarms.iter().map(fields).collect(),
         Format::Table => {
-            let mut table = Table::new(&["MEMBER ID", "ALARM"]).left();
+            let mut table = Table::new(&["MEMBER ID", "ALARM"]).left_aligned();
             alarms
                 .iter()
                 .for_each(|one| table.row(vec![one.member_id.to_string(), one.alarm.clone()]));

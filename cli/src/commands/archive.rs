@@ -81,5 +81,5 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
         archive(&args.path, &args.dest, &member, &options, &context.ui, &tell)
     })?;
     context.warn("stopped");
-    Ok(Answer::sound(""))
+    Ok(Answer::success(""))
 }

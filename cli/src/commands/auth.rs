@@ -14,7 +14,7 @@ use crate::{
 /// Shows authentication settings, users and roles, without passwords.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
-    let answered = context.told(auth(&args.input.path, &reading, &context.ui)?);
+    let answered = context.with_input_notes_printed(auth(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let auth = &answered.answer;
     let text = match context.global.format {
@@ -51,8 +51,8 @@ fn simple(auth: &Auth) -> String {
 
 fn table(auth: &Auth) -> String {
     let mut table = Table::new(&["KIND", "NAME", "ROLES OR PERMISSIONS"])
-        .left()
-        .keeping(&["NAME", "ROLES OR PERMISSIONS"]);
+        .left_aligned()
+        .with_essential_columns(&["NAME", "ROLES OR PERMISSIONS"]);
     for user in &auth.users {
         table.row(vec!["user".to_owned(), escape(&user.name), roles(user)]);
     }

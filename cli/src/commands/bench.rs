@@ -29,7 +29,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     if let [before, after] = args.compare.as_slice() {
         let changes = Changes::between(before, after)?;
         changes.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
-        let exit = if changes.has_slower() { Exit::Damage } else { Exit::Sound };
+        let exit = if changes.has_slower() { Exit::Damage } else { Exit::Success };
         return Ok(exit::Answer::new(render(context, &changes, changes.blocks())?, exit));
     }
     let synthetic = |size_bytes| Synthetic {
@@ -73,7 +73,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     let report = Report::measure(&subject, &options, &context.ui, &|note| context.warn(note))?;
     report.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
     report.answer.ended.iter().for_each(say_error);
-    let exit = report.answer.ended.as_ref().map_or(Exit::Sound, fail_code);
+    let exit = report.answer.ended.as_ref().map_or(Exit::Success, fail_code);
     let blocks = if output::is_verbose() { report.blocks() } else { report.brief_blocks() };
     Ok(exit::Answer::new(render(context, &report, blocks)?, exit))
 }
@@ -92,7 +92,7 @@ fn make(
     };
     name_replaced(context, &to, dry_run);
     let (path, replaced) = (target.display().to_string(), to.replaces());
-    Ok(exit::Answer::sound(match context.global.format {
+    Ok(exit::Answer::success(match context.global.format {
         Format::Json => output::json(
             &serde_json::json!({ "dryRun": dry_run, "path": path, "replaced": replaced, "bytes": bytes }),
         )?,
@@ -109,7 +109,7 @@ fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -
         Block::Line(line) => output::for_terminal(line.as_bytes()) + "\n",
         Block::Table { headers, rows } => {
             let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)))
-                .keeping(&ESSENTIAL_COLUMNS);
+                .with_essential_columns(&ESSENTIAL_COLUMNS);
             rows.into_iter().for_each(|row| table.row(row));
             table.render()
         }

@@ -22,7 +22,8 @@ const HEADERS: [&str; 10] = [
 /// Lists the buckets.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
     let reading = input::options(context, &Reading::default())?;
-    let answer = context.told(buckets(&args.path, &reading, &context.ui)?).answer;
+    let answer =
+        context.with_input_notes_printed(buckets(&args.path, &reading, &context.ui)?).answer;
     say_damage(context, &answer.file);
     let all = answer.buckets.iter();
     let text = match context.global.format {

@@ -27,14 +27,14 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     let header = padded(["REVISION", "VALUE", "STATE", "CONFIDENCE", "PAGE"]);
     let begin = || LongText::after(listing.map(|it| it.row(&header, "KEY")).unwrap_or_default());
     let answered = carve(&args.path, &options, &context.ui, render, begin)?;
-    let answer = context.told(answered).answer;
+    let answer = context.with_input_notes_printed(answered).answer;
     if answer.head == 0 {
         context.warn(match options.prefix.is_empty() {
 true => "note: no records were found in unused space",
 false => "note: no records with this prefix were found in unused space. Omit the prefix to search all keys, or use `etcdsnap log` for deletions that are not yet compacted",
 });
     }
-    Ok(Answer::long(answer.sink.finish("", false)?, Exit::Sound))
+    Ok(Answer::long(answer.sink.finish("", false)?, Exit::Success))
 }
 
 fn content(record: &Carved) -> String {

@@ -53,7 +53,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     options.no_values = without_values(format, values);
     let lost =
         Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
-    let answered = context.told(
+    let answered = context.with_input_notes_printed(
         of_key::history(path, &options, &context.ui)
             .inspect_err(|error| lost.after_error(error))?,
     );
@@ -77,13 +77,13 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
             .suggest_keys(lost.which);
     }
     let key = &answered.answer.key;
-    Ok(Answer::sound(match format {
+    Ok(Answer::success(match format {
         Format::Json => output::json(&answered)?,
         Format::Simple => match Listing::on_terminal().filter(|_| !changes.is_empty()) {
             Some(listing) => {
                 let mut text = LongText::after(terminal_header(listing, ""));
                 changes.iter().try_for_each(|one| text.push(terminal_row(listing, one, values)))?;
-                return Ok(Answer::long(text.finish("", false)?, Exit::Sound));
+                return Ok(Answer::long(text.finish("", false)?, Exit::Success));
             }
             None => changes.iter().map(|one| line(one, values)).collect(),
         },
@@ -116,7 +116,7 @@ true => "note: none of the backups that were read contains a key with this prefi
 false => "note: none of the backups that were read contains this key; add --prefix to match keys by prefix, or search with `etcdsnap find`",
 });
     }
-    Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Sound }))
+    Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Success }))
 }
 
 /// Lists all changes.
@@ -202,7 +202,7 @@ fn list(
         })
     };
     let answered = of_all::log(path, &options, &context.ui, render, begin)?;
-    let answered = context.told(answered);
+    let answered = context.with_input_notes_printed(answered);
     let answer = answered.answer;
     past::say_conflicts(context, answer.head.wal);
     if options.past || options.span.from.is_none() && options.since.is_none() {
@@ -221,7 +221,7 @@ fn list(
         }
         _ => answer.sink.finish(String::new())?,
     };
-    Ok(Answer::long(text, Exit::Sound))
+    Ok(Answer::long(text, Exit::Success))
 }
 
 /// Explains an empty list of changes.
@@ -426,7 +426,7 @@ fn empty_table(values: Values) -> Table {
         "VALUE BYTES",
     ];
     headers.extend(values.values.then_some("VALUE"));
-    Table::new(&headers).keeping(&["TYPE", "KEY", "VALUE"])
+    Table::new(&headers).with_essential_columns(&["TYPE", "KEY", "VALUE"])
 }
 
 fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {

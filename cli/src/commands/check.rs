@@ -14,12 +14,13 @@ use crate::{
 /// Checks the page tree and prints all findings.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
     let reading = input::options(context, &Reading::default())?;
-    let pages = context.told(check(&args.path, &reading, &context.ui)?).answer;
+    let pages = context.with_input_notes_printed(check(&args.path, &reading, &context.ui)?).answer;
     let text = match context.global.format {
         Format::Json => output::json(&pages)?,
         Format::Table => {
-            let mut table =
-                Table::new(&["SEVERITY", "WHERE", "CODE", "MESSAGE"]).left().keeping(&["MESSAGE"]);
+            let mut table = Table::new(&["SEVERITY", "WHERE", "CODE", "MESSAGE"])
+                .left_aligned()
+                .with_essential_columns(&["MESSAGE"]);
             for finding in &pages.findings {
                 let (severity, place) = (finding.severity.to_string(), finding.place.to_string());
                 let code = finding.code.to_string();
@@ -42,5 +43,5 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
             lines.chain([end]).collect()
         }
     };
-    Ok(Answer::new(text, if pages.sound { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if pages.sound { Exit::Success } else { Exit::Damage }))
 }

@@ -19,16 +19,21 @@ use crate::{
 pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
-    input::revision(context, &args.path, &mut options.reading, (args.when.rev, args.when.at))?;
+    input::select_revision(
+        context,
+        &args.path,
+        &mut options.reading,
+        (args.when.rev, args.when.at),
+    )?;
     options.revision = args.compaction;
     options.read_back = args.read_back;
     options.dry_run = args.dry_run;
     let compacted = compact(&args.path, &args.out, &options, &context.ui)?;
-    context.say_source(&compacted.findings, &compacted.state);
-    context.say_replaced(&compacted.output);
+    context.print_input_warnings(&compacted.findings, &compacted.state);
+    context.warn_if_file_replaced(&compacted.output);
     if compacted.output.to_standard_output {
         // Standard output has the snapshot, so nothing else is printed there.
-        return Ok(Answer::sound(String::new()));
+        return Ok(Answer::success(String::new()));
     }
     if args.compaction.is_none()
         && let Ok(number) = args.out.to_string_lossy().parse::<u64>()
@@ -56,7 +61,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
             ("SHA256", digest.map(|digest| digest.to_string()).unwrap_or_default()),
         ]
     };
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::success(match context.global.format {
         Format::Simple => {
             let text = format!(
                 "{} {path}: {} instead of {}, with {} removed\n",
@@ -65,7 +70,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
                 output::bytes(*source_bytes),
                 counted(removed.records, "record", "records"),
             );
-            let planned = || output::planned(&compacted.planned) + DRY_RUN;
+            let planned = || output::render_planned_files(&compacted.planned) + DRY_RUN;
             if args.dry_run { text + &planned() } else { text }
         }
         Format::Table => Table::of_fields(shown()).render(),

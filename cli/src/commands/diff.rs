@@ -58,7 +58,9 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "differences"),
         Format::Simple => LongText::lines(),
-        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["KEY"])),
+        Format::Table => {
+            LongText::table(Table::new(&HEADERS).left_aligned().with_essential_columns(&["KEY"]))
+        }
         Format::Fields => LongText::after(counts(head)),
     };
     let compared = diff(
@@ -91,7 +93,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         Format::Json => output::json_about(&(), &compared.states)?,
         _ => String::new(),
     };
-    let exit = if head.is_empty() { Exit::Sound } else { Exit::Damage };
+    let exit = if head.is_empty() { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(compared.answer.sink.finish(&tail, true)?, exit))
 }
 

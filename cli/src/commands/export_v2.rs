@@ -21,7 +21,13 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
     let render =
         |key: V2Entry| Piece::text(format!("\n{}", output::json(&key).unwrap_or_default()));
     let begin = |head: &_| LongText::list(head, "keys");
-    let answered = context.told(export_v2(&args.path, &reading, &context.ui, render, begin)?);
+    let answered = context.with_input_notes_printed(export_v2(
+        &args.path,
+        &reading,
+        &context.ui,
+        render,
+        begin,
+    )?);
     let head = &answered.answer.head;
     if head.auth > 0 {
         let (path, auth) =
@@ -37,7 +43,7 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
             }
             Exit::Damage
         }
-        Some(LogEnd::Clean(_) | LogEnd::Torn(_)) | None => Exit::Sound,
+        Some(LogEnd::Clean(_) | LogEnd::Torn(_)) | None => Exit::Success,
     };
     let committed = output::json(&answered.committed)?;
     Ok(Answer::long(answered.answer.sink.finish(&committed, true)?, exit))

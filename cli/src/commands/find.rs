@@ -54,7 +54,7 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
         "--since requires a directory of backups; to search old revisions of this input, pass --past"
     );
     options.revision =
-        input::revision(context, &args.path, &mut options.reading, (args.when.rev, at))?;
+        input::select_revision(context, &args.path, &mut options.reading, (args.when.rev, at))?;
     let format = context.global.format;
     let render = |one: Match| match format {
         Format::Json => Piece::json(&one),
@@ -69,10 +69,13 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     };
     let begin = || match format {
         Format::Json => LongText::list(&serde_json::json!({ "past": args.past }), "matches"),
-        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["TEXT"])),
+        Format::Table => {
+            LongText::table(Table::new(&HEADERS).left_aligned().with_essential_columns(&["TEXT"]))
+        }
         _ => LongText::lines(),
     };
-    let answered = context.told(find(&args.path, &options, &context.ui, render, begin)?);
+    let answered =
+        context.with_input_notes_printed(find(&args.path, &options, &context.ui, render, begin)?);
     let tail = if format == Format::Json { output::json(&answered)? } else { String::new() };
     let (found, state) = (answered.answer, answered.state);
     found.unopened.iter().for_each(|unopened| say_unopened("", unopened));
@@ -80,9 +83,9 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     say_namespace(args, found.lacks_namespace);
     let unusable_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
     let has_skipped_db = state.remarks.iter().any(|it| unusable_db.contains(&it.code));
-    let is_salvaged = context.salvage && context.exit(Exit::Sound) == Exit::Damage;
+    let is_salvaged = context.salvage && context.exit(Exit::Success) == Exit::Damage;
     let exit = if has_skipped_db || is_salvaged {
-        Exit::CouldNot
+        Exit::Failure
     } else {
         Exit::of_search(found.count > 0, found.has_searched_everything(&state))
     };

@@ -16,8 +16,9 @@ pub fn run(context: &Context, args: &HashKv) -> Result<Answer> {
     let path = &args.input.path;
     let mut options = hashkv::Options::default();
     options.reading = input::options(context, &args.input.reading)?;
-    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
-    let answered = context.told(hashkv::hashkv(path, &options, &context.ui)?);
+    options.revision =
+        input::select_revision(context, path, &mut options.reading, (args.rev, args.at))?;
+    let answered = context.with_input_notes_printed(hashkv::hashkv(path, &options, &context.ui)?);
     let hash = &answered.answer;
     let (value, revision) = (hash.hash.to_string(), hash.hash_revision.to_string());
     let compact = hash.compact_revision.to_string();
@@ -35,5 +36,5 @@ pub fn run(context: &Context, args: &HashKv) -> Result<Answer> {
         ]),
         Format::Json => output::json(&answered)?,
     };
-    Ok(Answer::sound(text))
+    Ok(Answer::success(text))
 }

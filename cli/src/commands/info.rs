@@ -35,9 +35,9 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     if !names_state && answered.state.is_continuous() {
         return all_moments();
     }
-    let Answered { answer: readable, state, .. } = context.told(answered);
+    let Answered { answer: readable, state, .. } = context.with_input_notes_printed(answered);
     output::findings(&readable.info.findings).iter().for_each(|line| say(line));
-    let exit = if readable.is_sound() { Exit::Sound } else { Exit::Damage };
+    let exit = if readable.is_sound() { Exit::Success } else { Exit::Damage };
     let text = match context.global.format {
         Format::Json => output::json_about(&readable, [&state])?,
         format => render(format, &readable, state.rebuilt.is_some())?,
@@ -170,7 +170,7 @@ fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
             ("Moments", span.to_string()),
         ]);
     }
-    let exit = if found.is_sound() { Exit::Sound } else { Exit::Damage };
+    let exit = if found.is_sound() { Exit::Success } else { Exit::Damage };
     Ok(Answer::new(described(context.global.format, found, rows)?, exit))
 }
 

@@ -107,7 +107,7 @@ fn run(
     };
     let lost =
         Lost { context, path: &input.path, which: &options.which, reading: &options.reading };
-    let answered = context.told(
+    let answered = context.with_input_notes_printed(
         list(&input.path, &options, &context.ui, render, begin)
             .inspect_err(|error| lost.after_error(error))?,
     );
@@ -129,7 +129,7 @@ fn run(
         Format::Fields => output::fields(&[("Count", count.to_string())]),
         Format::Simple | Format::Table => String::new(),
     };
-    Ok(Answer::long(answered.answer.sink.finish(&tail, false)?, Exit::Sound))
+    Ok(Answer::long(answered.answer.sink.finish(&tail, false)?, Exit::Success))
 }
 
 fn lines(kv: &KeyValue, parts: Parts, escapes: bool, hex: bool) -> Vec<u8> {

@@ -14,7 +14,8 @@ use crate::{
 /// Lists the leases, ascending by id.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
-    let answered = context.told(leases(&args.input.path, &reading, &context.ui)?);
+    let answered =
+        context.with_input_notes_printed(leases(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let leases = &answered.answer.leases;
     let text = match context.global.format {

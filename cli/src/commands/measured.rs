@@ -9,7 +9,7 @@ use super::Context;
 use crate::{exit::say, output::escape};
 
 /// Checks the file and its labels. A missing folder only gives a warning; the alert for a job that never ran then fires.
-pub fn begin(
+pub fn prepare_metrics_file(
     context: &Context,
     file: Option<&PathBuf>,
     labels: &[(String, String)],

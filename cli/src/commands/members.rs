@@ -19,7 +19,8 @@ use crate::{
 /// Prints members, removed members and raft's conf state.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
-    let answered = context.told(members(&args.input.path, &reading, &context.ui)?);
+    let answered =
+        context.with_input_notes_printed(members(&args.input.path, &reading, &context.ui)?);
     let exit = say_findings(&answered.answer.findings);
     let listed = &answered.answer.members;
     if context.global.format != Format::Json {

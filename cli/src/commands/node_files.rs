@@ -6,7 +6,7 @@ use etcdsnap_engine::{FlattenedError, jobs::save::Saved};
 use crate::output::escape;
 
 /// Fails the run if the snapshot has not got its node files.
-pub(super) fn require(saved: &Saved) -> Result<()> {
+pub(super) fn require_certificate_bundle_saved(saved: &Saved) -> Result<()> {
     let Some(kept) = &saved.node_files else { return Ok(()) };
     let Some(problem) = &kept.problem else { return Ok(()) };
     let message = if saved.output.dry_run {
@@ -21,7 +21,7 @@ pub(super) fn require(saved: &Saved) -> Result<()> {
 }
 
 /// Lists the files, and the digest of their tar.
-pub(super) fn lines(saved: &Saved) -> String {
+pub(super) fn render_certificate_bundle(saved: &Saved) -> String {
     let Some(kept) = saved.node_files.as_ref().filter(|kept| kept.problem.is_none()) else {
         return String::new();
     };

@@ -21,7 +21,9 @@ use crate::{
 pub fn run(context: &Context, args: &args::Page) -> Result<Answer> {
     let path = &args.file.path;
     let reading = input::options(context, &Reading::default())?;
-    let page = context.told(page(path, PageId(args.id), &reading, &context.ui)?).answer;
+    let page = context
+        .with_input_notes_printed(page(path, PageId(args.id), &reading, &context.ui)?)
+        .answer;
     if page.file.by_headers {
         say_damage(context, &page.file);
     }
@@ -31,7 +33,7 @@ pub fn run(context: &Context, args: &args::Page) -> Result<Answer> {
         Format::Table => table(&page, args.hex),
         Format::Fields => fields(&page, args.hex),
     };
-    Ok(Answer::new(text, if page.is_sound() { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if page.is_sound() { Exit::Success } else { Exit::Damage }))
 }
 
 /// Formats an element: its index, its key, and its other fields.
@@ -117,11 +119,11 @@ fn simple(page: &PageContent, hex: bool) -> String {
 }
 
 fn table(page: &PageContent, hex: bool) -> String {
-    let mut about = Table::new(&["WHAT", "VALUE"]).left();
+    let mut about = Table::new(&["WHAT", "VALUE"]).left_aligned();
     for (what, value) in facts(page) {
         about.row(vec![what.to_owned(), value]);
     }
-    let mut elements = Table::new(&["INDEX", "KEY", "VALUE"]).left();
+    let mut elements = Table::new(&["INDEX", "KEY", "VALUE"]).left_aligned();
     page.elements.iter().for_each(|element| elements.row(shown(element, hex).to_vec()));
     about.render() + &elements.render() + &dump(page)
 }

@@ -32,7 +32,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
         Format::Fields => LongText::after(fields(file)),
     };
     let answered = pages(&args.path, &reading, &context.ui, render, begin)?;
-    let answer = context.told(answered).answer;
+    let answer = context.with_input_notes_printed(answered).answer;
     say_damage(context, &answer.head);
     if let Some(tail) = answer.head.missing_tail {
         context.warn(&format!(
@@ -45,7 +45,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
 
 /// Returns [`Exit::Damage`] if a page cannot be read, is missing, or is used twice.
 pub fn exit_of(file: &FilePages) -> Exit {
-    if file.is_whole() { Exit::Sound } else { Exit::Damage }
+    if file.is_whole() { Exit::Success } else { Exit::Damage }
 }
 
 /// Reports pages that cannot be read. If the file has no readable tree, explains what the list shows instead.

@@ -46,7 +46,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         "a JSON dump has only one revision: omit --rev, --at and --before"
     );
     options.allow_empty_values = args.allow_empty_values;
-    options.revision = input::revision(
+    options.revision = input::select_revision(
         context,
         &args.path,
         &mut options.reading,
@@ -63,7 +63,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         which: &options.which,
         reading: &options.reading,
     };
-    let answered = context.told(
+    let answered = context.with_input_notes_printed(
         take(&args.path, &options, &context.ui).inspect_err(|error| lost.after_error(error))?,
     );
     let taken = &answered.answer;
@@ -105,7 +105,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     }
     let exit = match ended {
         Ok(()) if skipped > 0 => Exit::Damage,
-        Ok(()) => Exit::Sound,
+        Ok(()) => Exit::Success,
         Err(error) if keys.is_empty() => return Err(error.into()),
         Err(error) => {
             say_error(
@@ -113,7 +113,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
                     .while_doing("not all keys were put back. It is safe to run this command again")
                     .into(),
             );
-            Exit::CouldNot
+            Exit::Failure
         }
     };
     let summary = Summary {
@@ -218,8 +218,9 @@ fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<St
                 + &output::fields(&counts.map(|(name, count)| (name, count.to_string())))
         }
         Format::Table => {
-            let mut table =
-                Table::new(&["OUTCOME", "KEY", "NOTE"]).left().keeping(&["KEY", "NOTE"]);
+            let mut table = Table::new(&["OUTCOME", "KEY", "NOTE"])
+                .left_aligned()
+                .with_essential_columns(&["KEY", "NOTE"]);
             rows.for_each(|((word, why), key)| {
                 table.row(vec![word.to_owned(), key, why.to_owned()])
             });

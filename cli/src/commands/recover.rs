@@ -23,7 +23,7 @@ use super::{
     doctor::{self, Told},
     restore::{self, nodes},
     save,
-    written::{Fact, Summary, applied},
+    written::{Fact, Summary, describe_applied_wal_entries},
 };
 use crate::{
     args::{self, Format},
@@ -83,7 +83,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     if context.global.format != Format::Simple || args.output.as_deref() == Some(Path::new("-")) {
         recovering.report_on_stderr();
     }
-    answer.exit = if recovery.is_whole() { Exit::Sound } else { Exit::Damage };
+    answer.exit = if recovery.is_whole() { Exit::Success } else { Exit::Damage };
     Ok(answer)
 }
 
@@ -145,9 +145,9 @@ fn joined(recovery: &Recovery) -> Vec<Detail> {
         lines.push(Detail::Labelled("taken", text));
     }
     let holes = recovery.holes.iter();
-    lines.extend(
-        holes.map(|hole| Detail::Labelled("hole", output::coded(&hole.message, hole.code))),
-    );
+    lines.extend(holes.map(|hole| {
+        Detail::Labelled("hole", output::with_hints_and_code(&hole.message, hole.code))
+    }));
     lines
 }
 
@@ -163,7 +163,7 @@ impl Detail {
     fn for_stdout(&self) -> String {
         match self {
             Self::Labelled(label, text) => wrapped(&format!("{label}: "), text),
-            Self::Finding(line) => finding_line("", line),
+            Self::Finding(line) => finding_line(line),
         }
     }
 
@@ -184,7 +184,7 @@ fn cluster(args: &args::Recover) -> Result<Cluster> {
     cluster.initial_advertise_peer_urls.clone_from(&args.initial_advertise_peer_urls);
     cluster.initial_cluster.clone_from(&args.initial_cluster);
     cluster.initial_cluster_token.clone_from(&args.initial_cluster_token);
-    cluster.contents = restore::contents_from_args(&args.parts)?;
+    cluster.contents = restore::restore_contents_from_args(&args.parts)?;
     (cluster.bump_revision, cluster.owner, cluster.dry_run) =
         (args.bump_revision, args.owner, args.dry_run);
     Ok(cluster)
@@ -231,7 +231,7 @@ impl Recovering<'_> {
             let command = suggest::on_node(&flags);
             let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
             let steps = plan.render("Recover from the same inputs", "");
-            return Ok(Answer::sound(match context.global.format {
+            return Ok(Answer::success(match context.global.format {
                 Format::Json => output::json(&self.json(plan))?,
                 Format::Simple => {
                     let facts = self.facts(self.revision, Committed::default());
@@ -285,7 +285,12 @@ impl Recovering<'_> {
         next: String,
     ) -> Summary<'static> {
         let verdict = self.verdict_line(&counted(keys, "key", "keys"));
-        Summary { verdict, facts: self.facts(revision, committed), details: self.details(), next }
+        Summary {
+            verdict,
+            facts: self.facts(revision, committed),
+            details: self.details(),
+            next_steps: next,
+        }
     }
 
     fn summary_of_data_dirs(&self, restored: &Restored, next: String) -> Summary<'static> {
@@ -301,7 +306,7 @@ impl Recovering<'_> {
             false => written_revision.to_string(),
         };
         let mut facts = vec![("from", escape(&origin(self.recovery))), ("revision", revision)];
-        facts.extend(applied(Some(self.recovery.entries_applied), committed));
+        facts.extend(describe_applied_wal_entries(Some(self.recovery.entries_applied), committed));
         facts
     }
 
@@ -321,7 +326,6 @@ impl Recovering<'_> {
     fn others(&self, restored: &Restored) -> String {
         if !self.found.distribution_steps(Path::new("")).is_empty() {
             return finding_line(
-                "",
                 "warning: k3s and RKE2 can only restore a snapshot; use --output to write a snapshot and print restore instructions",
             );
         }
@@ -340,7 +344,7 @@ impl Recovering<'_> {
             "so that the cluster can reach quorum, also run this command for {}. Use the same inputs, but change {flag} for each member",
             escape(&others.join(", "))
         );
-        finding_line("", &format!("note: {line}"))
+        finding_line(&format!("note: {line}"))
     }
 
     /// The verdict, and the words that follow the number of keys.
@@ -397,7 +401,9 @@ impl Recovering<'_> {
     /// Lists each repair, loss and warning.
     fn findings(&self) -> Vec<Detail> {
         let Self { found, recovery, .. } = *self;
-        let coded = |finding: &Finding| output::coded(&output::for_people(finding), finding.code);
+        let coded = |finding: &Finding| {
+            output::with_hints_and_code(&output::plain_message(finding), finding.code)
+        };
         let mut lines = Vec::from_iter(
             found.rebuilt().map(|it| Detail::Labelled("rebuilt", escape(&it.to_string()))),
         );

@@ -26,8 +26,8 @@ pub fn run(context: &Context, args: &args::Redact) -> Result<Answer> {
     options.dry_run = args.dry_run;
     let redacted = redact(&args.path, &args.out, &options, &context.ui)?;
     say(context, args, &redacted);
-    context.say_replaced(&redacted.output);
-    let exit = if redacted.damaged { Exit::Damage } else { Exit::Sound };
+    context.warn_if_file_replaced(&redacted.output);
+    let exit = if redacted.damaged { Exit::Damage } else { Exit::Success };
     let text = match context.global.format {
         Format::Simple => simple(&redacted),
         Format::Table => Table::of_fields(fields(&redacted)).render(),
@@ -87,7 +87,7 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
 
 fn simple(redacted: &Redacted) -> String {
     if redacted.output.dry_run {
-        return output::planned(&redacted.planned) + DRY_RUN;
+        return output::render_planned_files(&redacted.planned) + DRY_RUN;
     }
     let findings = match (redacted.findings.len(), redacted.same_findings) {
         (0, Some(true)) => "The copy is intact, like the original".to_owned(),

@@ -18,10 +18,10 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
     options.dry_run = args.dry_run;
     let repaired = repair_membership(&args.path, &args.out, &options, &context.ui)?;
     let changes = repaired.changes.iter().map(|change| (change.member().to_string(), change));
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&repaired)?,
         Format::Table => {
-            let mut table = Table::new(&["MEMBER ID", "CHANGE"]).left();
+            let mut table = Table::new(&["MEMBER ID", "CHANGE"]).left_aligned();
             changes.for_each(|(id, change)| table.row(vec![id, change.as_str().to_owned()]));
             table.render()
         }

@@ -56,7 +56,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
         html::read(paths, &options, keys, now()?, &context.ui, &Spoken(Request::of_process()))?;
     report.parts.iter().flat_map(|part| &part.read).for_each(|read| context.say_state(&read.state));
     let page = html::page(&report);
-    let exit = if report.is_sound() { Exit::Sound } else { Exit::Damage };
+    let exit = if report.is_sound() { Exit::Success } else { Exit::Damage };
     let on = target.file().map(Filesystem::of);
     let space = Space::of(on.iter().map(|on| (on, page.len() as u64)));
     space.iter().try_for_each(Space::check)?;
@@ -143,7 +143,7 @@ fn render(format: Format, args: &args::Report, made: &Made<'_>, space: &[Space])
     let (dry_run, path) = (args.dry_run, args.out.display().to_string());
     let planned = Planned::new(vec![(args.out.clone(), bytes)], space.to_vec());
     match format {
-        Format::Simple if dry_run => Ok(output::planned(&planned) + DRY_RUN),
+        Format::Simple if dry_run => Ok(output::render_planned_files(&planned) + DRY_RUN),
         Format::Simple => Ok(report.parts.iter().map(|part| simple(part, &path)).collect()),
         Format::Json => output::json(&Json { dry_run, path, replaced, bytes, report, planned }),
         Format::Fields => Ok(output::fields(&fields(made, &path))),

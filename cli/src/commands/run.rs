@@ -131,15 +131,15 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Bench(args) => bench::run(context, &args),
         Command::Explain(args) => explain::run(context, &args),
         Command::Demo { keep } => demo::run(context, keep.as_deref()),
-        Command::Version => Ok(Answer::sound(version(context.global.format)?)),
+        Command::Version => Ok(Answer::success(version(context.global.format)?)),
         Command::Man { dir } => {
             clap_mangen::generate_to(documented(), &dir)
                 .with_context(|| format!("{}: cannot write the man pages", dir.display()))?;
-            Ok(Answer::sound(""))
+            Ok(Answer::success(""))
         }
         Command::Completion { shell, words, wait } => Ok(match words.is_empty() {
-            true => Answer::sound(completion::script(shell)),
-            false => Answer::sound(completion::answer(context, &words, wait).unwrap_or_default()),
+            true => Answer::success(completion::script(shell)),
+            false => Answer::success(completion::answer(context, &words, wait).unwrap_or_default()),
         }),
     }
 }

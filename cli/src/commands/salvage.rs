@@ -33,7 +33,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     (options.commit, options.include_freed) = (args.which.commit.into(), args.include_freed);
     options.dry_run = args.dry_run;
     let answer = salvage(&args.path, &destination(args)?, &options, &context.ui)?;
-    context.say_replaced(&answer.output);
+    context.warn_if_file_replaced(&answer.output);
     if context.global.format != Format::Simple {
         let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
@@ -47,7 +47,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
         Format::Fields => output::fields(&rows(&answer)),
         Format::Table => Table::of_fields(rows(&answer)).render(),
     };
-    Ok(Answer::new(text, if answer.whole { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if answer.whole { Exit::Success } else { Exit::Damage }))
 }
 
 /// Creates a db file if the name ends in `.db`, and otherwise a data dir.
@@ -159,12 +159,14 @@ fn simple(answer: &Salvaged) -> String {
     let mut text = verdict(answer) + &output::fact_lines(&facts);
     if !report.source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
         text += &finding_line(
-            "",
             "warning: the latest changes to authentication, leases and members may also be missing",
         );
     }
     text += &losses(answer);
-    let damaged = answer.damaged_records.iter().map(|one| output::coded(&one.message, one.code));
+    let damaged = answer
+        .damaged_records
+        .iter()
+        .map(|one| output::with_hints_and_code(&one.message, one.code));
     text += &list(
         "damaged records that were copied unchanged (`etcdsnap verify` will also report them in the output file):",
         damaged,
@@ -172,18 +174,14 @@ fn simple(answer: &Salvaged) -> String {
     );
     if answer.freed_may_help {
         text += &finding_line(
-            "",
             "note: free pages may still contain the missing records; pass --include-freed to use them",
         );
     }
     if report.compaction != report.compact_revision && report.compaction > 0 {
         let revision = report.compaction;
-        text += &finding_line(
-            "",
-            &format!(
-                "note: the history may have gaps, so it is marked as compacted to revision {revision}"
-            ),
-        );
+        text += &finding_line(&format!(
+            "note: the history may have gaps, so it is marked as compacted to revision {revision}"
+        ));
     }
     let doubtful = answer
         .doubtful
@@ -191,7 +189,7 @@ fn simple(answer: &Salvaged) -> String {
         .map(|one| format!("{}  {} ({})", for_terminal(&one.key.0), one.revision, one.doubt));
     text += &list("unverified keys:", doubtful, keys.doubtful);
     for line in output::findings(&other_findings(answer)) {
-        text += &finding_line("", &line);
+        text += &finding_line(&line);
     }
     text + &next(answer)
 }
@@ -327,7 +325,7 @@ fn next(answer: &Salvaged) -> String {
         text += &output::command_line("  ", &for_terminal(flags.as_bytes()));
     }
     if answer.output.dry_run {
-        text += &output::planned(&answer.planned);
+        text += &output::render_planned_files(&answer.planned);
     }
     if !answer.restored.is_empty() {
         text += &render_start_commands(&answer.restored);

@@ -5,6 +5,7 @@ use etcdsnap_engine::{
     archive::Recipients,
     jobs::{
         convert,
+        metrics::Metrics,
         prune::{self, Pruned},
         save::{Options, Saved, is_shelf, save},
         writing::{Packing, sources},
@@ -16,8 +17,8 @@ use serde::Serialize;
 
 use super::{
     Context, measured, node_files,
-    shelf::say_falls,
-    written::{DRY_RUN, Fact, Summary, applied, left_out},
+    shelf::warn_of_revision_drops,
+    written::{DRY_RUN, Fact, Summary, describe_applied_wal_entries, render_omitted_v2_keys},
 };
 use crate::{
     args::{self, Connection, Format, Reading},
@@ -33,7 +34,7 @@ struct SaveStatistics {
     saved: Option<Saved>,
     revision_drops: Option<usize>,
     /// The backups that count towards no `--keep` flag.
-    uncounted_backups: Option<usize>,
+    backups_outside_retention_rules: Option<usize>,
 }
 
 struct SaveCommand<'c> {
@@ -64,21 +65,30 @@ pub fn run(
 
     let source_paths = input_path.map(|path| sources(path, &options.reading)).unwrap_or_default();
     let metrics_path = if args.dry_run { None } else { args.metrics.as_ref() };
-    let metrics =
-        measured::begin(context, metrics_path, &args.metrics_label, &source_paths, args.out())?;
+    let metrics = measured::prepare_metrics_file(
+        context,
+        metrics_path,
+        &args.metrics_label,
+        &source_paths,
+        args.out(),
+    )?;
 
     let mut command = SaveCommand { context, args, statistics: SaveStatistics::default() };
     let save_result = command.save_and_prune(connection, options.clone());
 
-    let statistics = command.statistics;
-    let metrics_result = metrics.map_or(Ok(()), |mut metrics| {
-        metrics.folder(statistics.revision_drops, statistics.uncounted_backups);
-        metrics.finish_save(statistics.saved.as_ref(), save_result.is_ok())
-    });
+    let metrics_result = metrics
+        .map_or(Ok(()), |metrics| command.statistics.write_metrics(metrics, save_result.is_ok()));
 
     let answer = save_result?;
     metrics_result?;
     Ok(answer)
+}
+
+impl SaveStatistics {
+    fn write_metrics(&self, mut metrics: Metrics, is_success: bool) -> Result<()> {
+        metrics.folder(self.revision_drops, self.backups_outside_retention_rules);
+        Ok(metrics.finish_save(self.saved.as_ref(), is_success)?)
+    }
 }
 
 impl SaveCommand<'_> {
@@ -99,10 +109,19 @@ impl SaveCommand<'_> {
         );
 
         if let Some(path) = args.source()? {
-            input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
+            input::select_revision(
+                context,
+                path,
+                &mut options.reading,
+                (args.when.rev, args.when.at),
+            )?;
             let saved = save(path, args.out(), &options, &context.ui)?;
-            let wal_facts = Vec::from_iter(applied(saved.state.entries_applied(), saved.committed));
-            return self.prune_and_answer(&options, &saved, &saved, wal_facts);
+            let wal_facts = Vec::from_iter(describe_applied_wal_entries(
+                saved.state.entries_applied(),
+                saved.committed,
+            ));
+            let json_body = &saved;
+            return self.prune_and_answer(&options, &saved, json_body, wal_facts);
         }
 
         match connection {
@@ -135,10 +154,11 @@ impl SaveCommand<'_> {
 
         if let Some(suspect) = saved.suspect {
             let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
-            let exit = report_suspect_backup(saved, suspect);
+            let exit = report_backup_of_unhealthy_member(saved, suspect);
             return Ok(Answer { exit, ..answer });
         }
-        node_files::require(saved).inspect_err(|_| warn_if_previous_backup_was_kept(saved))?;
+        node_files::require_certificate_bundle_saved(saved)
+            .inspect_err(|_| warn_if_previous_backup_was_kept(saved))?;
 
         let json = match self.apply_retention_policy(options, saved)? {
             Some(pruned) => {
@@ -164,10 +184,10 @@ impl SaveCommand<'_> {
             // A job that does not prune may lack the right to list.
             let saves_into_directory = is_shelf(self.args.out());
             if saves_into_directory
-                && let Ok(revision_drops) = prune::falls_beside(saved, &options.reading)
+                && let Ok(drops_in_directory) = prune::falls_beside(saved, &options.reading)
             {
-                say_falls(&revision_drops);
-                self.statistics.revision_drops = Some(revision_drops.len());
+                warn_of_revision_drops(&drops_in_directory);
+                self.statistics.revision_drops = Some(drops_in_directory.len());
             }
             return Ok(None);
         }
@@ -177,7 +197,7 @@ impl SaveCommand<'_> {
             format!("{path} was saved, but its backup directory was not pruned")
         })?;
         self.statistics.revision_drops = Some(pruned.falls.len());
-        self.statistics.uncounted_backups = Some(pruned.uncounted().count());
+        self.statistics.backups_outside_retention_rules = Some(pruned.uncounted().count());
 
         print_pruning_warnings(self.context, saved, &pruned);
         Ok(Some(pruned))
@@ -201,20 +221,19 @@ fn validate_retention_flags(args: &args::Save) -> Result<()> {
     Ok(())
 }
 
-fn report_suspect_backup(saved: &Saved, suspect: Suspect) -> Exit {
+fn report_backup_of_unhealthy_member(saved: &Saved, member_problem: Suspect) -> Exit {
     say(&escape(&format!(
         "error: {} is {}, so it does not count as a backup and nothing was pruned. Back up a healthy member and run `etcdsnap doctor` on the affected member",
         saved.output.path.display(),
-        suspect.as_str()
+        member_problem.as_str()
     )));
 
     // The shipped unit repeats only a run that could not do its work, and an election soon ends.
-    if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot }
+    if member_problem == Suspect::Corrupt { Exit::Damage } else { Exit::Failure }
 }
 
 fn print_pruning_warnings(context: &Context, saved: &Saved, pruned: &Pruned) {
-    let revision_drops = &pruned.falls;
-    say_falls(revision_drops);
+    warn_of_revision_drops(&pruned.falls);
 
     for decision in pruned.uncounted() {
         let path = decision.backup.path.display();
@@ -280,7 +299,7 @@ pub(super) fn render_answer(
 ) -> Result<Answer> {
     print_save_warnings(context, saved);
     if saved.output.to_standard_output {
-        return Ok(Answer::sound(String::new()));
+        return Ok(Answer::success(String::new()));
     }
 
     let path = escape(&saved.output.path.display().to_string());
@@ -298,19 +317,19 @@ pub(super) fn render_answer(
         }
         Format::Json => json,
     };
-    Ok(Answer::sound(text))
+    Ok(Answer::success(text))
 }
 
 fn print_save_warnings(context: &Context, saved: &Saved) {
-    context.say_source(&saved.findings, &saved.state);
+    context.print_input_warnings(&saved.findings, &saved.state);
 
     let answer_mentions_v2_keys =
         context.global.format == Format::Simple && !saved.output.to_standard_output;
     if !answer_mentions_v2_keys {
-        left_out(&saved.v2).lines().for_each(|line| context.warn(line));
+        render_omitted_v2_keys(&saved.v2).lines().for_each(|line| context.warn(line));
     }
 
-    context.say_replaced(&saved.output);
+    context.warn_if_file_replaced(&saved.output);
     warn_if_previous_backup_was_kept(saved);
 }
 
@@ -343,14 +362,17 @@ fn render_simple(saved: &Saved, mut summary: Summary<'_>) -> String {
 
     let mut text = summary.verdict;
     text += &output::fact_lines(&summary.facts);
-    text += &node_files::lines(saved);
+    text += &node_files::render_certificate_bundle(saved);
     text += &summary.details;
-    text += &left_out(&saved.v2);
+    text += &render_omitted_v2_keys(&saved.v2);
 
     if saved.output.dry_run {
-        return text + &output::planned(&saved.planned) + &summary.next + DRY_RUN;
+        return text
+            + &output::render_planned_files(&saved.planned)
+            + &summary.next_steps
+            + DRY_RUN;
     }
-    text + &summary.next
+    text + &summary.next_steps
 }
 
 fn describe_snapshot_file(saved: &Saved) -> Vec<Fact<'static>> {

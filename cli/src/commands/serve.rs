@@ -43,7 +43,8 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     }
     let mut options = Options::default();
     options.reading = input::options(context, &args.input.reading)?;
-    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
+    options.revision =
+        input::select_revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.auth = args.auth;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let (running, revision) =
@@ -89,7 +90,7 @@ pub fn start(
         Settings { listen, tls, log: log.transpose()?, expires_leases: clients.expire_leases };
     (options.scratch, options.save) = (clients.scratch, clients.save.clone());
     options.max_request_bytes = clients.max_write_bytes;
-    let served = context.told(serve(path, options, &context.ui)?).answer;
+    let served = context.with_input_notes_printed(serve(path, options, &context.ui)?).answer;
     context.ui.complete();
     let revision = served.revision();
     Ok((Running::start(served, settings)?, revision))
@@ -103,13 +104,13 @@ pub fn finish(
     running: Running,
 ) -> Result<Answer> {
     let served = running.stop()?;
-    let Some(out) = &options.save else { return Ok(Answer::sound("")) };
+    let Some(out) = &options.save else { return Ok(Answer::success("")) };
     // The signal that ended the server must not end this too.
     context.ui.allow_transfers(true);
     let saved = save(path, options, &served, out, &Silent)?;
-    context.say_replaced(&saved.output);
+    context.warn_if_file_replaced(&saved.output);
     let Saved { output, bytes, digest, revision, .. } = &saved;
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&saved)?,
         _ => format!(
             "Snapshot saved at {}\nrevision: {revision}\nsize: {} ({bytes} bytes)\nsha256: {digest}\n",

@@ -29,7 +29,7 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
     let backups = &listed.backups;
     let mut table =
         Table::new(&["FILE", "TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "VERIFIED"])
-            .keeping(&["SIZE", "VERIFIED"]);
+            .with_essential_columns(&["SIZE", "VERIFIED"]);
     for one in backups {
         let verified = one.verified.map(|time| time.whole());
         let verified = if one.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
@@ -40,9 +40,9 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
         Format::Json => output::json(&listed)?,
         _ => table.render(),
     };
-    say_skipped(context, &listed.companions);
+    report_non_backup_files(context, &listed.companions);
     say_if_none(context, &args.dir, backups.len());
-    Ok(Answer::new(text, say_problems(context, backups.iter(), |_| Exit::Sound)))
+    Ok(Answer::new(text, say_problems(context, backups.iter(), |_| Exit::Success)))
 }
 
 /// Removes backups, and says why the others stay.
@@ -54,7 +54,9 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     options.policy = args.keep.policy();
     let pruned = prune::prune(&args.dir, &options, &context.ui)?;
     let removed = if pruned.dry_run { "would remove" } else { "removed" };
-    let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"]).left().keeping(&["ACTION"]);
+    let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"])
+        .left_aligned()
+        .with_essential_columns(&["ACTION"]);
     for one in &pruned.backups {
         let kept = format!("kept: {}", one.reasons.join(", "));
         let [file, time, cluster] = cells(&args.dir, &one.backup);
@@ -66,7 +68,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
         _ => format!("{}{removed}: {count} of {}\n", table.render(), pruned.backups.len()),
     };
     say_if_none(context, &args.dir, pruned.backups.len());
-    say_falls(&pruned.falls);
+    warn_of_revision_drops(&pruned.falls);
     for path in &pruned.also_removed {
         context.warn(&format!("note: {removed} {}", path.display()));
     }
@@ -81,12 +83,12 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     let backups = pruned.backups.iter().map(|one| &one.backup);
     let reads_any = backups.clone().any(|one| one.problem.is_none());
     let unreadable =
-        |one: &Backup| if one.withheld && reads_any { Exit::Sound } else { Exit::CouldNot };
+        |one: &Backup| if one.withheld && reads_any { Exit::Success } else { Exit::Failure };
     Ok(Answer::new(text, say_problems(context, backups, unreadable)))
 }
 
 /// Names the backups around each fall of the revision, also with `--quiet`.
-pub fn say_falls(falls: &[prune::Fall]) {
+pub fn warn_of_revision_drops(falls: &[prune::Fall]) {
     for prune::Fall { before, from, after, to, .. } in falls {
         let (before, after) = (before.display(), after.display());
         say(&escape(&format!(
@@ -106,7 +108,7 @@ fn say_if_none(context: &Context, dir: &Path, backups: usize) {
 }
 
 /// Counts the files of a shelf that are no backups, and names the first.
-pub fn say_skipped(context: &Context, companions: &[Companion]) {
+pub fn report_non_backup_files(context: &Context, companions: &[Companion]) {
     const NAMED: usize = 5;
     if companions.is_empty() {
         return;
@@ -145,11 +147,11 @@ fn say_problems<'b>(
     backups: impl Iterator<Item = &'b Backup>,
     unreadable: impl Fn(&Backup) -> Exit,
 ) -> Exit {
-    backups.fold(Exit::Sound, |exit, backup| {
+    backups.fold(Exit::Success, |exit, backup| {
         if let Some(why) = &backup.problem {
             context.warn(&with_hint(format!("warning: {why}"), backup.fault, None));
         }
-        let own = backup.problem.as_ref().map_or(Exit::Sound, |_| unreadable(backup));
+        let own = backup.problem.as_ref().map_or(Exit::Success, |_| unreadable(backup));
         exit.max(if backup.damaged { Exit::Damage } else { own })
     })
 }

@@ -21,8 +21,9 @@ use crate::{
 /// Checks the page tree and prints the statistics. Like etcdutl, fails if the tree is damaged.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let mut reading = input::options(context, &args.input.reading)?;
-    input::revision(context, &args.input.path, &mut reading, (args.when.rev, args.when.at))?;
-    let answered = context.told(status(&args.input.path, &reading, &context.ui)?);
+    input::select_revision(context, &args.input.path, &mut reading, (args.when.rev, args.when.at))?;
+    let answered =
+        context.with_input_notes_printed(status(&args.input.path, &reading, &context.ui)?);
     let Answered { answer: Checked { findings, status, .. }, committed, state } = answered;
     let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage).count();
     if damage > 0 {
@@ -34,7 +35,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     {
         say(&output::finding(finding));
     }
-    let exit = if damage == 0 { Exit::Sound } else { Exit::Damage };
+    let exit = if damage == 0 { Exit::Success } else { Exit::Damage };
     let text = match status {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {

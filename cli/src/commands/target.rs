@@ -22,5 +22,5 @@ pub fn file_target(context: &Context, sources: &[&Path], out: &Path) -> Result<T
 
 /// Reports which existing file was replaced, or would be replaced.
 pub fn name_replaced(context: &Context, target: &Target, dry_run: bool) {
-    context.say_replaced(&Output::new(target, dry_run));
+    context.warn_if_file_replaced(&Output::new(target, dry_run));
 }

@@ -33,10 +33,11 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
         depth: args.depth,
     };
     let path = &args.input.path;
-    options.revision = input::revision(context, path, &mut options.reading, (args.rev, args.at))?;
+    options.revision =
+        input::select_revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.compaction = args.compaction;
     options.limit = args.limit;
-    let answered = context.told(top(&args.input.path, &options, &context.ui)?);
+    let answered = context.with_input_notes_printed(top(&args.input.path, &options, &context.ui)?);
     say_salvaged_sizes(context, &answered.state);
     let (answer, hex) = (&answered.answer, args.hex);
     if answer.prefixes.is_empty() && args.limit > 0 && !args.prefix.is_empty() {
@@ -53,7 +54,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     for unreadable in answer.disk.iter().flat_map(|disk| &disk.unreadable) {
         say(&output::escape(&format!("warning: the disk space does not include {unreadable}")));
     }
-    Ok(Answer::sound(match context.global.format {
+    Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&answered)?,
         Format::Fields => fields(answer, hex),
         Format::Simple => simple(answer, &answered.state, hex),

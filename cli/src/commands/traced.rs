@@ -16,7 +16,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, shelf::say_skipped};
+use super::{Context, shelf::report_non_backup_files};
 use crate::{
     args::{Format, Period, Reading, When},
     exit::{say, with_hint},
@@ -48,7 +48,7 @@ pub fn shelf(
 
 /// Says what was compared, and names each gap, also with `--quiet`. Returns whether there is one.
 pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
-    say_skipped(context, &traced.companions);
+    report_non_backup_files(context, &traced.companions);
     for backup in &traced.backups {
         let name = name(backup);
         if let Some(cause) = &backup.gap_cause {
@@ -132,8 +132,8 @@ pub fn render<T: Serialize>(
     }
     let is_mixed = traced.backups.iter().any(|it| it.cluster > Some(1));
     let mut table = Table::new(&["KEY", "TIME", "EVENT", "BACKUP", "DETAILS"])
-        .left()
-        .keeping(&["EVENT", "BACKUP"]);
+        .left_aligned()
+        .with_essential_columns(&["EVENT", "BACKUP"]);
     let mut text = String::new();
     for (trace, undo) in traced.traces.iter().zip(undos) {
         let key = if is_mixed {

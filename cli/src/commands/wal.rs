@@ -80,7 +80,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     if let Some(damage) = &listed.head.damage {
         say(&for_terminal(format!("damage: {damage}").as_bytes()));
     }
-    let exit = if listed.head.damage.is_some() { Exit::Damage } else { Exit::Sound };
+    let exit = if listed.head.damage.is_some() { Exit::Damage } else { Exit::Success };
     Ok(Answer::long(listed.sink.finish("", false)?, exit))
 }
 

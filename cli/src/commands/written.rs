@@ -14,8 +14,12 @@ pub use crate::output::DRY_RUN;
 impl Context {
     /// Prints notes about the input: `findings` that do not prevent a server from using it, and whether its WAL was
     /// applied.
-    pub fn say_source(&self, findings: &[Finding], state: &StateRead) {
+    pub fn print_input_warnings(&self, findings: &[Finding], state: &StateRead) {
         findings.iter().for_each(|finding| self.warn(&output::finding(finding)));
+        self.print_wal_replay_notes(state);
+    }
+
+    pub fn print_wal_replay_notes(&self, state: &StateRead) {
         if state.db_alone {
             self.warn(
                 "note: the WAL was not applied, so entries that are not yet in the db are omitted",
@@ -25,7 +29,7 @@ impl Context {
     }
 
     /// Reports which existing file was replaced, or would be replaced.
-    pub fn say_replaced(&self, output: &Output) {
+    pub fn warn_if_file_replaced(&self, output: &Output) {
         let Some(file) = output.file.as_ref().filter(|_| output.replaced) else { return };
         let what = if output.dry_run { "would replace" } else { "replaced" };
         let given = output.path.display();
@@ -50,11 +54,14 @@ pub struct Summary<'l> {
     /// The lines that follow the facts.
     pub details: String,
     /// The last lines, which say what to do next.
-    pub next: String,
+    pub next_steps: String,
 }
 
 /// Counts the WAL entries that were applied. `entries` is `None` if no WAL was read. Without `--verbose`, zeros are left out.
-pub fn applied(entries: Option<u64>, committed: Committed) -> Option<Fact<'static>> {
+pub fn describe_applied_wal_entries(
+    entries: Option<u64>,
+    committed: Committed,
+) -> Option<Fact<'static>> {
     let uncommitted = committed.entries_uncommitted;
     let count = counted(entries.unwrap_or_default(), "entry", "entries");
     let text = match entries {
@@ -67,7 +74,7 @@ pub fn applied(entries: Option<u64>, committed: Committed) -> Option<Fact<'stati
 }
 
 /// Formats a line about keys of the v2 API that are not in the output. Returns an empty text if there are none.
-pub fn left_out(v2: &v2store::Summary) -> String {
+pub fn render_omitted_v2_keys(v2: &v2store::Summary) -> String {
     let content = v2.content();
     let line =
         |content| format!("left out: {content} from the v2 API; etcdsnap export-v2 lists them\n");

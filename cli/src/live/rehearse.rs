@@ -71,7 +71,7 @@ impl Server {
 
     /// Returns what the server had to answer, and either the time until its first write or why it failed. An error means that the
     /// server got no chance.
-    pub fn rehearse(
+    pub fn test_restore(
         &self,
         path: &Path,
         reading: &member::Options,

@@ -56,7 +56,7 @@ pub fn save(
     let cluster = Cluster { context, settings, endpoints };
     if options.dry_run {
         let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
-        context.say_replaced(&expected.output);
+        context.warn_if_file_replaced(&expected.output);
         if let Some(root) = &options.node_files {
             let files = NodeFiles::collect(root)?;
             files.paths().for_each(|path| context.warn(&format!("would keep: {}", path.display())));
@@ -64,10 +64,10 @@ pub fn save(
         if !args.keep.policy().is_empty() {
             context.warn("note: without --dry-run, old backups are also pruned. To see which backups would be kept, run `etcdsnap prune --dry-run`");
         }
-        return Ok(Answer::sound(match context.global.format {
+        return Ok(Answer::success(match context.global.format {
             Format::Json => output::json(&expected)?,
             _ => {
-                let mut text = output::planned(&expected.planned);
+                let mut text = output::render_planned_files(&expected.planned);
                 for (label, value) in source_facts(&expected.sender, None) {
                     text += &format!("{label}: {value}\n");
                 }

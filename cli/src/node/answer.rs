@@ -41,9 +41,9 @@ struct Json<'j> {
 impl PlanExecutor<'_> {
     pub(super) fn aside(&self) -> Option<&Path> {
         self.plan
-            .journal
+            .data_swap
             .as_ref()
-            .map(|it| it.aside.as_path())
+            .map(|it| it.dir_for_old_data.as_path())
             .filter(|aside| aside.join("member").exists())
     }
 
@@ -51,11 +51,12 @@ impl PlanExecutor<'_> {
     pub(super) fn back(&self) -> Option<Request> {
         let journal = self
             .plan
-            .journal
+            .data_swap
             .as_ref()
             .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
-        let back = self.host.request.line.applying("restore", [self.aside()?]);
-        Some(if self.host.request.line.resuming(journal).has("--others-stopped") {
+        let back =
+            self.host.request.command_line.with_command_and_apply_flag("restore", [self.aside()?]);
+        Some(if self.host.request.command_line.command_to_resume(journal).has("--others-stopped") {
             back.with_flag("--others-stopped").with_flag("--apply")
         } else {
             back
@@ -63,7 +64,7 @@ impl PlanExecutor<'_> {
     }
 
     pub(super) fn answer(&self) -> Result<()> {
-        let (host, journal) = (self.host, self.plan.journal.as_ref());
+        let (host, journal) = (self.host, self.plan.data_swap.as_ref());
         let name = for_terminal(host.node.name.as_bytes());
         let losses = journal.map_or(&[][..], |it| &it.losses);
         let word = match journal.map(|it| it.goal) {
@@ -77,7 +78,7 @@ impl PlanExecutor<'_> {
             Some((cluster, revision)) => {
                 wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
             }
-            None if self.plan.is_plain_stop => format!(
+            None if self.plan.only_stops_node => format!(
                 "STOPPED: {name} will remain stopped, even after a reboot, until you run:\n{}",
                 command_line("  ", &host.request.with_command("node start").to_string())
             ),
@@ -116,7 +117,7 @@ impl PlanExecutor<'_> {
     /// What is left to do with a new cluster.
     fn afterwards(&self, journal: &Journal) -> String {
         let (request, back, mut text) =
-            (self.host.request.line.resuming(journal), self.back(), String::new());
+            (self.host.request.command_line.command_to_resume(journal), self.back(), String::new());
         if request.has("--others-stopped") {
             text += &format!(
                 "run this on the other etcd nodes, one at a time:\n{}",

@@ -31,22 +31,30 @@ pub struct Journal {
     pub phase: Phase,
     pub began: String,
     /// Whether the node was stopped before.
-    pub was_stopped: bool,
+    #[serde(rename = "wasStopped")]
+    pub was_already_stopped: bool,
     /// The data dir with the next data, and its WAL dir if that is separate.
-    pub source: PathBuf,
-    pub source_wal: Option<PathBuf>,
+    #[serde(rename = "source")]
+    pub new_data_dir: PathBuf,
+    #[serde(rename = "sourceWal")]
+    pub new_wal_dir: Option<PathBuf>,
     /// Where the old data goes.
-    pub aside: PathBuf,
+    #[serde(rename = "aside")]
+    pub dir_for_old_data: PathBuf,
     /// Whether the old db could not be read, so that no restore takes it.
     #[serde(default)]
     pub was_unreadable: bool,
     /// What etcd must serve afterwards; `None` if that is not decided yet.
-    pub cluster_id: Option<ClusterId>,
-    pub revision: i64,
+    #[serde(rename = "clusterId")]
+    pub new_cluster_id: Option<ClusterId>,
+    #[serde(rename = "revision")]
+    pub new_revision: i64,
     /// The highest revision that this node is known to have had, in any cluster.
-    pub highest_revision: i64,
+    #[serde(rename = "highestRevision")]
+    pub highest_old_revision: i64,
     /// URLs of the other members, which the node's files no longer show afterwards.
-    pub others: Vec<String>,
+    #[serde(rename = "others")]
+    pub other_member_urls: Vec<String>,
     /// What the next data lacks or may lack.
     pub losses: Vec<String>,
     /// What each input held, as far as that can be told. Journals of 0.1.4 have only the paths.
@@ -56,13 +64,13 @@ pub struct Journal {
     #[serde(default)]
     pub vanishing_nodes: Vec<String>,
     /// Its phase is then `finished`, so that no release resumes it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<Ended>,
+    #[serde(rename = "ended", default, skip_serializing_if = "Option::is_none")]
+    pub abandonment: Option<Abandonment>,
 }
 
 /// Where and why an exchange was left.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Ended {
+pub struct Abandonment {
     pub phase: Phase,
     pub why: String,
 }
@@ -99,58 +107,71 @@ impl Journal {
             .filter(|path| path.extension() == Some("json".as_ref()));
         let all =
             files.filter_map(|path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok());
-        all.map(|it| it.highest_revision.max(it.revision)).max()
+        all.map(|it| it.highest_old_revision.max(it.new_revision)).max()
     }
 
     /// Plans an exchange.
     pub fn new(seen: &Observation, goal: Goal, request: &NodeRequest) -> Self {
-        let (last, data) = (seen.journal.as_ref(), &seen.data);
-        let earlier =
-            last.map(|last| last.highest_revision.max(last.revision)).or(seen.earlier_revision);
+        let (last, data) = (seen.last_swap.as_ref(), &seen.data);
+        let earlier = last
+            .map(|last| last.highest_old_revision.max(last.new_revision))
+            .or(seen.earlier_revision);
         let known = [
             earlier,
             data.revision,
-            seen.local.status().map(|it| it.revision),
+            seen.local_etcd.status().map(|it| it.revision),
             seen.control_plane.revision,
         ];
         Self {
             version: VERSION,
-            request: request.line.identity(),
-            flags: request.line.repeated(),
+            request: request.command_line.identity(),
+            flags: request.command_line.repeated(),
             goal,
             phase: Phase::Planned,
             began: Time::from_seconds(seen.now).to_string(),
-            was_stopped: seen.is_held
-                && last.is_none_or(|last| last.phase != Phase::Planned || last.was_stopped),
-            source: seen.settings.staging_dir.clone(),
-            source_wal: None,
-            aside: seen.settings.aside_dir.clone(),
+            was_already_stopped: seen.is_kept_stopped
+                && last.is_none_or(|last| last.phase != Phase::Planned || last.was_already_stopped),
+            new_data_dir: seen.settings.staging_dir.clone(),
+            new_wal_dir: None,
+            dir_for_old_data: seen.settings.dir_for_old_data.clone(),
             was_unreadable: (data.has_db && !data.is_running && data.revision.is_none())
-                || seen.has_deleted_db,
-            cluster_id: None,
-            revision: 0,
-            highest_revision: known
+                || seen.has_deleted_db_open,
+            new_cluster_id: None,
+            new_revision: 0,
+            highest_old_revision: known
                 .into_iter()
                 .chain(seen.old_dirs.iter().map(|it| it.revision))
                 .flatten()
                 .max()
                 .unwrap_or_default(),
-            others: Vec::new(),
+            other_member_urls: Vec::new(),
             losses: Vec::new(),
-            contents: seen.inputs.contents.clone(),
+            contents: seen.inputs.fingerprints.clone(),
             vanishing_nodes: Vec::new(),
-            ended: None,
+            abandonment: None,
         }
     }
 
-    pub fn is_half_moved(&self) -> bool {
+    pub fn is_new_data_installed(&self) -> bool {
+        self.phase >= Phase::Exchanged
+    }
+
+    pub fn was_abandoned(&self) -> bool {
+        self.abandonment.is_some()
+    }
+
+    pub fn installs_user_supplied_dir(&self) -> bool {
+        self.goal == Goal::GivenData
+    }
+
+    pub fn is_data_half_swapped(&self) -> bool {
         matches!(self.phase, Phase::SettingAside | Phase::MovingIn)
     }
 
     /// The record of this exchange, once nobody goes on with it.
-    pub fn ended(&self, why: &str) -> Self {
+    pub fn abandoned(&self, why: &str) -> Self {
         Self {
-            ended: Some(Ended { phase: self.phase, why: why.to_owned() }),
+            abandonment: Some(Abandonment { phase: self.phase, why: why.to_owned() }),
             phase: Phase::Finished,
             ..self.clone()
         }

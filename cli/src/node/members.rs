@@ -21,7 +21,10 @@ use etcdsnap_engine::{
 
 use super::{
     Host,
-    observation::{Details, Listed, MemberStatus, Reply, host_of},
+    observation::{
+        HashSinceCompaction, ListedMember, MemberStatus, RaftProgress, Reply, StatusDetails,
+        host_of,
+    },
 };
 use crate::live::{CallError, Denial, ProbeError, Remote, Whose};
 
@@ -63,7 +66,7 @@ impl<'h> Member<'h> {
             details: status.map(|it| details(it, member_id)),
             members: None,
             keys: None,
-            denial: None,
+            permission_error: None,
             lacks_kubeadm_config: false,
         };
         let mut member = Self { remote, status };
@@ -84,12 +87,17 @@ impl<'h> Member<'h> {
         status.lacks_kubeadm_config = self
             .get(format!("{prefix}/configmaps/kube-system/kubeadm-config").as_bytes(), 0)
             .is_ok_and(|it| it.kvs.is_empty());
-        if let Some(details) =
-            status.details.as_mut().filter(|it| it.has_no_space || !it.corrupt.is_empty())
+        if let Some(details) = status
+            .details
+            .as_mut()
+            .filter(|it| it.has_nospace_alarm || !it.corrupt_alarm_members.is_empty())
         {
             let hashed =
                 self.remote.ask("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision: 0 });
-            details.hash = hashed.ok().map(|it: HashKvResponse| (it.compact_revision, it.hash));
+            details.hash = hashed.ok().map(|response: HashKvResponse| HashSinceCompaction {
+                compact_revision: response.compact_revision,
+                key_hash: response.hash,
+            });
         }
         Reply::Status(Box::new(status))
     }
@@ -102,10 +110,10 @@ impl<'h> Member<'h> {
     }
 
     /// The members at this moment.
-    pub fn list(&self) -> Result<Vec<Listed>> {
+    pub fn list(&self) -> Result<Vec<ListedMember>> {
         let listed: MemberListResponse =
             self.remote.ask("/etcdserverpb.Cluster/MemberList", Nothing {})?;
-        let all = listed.members.into_iter().map(|it| Listed {
+        let all = listed.members.into_iter().map(|it| ListedMember {
             id: MemberId(it.id),
             name: if it.name.is_empty() { it.peer_urls.join(",") } else { it.name },
             peer_urls: it.peer_urls,
@@ -187,20 +195,25 @@ fn watch(remote: &Remote<'_>, key: &[u8], answers: usize) -> Vec<WatchResponse> 
     )
 }
 
-fn details(status: StatusResponse, member: u64) -> Details {
+fn details(status: StatusResponse, member: u64) -> StatusDetails {
     // An alarm reads `memberID:4711 alarm:CORRUPT`.
     let named = |alarm: &String| {
         MemberId(alarm.trim_matches(|it: char| !it.is_ascii_digit()).parse().unwrap_or_default())
     };
-    Details {
+    StatusDetails {
         version: status.version,
         db_bytes: status.db_size.unsigned_abs(),
         used_bytes: status.db_size_in_use.unsigned_abs(),
         is_leader: status.leader == member,
         is_learner: status.is_learner,
-        position: (status.raft_term, status.raft_index),
-        has_no_space: status.errors.iter().any(|it| it.contains("NOSPACE")),
-        corrupt: status.errors.iter().filter(|it| it.contains("CORRUPT")).map(named).collect(),
+        raft: RaftProgress { term: status.raft_term, committed_index: status.raft_index },
+        has_nospace_alarm: status.errors.iter().any(|it| it.contains("NOSPACE")),
+        corrupt_alarm_members: status
+            .errors
+            .iter()
+            .filter(|it| it.contains("CORRUPT"))
+            .map(named)
+            .collect(),
         hash: None,
     }
 }

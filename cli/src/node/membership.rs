@@ -16,7 +16,7 @@ use prost::Message;
 use super::{
     Host, Journal, files,
     members::Member,
-    observation::{Listed, overlap},
+    observation::{ListedMember, have_common_url},
     waiting::LONG,
 };
 use crate::live::{CallError, Denial, Whose};
@@ -62,7 +62,7 @@ impl Host<'_> {
                         cluster
                             .list()?
                             .into_iter()
-                            .find(|it| overlap(&it.peer_urls, &self.node.peer_urls)),
+                            .find(|it| have_common_url(&it.peer_urls, &self.node.peer_urls)),
                     )
                 };
                 if own()?.is_none() {
@@ -83,7 +83,7 @@ impl Host<'_> {
         )?;
         files::discard_staged(&self.node)?;
         files::private_directory(&self.node.data_dir, self.node.owner)?;
-        write_joining(&journal.source, cluster, member)?;
+        write_joining(&journal.new_data_dir, cluster, member)?;
         Ok(format!("added learner {member}"))
     }
 
@@ -128,11 +128,13 @@ impl Host<'_> {
     ) -> Result<T> {
         self.until(|waited| {
             let mut best = None;
-            for member in
-                journal.others.chunks(1).filter_map(|url| self.member(url, Whose::Named).ok())
+            for member in journal
+                .other_member_urls
+                .chunks(1)
+                .filter_map(|url| self.member(url, Whose::Named).ok())
             {
                 let status = &member.status;
-                if status.has_leader && Some(status.cluster) == journal.cluster_id {
+                if status.has_leader && Some(status.cluster) == journal.new_cluster_id {
                     let is_leader = status.details.iter().any(|it| it.is_leader);
                     best = Some(member);
                     if is_leader {
@@ -159,7 +161,7 @@ impl Host<'_> {
 }
 
 /// An alarm outlives its member, and the cluster would go on refusing every request.
-fn disarm_removed(cluster: &Member<'_>, members: &[Listed]) -> Result<bool> {
+fn disarm_removed(cluster: &Member<'_>, members: &[ListedMember]) -> Result<bool> {
     const ALARM: &str = "/etcdserverpb.Maintenance/Alarm";
     const DEACTIVATE: i32 = 2;
     let AlarmResponse { mut alarms, .. } = cluster.remote.ask(ALARM, AlarmRequest::default())?;

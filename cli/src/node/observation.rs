@@ -1,4 +1,6 @@
 //! All that a node shows at one moment, as plain data. It holds no connection, so tests can record and generate it.
+//!
+//! Recorded observations fix the serialised names, and have each pair of values as an array.
 
 use std::path::PathBuf;
 
@@ -11,7 +13,7 @@ use etcdsnap_engine::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{DroppedDir, Journal};
+use super::{AbandonedDir, Journal};
 pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
 use crate::live::ProbeError;
 
@@ -30,61 +32,78 @@ pub enum Probed<T> {
 pub struct Observation {
     /// In Unix seconds.
     pub now: i64,
-    pub settings: Settings,
+    pub settings: NodeSettings,
     pub faults: Vec<Fault>,
     /// Whether a stop keeps etcd or the kubelet from starting.
-    pub is_held: bool,
+    #[serde(rename = "is_held")]
+    pub is_kept_stopped: bool,
     /// Whether manifests or units still wait for the end of a start.
-    pub has_waiting_clients: bool,
+    #[serde(rename = "has_waiting_clients")]
+    pub has_components_awaiting_start: bool,
     pub kubelet_runs: Probed<bool>,
     /// The restore that began the WAL, if it ran after the start of the kubelet.
     pub restore_after_kubelet: Probed<Option<LastRestore>>,
     pub control_plane: ControlPlane,
     pub data: Data,
-    pub files: Probed<Files>,
+    #[serde(rename = "files")]
+    pub file_diagnosis: Probed<FileDiagnosis>,
     /// Whether etcd serves from a deleted db, which can still be read through its process.
-    pub has_deleted_db: bool,
+    #[serde(rename = "has_deleted_db")]
+    pub has_deleted_db_open: bool,
     /// Whether a file with the settings of etcd's unit has changed since its start.
-    pub has_newer_settings: bool,
+    #[serde(rename = "has_newer_settings")]
+    pub settings_changed_since_etcd_start: bool,
     pub old_dirs: Vec<OldDir>,
     /// The old dirs whose writes the user has given up.
-    pub dropped_dirs: Vec<DroppedDir>,
-    /// The directories that may contain an old dir, but cannot be listed.
-    pub unlisted_dirs: Vec<PathBuf>,
-    pub founding: Option<Founding>,
-    pub log: Probed<Log>,
+    #[serde(rename = "dropped_dirs")]
+    pub abandoned_dirs: Vec<AbandonedDir>,
+    /// The directories that may contain an old dir.
+    #[serde(rename = "unlisted_dirs")]
+    pub unlistable_dirs: Vec<PathBuf>,
+    #[serde(rename = "founding")]
+    pub fresh_bootstrap: Option<Founding>,
+    #[serde(rename = "log")]
+    pub etcd_log: Probed<EtcdLogFindings>,
     /// How etcd has failed, if it does not serve now.
     pub last_exit: Option<ProcessExit>,
-    pub journal: Option<Journal>,
+    #[serde(rename = "journal")]
+    pub last_swap: Option<Journal>,
     /// Without one, the highest revision in those of other data dirs. The settings may have named one of them before.
     pub earlier_revision: Option<i64>,
-    pub leftovers: Leftovers,
+    #[serde(rename = "leftovers")]
+    pub unfinished_swap: UnfinishedSwap,
     /// Why the last command could not start something, if the settings are still the same.
-    pub last_failure: Option<String>,
+    #[serde(rename = "last_failure")]
+    pub last_start_failure: Option<String>,
     pub last_refusal: Option<LastRefusal>,
-    pub inputs: Inputs,
-    pub local: Reply,
+    pub inputs: InputFacts,
+    #[serde(rename = "local")]
+    pub local_etcd: Reply,
     pub peers: Vec<Peer>,
     /// The answers of the members of this cluster: one round, or two if the first shows a difference.
-    pub rounds: Vec<Vec<Sample>>,
+    #[serde(rename = "rounds")]
+    pub poll_rounds: Vec<Vec<PolledMember>>,
     /// The client URLs of callers that name their members only to a user who signs in.
-    pub unidentified: Vec<String>,
-    pub client: Client,
+    #[serde(rename = "unidentified")]
+    pub unidentified_peer_urls: Vec<String>,
+    pub client: ClientEnvironment,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Settings {
+pub struct NodeSettings {
     pub name: String,
     pub peer_urls: Vec<String>,
     pub manifest: PathBuf,
     pub data_dir: PathBuf,
-    pub log_dir: PathBuf,
+    #[serde(rename = "log_dir")]
+    pub wal_dir: PathBuf,
     pub staging_dir: PathBuf,
-    pub aside_dir: PathBuf,
+    #[serde(rename = "aside_dir")]
+    pub dir_for_old_data: PathBuf,
     pub layout: Layout,
-    /// The version of etcd.
-    pub release: Option<String>,
+    #[serde(rename = "release")]
+    pub etcd_version: Option<String>,
     pub quota_bytes: u64,
     /// Whether it is the main store of an API server on this machine, and whether kubeadm made that.
     pub serves_kubernetes: bool,
@@ -102,27 +121,32 @@ pub struct Fault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
-    Busy,
+    #[serde(rename = "Busy")]
+    OtherCommandRunning,
     NotMounted,
     DiskFull,
-    /// The next data would not fit.
-    NoRoom,
-    Runtime,
+    #[serde(rename = "NoRoom")]
+    NoRoomForNewData,
+    #[serde(rename = "Runtime")]
+    ContainerRuntime,
     Certificate,
-    /// The data cannot move.
-    Unmovable,
+    #[serde(rename = "Unmovable")]
+    DataDirUnmovable,
     /// etcd or the kubelet would not start.
-    Unstartable,
+    #[serde(rename = "Unstartable")]
+    UnitCannotStart,
     /// etcd's user cannot open the present data.
-    Owner,
+    #[serde(rename = "Owner")]
+    WrongDataOwner,
     /// A client of etcd would not come back after a stop.
-    Manifest,
+    #[serde(rename = "Manifest")]
+    BrokenClientManifest,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ControlPlane {
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<ControlPlaneTrouble>,
     /// The highest revision that the API server has cached.
     pub revision: Option<i64>,
     pub unchecked: Vec<String>,
@@ -130,32 +154,37 @@ pub struct ControlPlane {
 
 /// Why no new Pod would run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Trouble {
-    pub kind: TroubleKind,
+pub struct ControlPlaneTrouble {
+    pub kind: ControlPlaneTroubleKind,
     pub cause: String,
     pub remedy: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TroubleKind {
+pub enum ControlPlaneTroubleKind {
     /// A manifest is missing or wrong.
-    Manifest,
+    #[serde(rename = "Manifest")]
+    BadManifest,
     /// A program does not run or is not ready, which a restart or patience may mend.
-    Down,
+    #[serde(rename = "Down")]
+    ComponentDown,
     /// The API server has seen revisions that etcd no longer has.
-    Ahead,
+    #[serde(rename = "Ahead")]
+    ApiServerAheadOfEtcd,
 }
 
 /// What the diagnosis of the node's files has found.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Files {
+pub struct FileDiagnosis {
     /// What keeps etcd from starting on them, or from serving them rightly.
     pub damage: Option<String>,
     /// Whether their content is right, even if an owner or a release keeps etcd from starting.
-    pub are_sound: bool,
+    #[serde(rename = "are_sound")]
+    pub is_content_intact: bool,
     /// Whether they give a complete state without a backup.
-    pub are_enough: bool,
+    #[serde(rename = "are_enough")]
+    pub is_recoverable_without_backup: bool,
     pub revision: Option<i64>,
     pub keys: Option<u64>,
 }
@@ -163,52 +192,75 @@ pub struct Files {
 /// What etcd has said in its last run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Log {
+pub struct EtcdLogFindings {
     pub reason: String,
     /// Whether a leader has found that this member lacks entries.
     pub lacks_entries: bool,
-    /// A file of the settings, and the word in it that etcd has refused.
-    pub refused: Option<(PathBuf, String)>,
+    #[serde(rename = "refused")]
+    pub rejected_setting: Option<RejectedSetting>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(into = "(PathBuf, String)")]
+pub struct RejectedSetting {
+    pub config_file: PathBuf,
+    pub setting: String,
 }
 
 /// What the command of an unfinished journal has left.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Leftovers {
-    pub staged: Option<ClusterId>,
-    pub has_set_aside: bool,
-    /// Whether one of its inputs has another content now.
-    pub has_other_input: bool,
+pub struct UnfinishedSwap {
+    #[serde(rename = "staged")]
+    pub staged_cluster_id: Option<ClusterId>,
+    #[serde(rename = "has_set_aside")]
+    pub is_old_data_still_moved_away: bool,
+    #[serde(rename = "has_other_input")]
+    pub has_input_file_changed: bool,
 }
 
 /// The paths in the request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Inputs {
-    pub contents: Vec<Option<String>>,
+pub struct InputFacts {
+    #[serde(rename = "contents")]
+    pub fingerprints: Vec<Option<String>>,
     /// Whether the node's own data is among them.
-    pub has_own: bool,
-    /// When the newest was written.
-    pub modified: Option<i64>,
-    /// The cluster and the revision of `--from`, and whether it has a `member` at all.
-    pub from: Probed<(ClusterId, i64)>,
-    pub has_member: bool,
+    #[serde(rename = "has_own")]
+    pub includes_own_data_dir: bool,
+    #[serde(rename = "modified")]
+    pub newest_write_time: Option<i64>,
+    /// The data dir that `--from` names.
+    #[serde(rename = "from")]
+    pub source_dir: Probed<ClusterRevision>,
+    #[serde(rename = "has_member")]
+    pub source_has_member_dir: bool,
     /// Whether a rename cannot bring it into its place.
-    pub must_copy: bool,
+    #[serde(rename = "must_copy")]
+    pub must_copy_to_staging_dir: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(into = "(ClusterId, i64)")]
+pub struct ClusterRevision {
+    pub cluster_id: ClusterId,
+    pub revision: i64,
 }
 
 /// What the commands that `doctor` prints can use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Client {
+pub struct ClientEnvironment {
     pub has_user: bool,
     pub has_exported_certificates: bool,
     /// The assignments with which etcdctl reaches this node's etcd.
-    pub variables: String,
+    #[serde(rename = "variables")]
+    pub etcdctl_env_vars: String,
     pub etcdctl: Option<PathBuf>,
     pub has_playbook: bool,
     /// The revision of the snapshot that `doctor` advises, if that has just been saved.
-    pub rescued_revision: Option<i64>,
+    #[serde(rename = "rescued_revision")]
+    pub saved_snapshot_revision: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -227,37 +279,55 @@ pub struct MemberStatus {
     /// Whether a majority has just confirmed its leader.
     pub has_leader: bool,
     /// `None` if it tells these only to a user who signs in.
-    pub details: Option<Details>,
-    pub members: Option<Vec<Listed>>,
+    pub details: Option<StatusDetails>,
+    pub members: Option<Vec<ListedMember>>,
     pub keys: Option<u64>,
     /// Why this user may not change the members.
-    pub denial: Option<String>,
+    #[serde(rename = "denial")]
+    pub permission_error: Option<String>,
     pub lacks_kubeadm_config: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Details {
+pub struct StatusDetails {
     pub version: String,
     pub db_bytes: u64,
     pub used_bytes: u64,
     pub is_leader: bool,
     pub is_learner: bool,
-    /// The term, and the index of the last committed entry.
-    pub position: (u64, u64),
-    pub has_no_space: bool,
+    #[serde(rename = "position")]
+    pub raft: RaftProgress,
+    #[serde(rename = "has_no_space")]
+    pub has_nospace_alarm: bool,
     /// The members that the alarm CORRUPT names. With the id 0, the leader could not tell which one differs.
-    pub corrupt: Vec<MemberId>,
-    /// Under an alarm: the revision of the last compaction, and the hash of the keys.
-    pub hash: Option<(i64, u32)>,
+    #[serde(rename = "corrupt")]
+    pub corrupt_alarm_members: Vec<MemberId>,
+    /// Only queried under an alarm.
+    pub hash: Option<HashSinceCompaction>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(into = "(u64, u64)")]
+pub struct RaftProgress {
+    pub term: u64,
+    pub committed_index: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(into = "(i64, u32)")]
+pub struct HashSinceCompaction {
+    pub compact_revision: i64,
+    pub key_hash: u32,
 }
 
 /// What a member has answered in one round.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Sample {
+pub struct PolledMember {
     pub name: String,
     pub member: MemberId,
-    pub reading: Option<Reading>,
+    #[serde(rename = "reading")]
+    pub revision_at_index: Option<Reading>,
     /// The ids in its member list, in ascending order.
     pub members: Option<Vec<MemberId>>,
     /// Only a small db is hashed, up to the lowest revision in the round.
@@ -275,7 +345,7 @@ pub struct KeyHash {
 
 /// A member in the list of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Listed {
+pub struct ListedMember {
     pub id: MemberId,
     /// Or its peer URL, if it has never started.
     pub name: String,
@@ -288,76 +358,99 @@ pub struct Listed {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Peer {
     pub name: String,
-    pub source: Source,
+    #[serde(rename = "source")]
+    pub discovered_via: PeerDiscovery,
     /// Its client URL.
-    pub url: String,
+    #[serde(rename = "url")]
+    pub client_url: String,
     pub peer_urls: Vec<String>,
     /// Whether its peer port accepts a connection.
     pub is_listening: bool,
     pub reply: Reply,
-    pub comparison: Probed<Comparison>,
+    #[serde(rename = "comparison")]
+    pub local_data_comparison: Probed<WriteComparison>,
     /// The same for this node's old dirs.
-    #[serde(default)]
-    pub dirs: Vec<DirComparison>,
+    #[serde(rename = "dirs", default)]
+    pub old_dir_comparisons: Vec<DirComparison>,
 }
 
 /// Who has named a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Source {
+pub enum PeerDiscovery {
     /// This node's etcd, data or settings list it as a voter.
-    Voter,
-    Journal,
-    Flag,
+    #[serde(rename = "Voter")]
+    LocalVoterList,
+    #[serde(rename = "Journal")]
+    SwapJournal,
+    #[serde(rename = "Flag")]
+    EndpointsFlag,
     /// Another peer lists it.
-    Cluster,
+    #[serde(rename = "Cluster")]
+    PeerMemberList,
     /// It has only called this node.
-    Caller,
+    #[serde(rename = "Caller")]
+    IncomingConnection,
 }
 
 /// The history of an old dir beside that of a running cluster or of the next data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DirComparison {
     pub path: PathBuf,
-    pub comparison: Comparison,
+    pub comparison: WriteComparison,
 }
 
 /// This node's history beside that of a running cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Comparison {
-    pub origin: Origin,
+pub struct WriteComparison {
+    #[serde(rename = "origin")]
+    pub cluster_origin: ClusterOrigin,
     /// The last committed revision of this node.
-    pub revision: Option<i64>,
+    #[serde(rename = "revision")]
+    pub local_revision: Option<i64>,
     /// Whether its log goes further than that of a cluster with its id.
-    pub is_ahead: bool,
+    #[serde(rename = "is_ahead")]
+    pub is_local_log_ahead: bool,
     /// Whether the cluster certainly has one of its writes.
-    pub shares_writes: bool,
+    #[serde(rename = "shares_writes")]
+    pub cluster_has_some_local_write: bool,
     /// The number of keys whose last write only this node has, and the first of them.
-    pub lacking: u64,
-    pub keys: Vec<String>,
+    #[serde(rename = "lacking")]
+    pub local_only_key_count: u64,
+    #[serde(rename = "keys")]
+    pub local_only_keys: Vec<String>,
     /// The number of keys for which a compaction hides that, and the first of them.
-    pub hidden: u64,
-    pub hidden_keys: Vec<String>,
+    #[serde(rename = "hidden")]
+    pub compacted_key_count: u64,
+    #[serde(rename = "hidden_keys")]
+    pub compacted_keys: Vec<String>,
     /// Whether neither the db nor the log of this node shows a write.
-    pub lacks_history: bool,
+    #[serde(rename = "lacks_history")]
+    pub is_local_history_unreadable: bool,
     /// Why the cluster's keys could not be read.
-    pub unread: Option<String>,
+    #[serde(rename = "unread")]
+    pub cluster_read_error: Option<String>,
 }
 
 /// Where a running cluster comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
+pub enum ClusterOrigin {
     /// It has the id of this node's data.
-    Same,
+    #[serde(rename = "Same")]
+    SameAsLocal,
     /// It was recovered from this node's cluster.
-    Recovered,
+    #[serde(rename = "Recovered")]
+    RecoveredFromLocalCluster,
     /// Somebody chose to go back, after this node's last write.
-    Restored,
+    #[serde(rename = "Restored")]
+    RestoredAfterLocalWrites,
     /// Somebody chose to go back, but this node may have taken writes since.
-    RestoredBefore,
+    #[serde(rename = "RestoredBefore")]
+    RestoredMaybeBeforeLocalWrites,
     /// Its id does not show how it relates to this node's data.
     #[default]
-    Unmarked,
+    #[serde(rename = "Unmarked")]
+    Unknown,
 }
 
 impl<T> Probed<T> {
@@ -372,6 +465,30 @@ impl<T> From<anyhow::Result<T>> for Probed<T> {
     }
 }
 
+impl From<RejectedSetting> for (PathBuf, String) {
+    fn from(rejected: RejectedSetting) -> Self {
+        (rejected.config_file, rejected.setting)
+    }
+}
+
+impl From<ClusterRevision> for (ClusterId, i64) {
+    fn from(data: ClusterRevision) -> Self {
+        (data.cluster_id, data.revision)
+    }
+}
+
+impl From<RaftProgress> for (u64, u64) {
+    fn from(raft: RaftProgress) -> Self {
+        (raft.term, raft.committed_index)
+    }
+}
+
+impl From<HashSinceCompaction> for (i64, u32) {
+    fn from(hash: HashSinceCompaction) -> Self {
+        (hash.compact_revision, hash.key_hash)
+    }
+}
+
 impl Default for Reply {
     fn default() -> Self {
         Self::Silent(ProbeError::Closed)
@@ -383,17 +500,18 @@ impl Reply {
         if let Self::Status(status) = self { Some(status) } else { None }
     }
 
-    pub fn with_leader(&self) -> Option<&MemberStatus> {
-        self.status().filter(|it| it.has_leader)
+    pub fn status_if_serving(&self) -> Option<&MemberStatus> {
+        self.status().filter(|status| status.has_leader)
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub fn is_port_closed(&self) -> bool {
         matches!(self, Self::Silent(ProbeError::Closed))
     }
 
     pub fn is_learner(&self) -> bool {
+        let details = self.status().and_then(|status| status.details.as_ref());
         matches!(self, Self::Silent(ProbeError::Learner))
-            || self.status().is_some_and(|it| it.details.iter().any(|it| it.is_learner))
+            || details.is_some_and(|details| details.is_learner)
     }
 
     pub fn refused_certificates(&self) -> Option<&str> {
@@ -402,65 +520,77 @@ impl Reply {
 }
 
 impl MemberStatus {
-    pub fn voters(&self) -> Option<Vec<&Listed>> {
-        Some(self.members.as_ref()?.iter().filter(|it| !it.is_learner).collect())
+    pub fn voters(&self) -> Option<Vec<&ListedMember>> {
+        Some(self.members.as_ref()?.iter().filter(|member| !member.is_learner).collect())
     }
 
     /// Whether this cluster has that member. Ids alone do not tell: a first node that founds a cluster again gets its old ones.
     pub fn has_member(&self, cluster: Option<ClusterId>, member: Option<MemberId>) -> bool {
         cluster == Some(self.cluster)
-            && self.members.as_ref().is_none_or(|all| all.iter().any(|it| Some(it.id) == member))
+            && self
+                .members
+                .as_ref()
+                .is_none_or(|members| members.iter().any(|listed| Some(listed.id) == member))
     }
 
     /// Whether both count each other.
     pub fn is_in_cluster_with(&self, other: &Self) -> bool {
         self.has_member(Some(other.cluster), Some(other.member))
             && other.has_member(Some(self.cluster), Some(self.member))
-            && !self.is_twin_of(other)
+            && !self.is_other_server_with_same_id(other)
     }
 
     /// Whether both have the same id, but are different servers. Each server publishes its own name and client URLs.
-    pub fn is_twin_of(&self, other: &Self) -> bool {
-        let own_entry = |status: &Self| {
-            status.members.as_ref()?.iter().find(|it| it.id == status.member).cloned()
-        };
-        self.member == other.member
-            && own_entry(self).zip(own_entry(other)).is_some_and(|(own, theirs)| {
-                (own.name, own.client_urls) != (theirs.name, theirs.client_urls)
-            })
+    pub fn is_other_server_with_same_id(&self, other: &Self) -> bool {
+        let Some(ours) = self.own_member_list_entry() else { return false };
+        let Some(theirs) = other.own_member_list_entry() else { return false };
+        ours.id == theirs.id && (ours.name != theirs.name || ours.client_urls != theirs.client_urls)
+    }
+
+    fn own_member_list_entry(&self) -> Option<&ListedMember> {
+        self.members.as_ref()?.iter().find(|listed| listed.id == self.member)
     }
 }
 
-impl Sample {
-    pub fn has_other_members(&self, other: &Self) -> bool {
-        self.members.as_ref().zip(other.members.as_ref()).is_some_and(|(own, theirs)| own != theirs)
+impl PolledMember {
+    pub fn has_different_member_list(&self, other: &Self) -> bool {
+        self.members.is_some() && other.members.is_some() && self.members != other.members
     }
 
     /// Hashes are comparable only between equal releases, and at equal compact revisions.
-    pub fn has_other_hash(&self, other: &Self) -> bool {
-        self.hash.as_ref().zip(other.hash.as_ref()).is_some_and(|(own, theirs)| {
-            (&own.version, own.compact_revision) == (&theirs.version, theirs.compact_revision)
-                && own.hash != theirs.hash
-        })
+    pub fn has_different_hash(&self, other: &Self) -> bool {
+        let Some(ours) = &self.hash else { return false };
+        let Some(theirs) = &other.hash else { return false };
+
+        let are_comparable =
+            ours.version == theirs.version && ours.compact_revision == theirs.compact_revision;
+        are_comparable && ours.hash != theirs.hash
     }
 
     pub fn differs_from(&self, other: &Self) -> bool {
-        self.reading.zip(other.reading).is_some_and(|(own, theirs)| own.contradicts(&theirs))
-            || self.has_other_members(other)
-            || self.has_other_hash(other)
+        self.revision_at_index
+            .zip(other.revision_at_index)
+            .is_some_and(|(own, theirs)| own.contradicts(&theirs))
+            || self.has_different_member_list(other)
+            || self.has_different_hash(other)
     }
 }
 
 impl Peer {
-    pub fn runs(&self) -> bool {
-        self.is_listening || !self.reply.is_closed()
+    pub fn is_running(&self) -> bool {
+        self.is_listening || !self.reply.is_port_closed()
     }
 
     /// Why it could not be asked, although it runs.
     pub fn query_error(&self) -> Option<String> {
-        let is_hidden = self.is_listening && self.reply.is_closed();
-        self.reply.refused_certificates().map(str::to_owned).or(is_hidden
-            .then(|| format!("{} is running, but is not listening at {}", self.name, self.url)))
+        if let Some(tls_error) = self.reply.refused_certificates() {
+            return Some(tls_error.to_owned());
+        }
+
+        let is_only_peer_port_open = self.is_listening && self.reply.is_port_closed();
+        is_only_peer_port_open.then(|| {
+            format!("{} is running, but is not listening at {}", self.name, self.client_url)
+        })
     }
 }
 
@@ -474,11 +604,13 @@ pub fn name_of(voter: &Voter) -> String {
 }
 
 /// Whether two lists of URLs have one in common.
-pub fn overlap(one: &[String], other: &[String]) -> bool {
+pub fn have_common_url(one: &[String], other: &[String]) -> bool {
     one.iter().any(|url| other.contains(url))
 }
 
 /// The host in a URL, with the brackets of an IPv6 address.
 pub fn host_of(url: &str) -> Option<&str> {
-    Some(url.split_once("://")?.1.rsplit_once(':')?.0)
+    let (_scheme, address) = url.split_once("://")?;
+    let (host, _port) = address.rsplit_once(':')?;
+    Some(host)
 }

@@ -47,5 +47,5 @@ pub fn place_only(console: Console<'_>, placement: &Placement<'_>) -> Result<Ans
     };
     console
         .answer(text, &json!({ "dryRun": console.is_dry_run, "nodeFiles": placement.steps() }))?;
-    Ok(Answer::sound(""))
+    Ok(Answer::success(""))
 }

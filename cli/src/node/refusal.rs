@@ -31,7 +31,7 @@ impl LastRefusal {
             return;
         }
 
-        let words = host.request.line.identity();
+        let words = host.request.command_line.identity();
         let situation = describe_situation(seen, &words);
         let refusal = Self { words, message, next, time: seen.now, situation };
 
@@ -63,10 +63,10 @@ fn describe_situation(seen: &Observation, words: &[String]) -> String {
     let paths = words.iter().map(Path::new).filter(|path| path.is_absolute());
     let input_times =
         Vec::from_iter(paths.filter_map(|path| path.metadata().ok()?.modified().ok()));
-    let old_dirs = Vec::from_iter(seen.relevant_old_dirs().map(|dir| &dir.path));
+    let old_dirs = Vec::from_iter(seen.old_dirs_not_abandoned().map(|dir| &dir.path));
 
     // The revision of a serving member grows all the time.
-    let revision = seen.data.revision.filter(|_| seen.local.with_leader().is_none());
+    let revision = seen.data.revision.filter(|_| seen.local_etcd.status_if_serving().is_none());
     let data_dir = seen.settings.data_dir.display();
     format!("{data_dir} {:?} {revision:?} {old_dirs:?} {input_times:?}", seen.data.cluster)
 }

@@ -27,21 +27,21 @@ pub struct NodeRequest {
     pub inputs: Vec<PathBuf>,
     pub is_dry_run: bool,
     /// Whether the user agrees to the plan without a question.
-    pub has_agreed: bool,
+    pub skips_prompt: bool,
     pub accepts_loss: bool,
     pub are_others_stopped: bool,
     /// Whether a flag selects an earlier state than the newest, or only some keys.
-    pub selects_less: bool,
+    pub selects_past_or_partial_state: bool,
     pub endpoints: Vec<String>,
     /// The members that a rejoin removes too.
     pub replaced: Vec<String>,
     pub from: Option<PathBuf>,
     pub from_wal: Option<PathBuf>,
-    pub aside: Option<PathBuf>,
+    pub dir_for_old_data: Option<PathBuf>,
     /// The name of the user of etcd.
     pub user: Option<String>,
     /// The command line, only for printing and for journals.
-    pub line: Request,
+    pub command_line: Request,
 }
 
 impl From<Request> for NodeRequest {
@@ -68,17 +68,17 @@ impl From<Request> for NodeRequest {
             verb,
             inputs: line.operands.clone(),
             is_dry_run: line.has("--dry-run"),
-            has_agreed: line.has("--yes"),
+            skips_prompt: line.has("--yes"),
             accepts_loss: line.has("--accept-loss"),
             are_others_stopped: line.has("--others-stopped"),
-            selects_less: selecting.iter().any(|flag| line.has(flag)),
+            selects_past_or_partial_state: selecting.iter().any(|flag| line.has(flag)),
             endpoints: endpoints.map(str::to_owned).collect(),
             replaced: line.values("--replace"),
             from,
             from_wal: line.path("--from-wal"),
-            aside: line.path("--aside"),
+            dir_for_old_data: line.path("--aside"),
             user: user.and_then(|user| Some(user.split(':').next()?.to_owned())),
-            line,
+            command_line: line,
         }
     }
 }
@@ -86,12 +86,12 @@ impl From<Request> for NodeRequest {
 impl NodeRequest {
     /// Another `command` for the same etcd, with the same connection.
     pub fn with_command(&self, command: &str) -> Request {
-        self.line.with_command(command)
+        self.command_line.with_command(command)
     }
 
     /// The same command for a person to type, who then answers its question.
     pub fn as_interactive_command(&self) -> Request {
-        self.line.clone().without(&["--yes", "--write-out"])
+        self.command_line.clone().without(&["--yes", "--write-out"])
     }
 }
 
@@ -175,7 +175,7 @@ impl Request {
     }
 
     /// The command for the same etcd that applies `inputs`.
-    pub fn applying(
+    pub fn with_command_and_apply_flag(
         &self,
         command: &str,
         inputs: impl IntoIterator<Item = impl Into<PathBuf>>,
@@ -221,7 +221,7 @@ impl Request {
     }
 
     /// The sibling that began the exchange in `journal`.
-    pub fn resuming(&self, journal: &Journal) -> Self {
+    pub fn command_to_resume(&self, journal: &Journal) -> Self {
         let is_of_node = journal.request.first().is_some_and(|word| word == "node");
         let mut words = journal.request.iter().chain(&journal.flags).map(String::as_str);
         let mut request = self.with_command(

@@ -96,7 +96,7 @@ impl<'h> PlanExecutor<'h> {
             Action::AddLearner => "add this node as a learner".to_owned(),
             Action::SetAside => format!(
                 "move the old data to {}",
-                self.plan.journal.as_ref().map_or(&member, |it| &it.aside).display()
+                self.plan.data_swap.as_ref().map_or(&member, |it| &it.dir_for_old_data).display()
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
             Action::WithholdPods => {
@@ -149,14 +149,14 @@ impl<'h> PlanExecutor<'h> {
         if let Some(ended) = self.plan.abandoned_journal.take() {
             // On a full disk, only this makes room for the journal.
             let discarded =
-                if self.plan.journal.is_none() { files::discard_staged(node) } else { Ok(()) };
+                if self.plan.data_swap.is_none() { files::discard_staged(node) } else { Ok(()) };
             let kept = discarded.and_then(|()| ended.keep_record(node));
             self.insist(kept)?;
         }
-        if let Some(journal) = &mut self.plan.journal {
+        if let Some(journal) = &mut self.plan.data_swap {
             journal.enter(node, journal.phase)?;
         }
-        dropped::add(&self.plan.dropped_dirs)?;
+        dropped::add(&self.plan.abandoned_dirs)?;
         failure::note(node, None);
         self.note_containers()?;
         self.execute().map_err(|error| self.failure(error))?;
@@ -167,7 +167,7 @@ impl<'h> PlanExecutor<'h> {
     pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
         outcome
             .map(|line| self.report(&line))
-            .and_then(|()| dropped::add(&self.plan.dropped_dirs))
+            .and_then(|()| dropped::add(&self.plan.abandoned_dirs))
             .and_then(|()| self.execute())
             .map_err(|error| self.failure(error))
     }
@@ -175,11 +175,11 @@ impl<'h> PlanExecutor<'h> {
     pub fn finish(mut self) -> Result<Answer> {
         // Whoever has not seen the answer repeats the command, and that must not exchange the data again.
         self.answer()?;
-        let Some(journal) = &mut self.plan.journal else { return Ok(Answer::sound("")) };
+        let Some(journal) = &mut self.plan.data_swap else { return Ok(Answer::success("")) };
         if !self.console.is_dry_run {
             journal.enter(&self.host.node, Phase::Finished)?;
         }
-        Ok(Answer::new("", if journal.losses.is_empty() { Exit::Sound } else { Exit::Damage }))
+        Ok(Answer::new("", if journal.losses.is_empty() { Exit::Success } else { Exit::Damage }))
     }
 
     /// The line of the plan for the action that is under way.
@@ -206,7 +206,7 @@ impl<'h> PlanExecutor<'h> {
             let line = self.perform_keeping_db(&action)?;
             self.report(&line);
         }
-        if self.plan.is_plain_stop {
+        if self.plan.only_stops_node {
             files::require_unused(&self.host.node)?;
         }
         self.failed_hold.take().map_or(Ok(()), |it| {
@@ -217,7 +217,7 @@ impl<'h> PlanExecutor<'h> {
     /// On a disk without a free block, a plain stop matters more than its files.
     fn insist(&mut self, written: Result<()>) -> Result<()> {
         match written {
-            Err(error) if self.plan.is_plain_stop => self.failed_hold = Some(error),
+            Err(error) if self.plan.only_stops_node => self.failed_hold = Some(error),
             written => written?,
         }
         Ok(())
@@ -237,7 +237,7 @@ impl<'h> PlanExecutor<'h> {
     /// Returns the outcome, which does not repeat the plan.
     fn perform(&mut self, action: &Action) -> Result<String> {
         let (host, node) = (self.host, &self.host.node);
-        Ok(match (action, &mut self.plan.journal, &node.kubelet) {
+        Ok(match (action, &mut self.plan.data_swap, &node.kubelet) {
             (Action::Hold(unit), ..) => {
                 // Once the hold is in place, a unit that keeps restarting fails, and would not be noted.
                 if node.unit.as_ref() == Some(unit) {
@@ -274,20 +274,20 @@ impl<'h> PlanExecutor<'h> {
                 DONE.to_owned()
             }
             (Action::AddLearner, Some(journal), _) => {
-                host.add_learner(journal, self.plan.join_obstacle.as_deref())?
+                host.add_learner(journal, self.plan.add_learner_blocker.as_deref())?
             }
             (Action::SetAside, Some(journal), _) => {
                 files::require_unused(node)?;
                 journal.enter(node, Phase::SettingAside)?;
-                files::set_aside(node, &journal.aside)?;
+                files::set_aside(node, &journal.dir_for_old_data)?;
                 if let Some(copy) = &self.plan.db_copy {
-                    move_copy_aside(&copy.path, &journal.aside)?;
+                    move_copy_aside(&copy.path, &journal.dir_for_old_data)?;
                 }
                 journal.enter(node, Phase::MovingIn)?;
                 self.aside().map_or("this node had no data", |_| DONE).to_owned()
             }
             (Action::MoveIn, Some(journal), _) => {
-                files::move_in(node, &journal.source, journal.source_wal.as_deref())?;
+                files::move_in(node, &journal.new_data_dir, journal.new_wal_dir.as_deref())?;
                 journal.enter(node, Phase::Exchanged)?;
                 DONE.to_owned()
             }
@@ -298,7 +298,7 @@ impl<'h> PlanExecutor<'h> {
             (Action::Start(unit), journal, _) => {
                 let found = host.data()?.cluster;
                 let is_right =
-                    found.is_some() && journal.as_ref().is_none_or(|it| it.cluster_id == found);
+                    found.is_some() && journal.as_ref().is_none_or(|it| it.new_cluster_id == found);
                 ensure!(
                     is_right,
                     "{} does not contain the expected WAL, so etcd will remain stopped",
@@ -361,8 +361,8 @@ impl<'h> PlanExecutor<'h> {
     }
 
     fn check_etcd(&mut self) -> Result<String> {
-        let (cluster, revision) = match &self.plan.journal {
-            Some(journal) => (journal.cluster_id, journal.revision),
+        let (cluster, revision) = match &self.plan.data_swap {
+            Some(journal) => (journal.new_cluster_id, journal.new_revision),
             None => {
                 self.host.data().map(|data| (data.cluster, data.revision.unwrap_or_default()))?
             }
@@ -420,9 +420,9 @@ impl<'h> PlanExecutor<'h> {
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let (ended, node) = (
             self.plan
-                .journal
+                .data_swap
                 .take()
-                .map(|it| it.ended("the command failed before making any changes")),
+                .map(|it| it.abandoned("the command failed before making any changes")),
             &self.host.node,
         );
         let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };
@@ -482,7 +482,7 @@ impl<'h> PlanExecutor<'h> {
             }
         }
         let doctor = host.request.with_command("doctor").to_string();
-        let Some(journal) = &self.plan.journal else {
+        let Some(journal) = &self.plan.data_swap else {
             return Next {
                 message,
                 command: error.downcast_ref::<Next>().map_or(doctor, |next| next.command.clone()),
@@ -492,7 +492,7 @@ impl<'h> PlanExecutor<'h> {
         message += ". Nothing was deleted. Run the same command again to resume";
         let back = match journal.phase {
             _ if journal.goal == Goal::Rejoin
-                || journal.is_half_moved()
+                || journal.is_data_half_swapped()
                 || self.placement.is_some() =>
             {
                 None
@@ -505,7 +505,7 @@ impl<'h> PlanExecutor<'h> {
         Next {
             message,
             command: if is_interrupted {
-                host.request.line.resuming(journal).to_string()
+                host.request.command_line.command_to_resume(journal).to_string()
             } else {
                 doctor
             },

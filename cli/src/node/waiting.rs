@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 
 use super::{
     Host,
-    observation::{ControlPlane, ProcessExit, Reply, TroubleKind},
+    observation::{ControlPlane, ControlPlaneTroubleKind, ProcessExit, Reply},
     observe::control_plane,
     systemd,
 };
@@ -47,7 +47,7 @@ impl Host<'_> {
         let mut refusals = 0;
         self.until(|waited| {
             match self.local_member().map(|it| Reply::Status(it.status.into())) {
-                Ok(reply) if reply.with_leader().is_some() || reply.is_learner() => {
+                Ok(reply) if reply.status_if_serving().is_some() || reply.is_learner() => {
                     return Ok(Some(Some(reply)));
                 }
                 Err(ProbeError::Learner) => {
@@ -116,7 +116,7 @@ impl Host<'_> {
             if is_late || !control_plane::is_starting(self) {
                 let found = control_plane::check(self);
                 let Some(trouble) = &found.trouble else { return Ok(Some(found)) };
-                if trouble.kind != TroubleKind::Down || is_late {
+                if trouble.kind != ControlPlaneTroubleKind::ComponentDown || is_late {
                     bail!("{}", trouble.cause);
                 }
             }

@@ -19,7 +19,7 @@ static WITH_CODE: AtomicBool = AtomicBool::new(false);
 static UNNAMED: Mutex<BTreeSet<Code>> = Mutex::new(BTreeSet::new());
 
 /// Formats a finding's message for people: adds the flags that help, and the code for `etcdsnap explain`.
-pub fn coded(message: &str, code: Code) -> String {
+pub fn with_hints_and_code(message: &str, code: Code) -> String {
     WITH_CODE.store(true, Ordering::Relaxed);
     let ways = match hint::ways(code) {
         [] => String::new(),
@@ -54,8 +54,8 @@ pub fn finding(finding: &Finding) -> String {
 
 /// Describes a finding, with its severity as the label. Omits the place if the message already contains it.
 pub fn finding_message(finding: &Finding) -> Message {
-    let message = for_people(finding);
-    let mut text = coded(&message, finding.code);
+    let message = plain_message(finding);
+    let mut text = with_hints_and_code(&message, finding.code);
     if !has_place(&message, &finding.place) {
         text = format!("{}: {text}", escape(&finding.place.to_string()));
     }
@@ -63,7 +63,7 @@ pub fn finding_message(finding: &Finding) -> Message {
 }
 
 /// Rewords bbolt's message. `--verbose` also quotes it, because etcd's log may contain it.
-pub fn for_people(finding: &Finding) -> String {
+pub fn plain_message(finding: &Finding) -> String {
     match finding.plain_message().filter(|plain| *plain != finding.message) {
         Some(plain) if is_verbose() => format!("{plain} (bbolt reports: {})", finding.message),
         Some(plain) => plain,

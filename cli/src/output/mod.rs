@@ -19,7 +19,8 @@ pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use coverage::{covered_range, unexpected_gaps};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{
-    cause, coded, explanation, finding, finding_message, findings, for_people, unnamed,
+    cause, explanation, finding, finding_message, findings, plain_message, unnamed,
+    with_hints_and_code,
 };
 pub use guarded::Guarded;
 pub use layout::{
@@ -27,13 +28,13 @@ pub use layout::{
 };
 pub use listing::Listing;
 pub use message::Message;
-pub use planned::{DRY_RUN, planned};
+pub use planned::{DRY_RUN, render_planned_files};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, running_server, uncertain};
 pub use table::Table;
 pub use terminal::{Tone, coloured, columns, escape};
 pub use times::{interval, short_interval};
-pub use wrap::{error_line, finding_line, within, wrapped};
+pub use wrap::{error_line, finding_line, indented_finding_line, within, wrapped};
 
 use anyhow::Result;
 use etcdsnap_engine::{

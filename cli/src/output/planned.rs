@@ -7,7 +7,7 @@ use etcdsnap_engine::jobs::Planned;
 use super::{bytes, escape};
 
 /// Formats the files and the space, one per line.
-pub fn planned(planned: &Planned) -> String {
+pub fn render_planned_files(planned: &Planned) -> String {
     let mut text = String::new();
     for (path, length) in &planned.files {
         text += &format!("{:>10}  {}\n", bytes(*length), shown(path));

@@ -37,20 +37,20 @@ impl Table {
 
     /// Creates a table with one row for each field of a single item.
     pub fn of_fields<'n>(fields: impl IntoIterator<Item = (&'n str, String)>) -> Self {
-        let mut table = Self::new(&["FIELD", "VALUE"]).left();
+        let mut table = Self::new(&["FIELD", "VALUE"]).left_aligned();
         table.breaks = true;
         fields.into_iter().for_each(|(name, value)| table.row(vec![name.to_owned(), value]));
         table
     }
 
     /// Aligns cells to the left, as for text.
-    pub fn left(mut self) -> Self {
+    pub fn left_aligned(mut self) -> Self {
         self.left = true;
         self
     }
 
     /// Names the columns that a narrow terminal must show, in addition to the first one.
-    pub fn keeping(self, essential: &'static [&'static str]) -> Self {
+    pub fn with_essential_columns(self, essential: &'static [&'static str]) -> Self {
         Self { essential, ..self }
     }
 
@@ -247,7 +247,9 @@ mod tests {
 
     #[test]
     fn the_frame_goes_first_and_essential_columns_stay() {
-        let mut table = Table::new(&["FILE", "TIME", "ACTION"]).left().keeping(&["ACTION"]);
+        let mut table = Table::new(&["FILE", "TIME", "ACTION"])
+            .left_aligned()
+            .with_essential_columns(&["ACTION"]);
         table.row(["backup-1.db", "12:00", "kept: daily, weekly"].map(String::from).into());
         let rows =
             |columns| table.within(Some(columns)).split("The terminal").next().unwrap().to_owned();

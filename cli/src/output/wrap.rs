@@ -11,7 +11,11 @@ pub fn wrapped(first: &str, text: &str) -> String {
 }
 
 /// Formats a finding for standard output, wrapped and with its severity in colour.
-pub fn finding_line(indent: &str, line: &str) -> String {
+pub fn finding_line(line: &str) -> String {
+    indented_finding_line("", line)
+}
+
+pub fn indented_finding_line(indent: &str, line: &str) -> String {
     let (lead, tone, text) = parts(line);
     within(&format!("{indent}{}", coloured(lead, tone)), text, columns())
 }

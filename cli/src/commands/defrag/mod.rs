@@ -56,7 +56,7 @@ pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
         replace_db(context, &db, &args.data_dir, &options)?
     };
     defragmented.findings.iter().for_each(|finding| context.warn(&output::finding(finding)));
-    Ok(Answer::sound(render(&defragmented, context.global.format)?))
+    Ok(Answer::success(render(&defragmented, context.global.format)?))
 }
 
 fn replace_db(

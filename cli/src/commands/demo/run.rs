@@ -35,7 +35,7 @@ pub fn run(context: &Context, keep: Option<&Path>) -> Result<Answer> {
     // The commands then print the same short paths wherever the directory is.
     env::set_current_dir(work).with_context(|| format!("enter {}", work.display()))?;
     text += &recovery::run(context)?;
-    Ok(Answer::sound(format!("{text}{end}\n")))
+    Ok(Answer::success(format!("{text}{end}\n")))
 }
 
 fn unpack(files: &[u8], work: &Path) -> Result<()> {

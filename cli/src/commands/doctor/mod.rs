@@ -57,7 +57,7 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     if judged.sound && context.global.format == Format::Simple {
         text.extend(objects_check(context, &judged, &options));
     }
-    Ok(Answer::new(text, if judged.sound { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if judged.sound { Exit::Success } else { Exit::Damage }))
 }
 
 /// Whether something shows that the node commands manage this member. For the volume of a container, they would act on another etcd.

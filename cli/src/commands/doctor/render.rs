@@ -44,7 +44,7 @@ fn fields(answer: &Answer) -> String {
 
 fn table(answer: &Answer) -> String {
     let headers = ["PATH", "VERDICT", "REVISION", "LAST INDEX", "ROLE", "BEHIND", "FINDINGS"];
-    let mut table = Table::new(&headers).left();
+    let mut table = Table::new(&headers).left_aligned();
     let number = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     for member in &answer.members {
         table.row(vec![
@@ -110,7 +110,8 @@ fn bootstrap_note(answer: &Answer) -> String {
     let is_shown = answer.typed_verdict == Verdict::Healthy && !is_verbose();
     let mut notes = answer.findings.iter().filter(|it| is_shown && it.severity == Severity::Note);
     let note = notes.find(|it| it.code == Code::NewlyFounded);
-    note.map(|it| wrapped("note: ", &output::coded(&it.message, it.code))).unwrap_or_default()
+    note.map(|it| wrapped("note: ", &output::with_hints_and_code(&it.message, it.code)))
+        .unwrap_or_default()
 }
 
 /// Points to the section of the guide that comes before any step.
@@ -255,8 +256,8 @@ fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
 fn causes(answer: &Answer) -> String {
     let line = |path: &str, finding: &Finding| {
         let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
-        let message = format!("{path}{}", output::for_people(finding));
-        wrapped(&lead, &output::coded(&message, finding.code))
+        let message = format!("{path}{}", output::plain_message(finding));
+        wrapped(&lead, &output::with_hints_and_code(&message, finding.code))
     };
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
     let mut text = String::from_iter(of_all_paths(answer).filter(is_damage).map(|it| line("", it)));
@@ -426,7 +427,7 @@ fn found(indent: &str, finding: &Finding) -> String {
     let message = match finding.code {
         // The message has the command that repairs the files. `--owner` is only for new files.
         Code::FileOwner => format!("{} [{}]", escape(&finding.message), finding.code),
-        code => output::coded(&output::for_people(finding), code),
+        code => output::with_hints_and_code(&output::plain_message(finding), code),
     };
     wrapped(&format!("{indent}{lead}: "), &message)
 }

@@ -306,7 +306,7 @@ fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
     if format == Format::Simple && has_only_symptoms && seen.iter().any(|one| one.last_line > 1) {
         text += &format!("\n{}{}", wrapped("", NO_CAUSE), output::next_line(DOCTOR));
     }
-    Ok(Answer::new(text, if seen.is_empty() { Exit::CouldNot } else { Exit::Sound }))
+    Ok(Answer::new(text, if seen.is_empty() { Exit::Failure } else { Exit::Success }))
 }
 
 /// A message with the words and the place to show for it.
@@ -318,7 +318,9 @@ struct Listed {
 
 fn list(format: Format, messages: impl Iterator<Item = Listed>) -> String {
     if format == Format::Table {
-        let mut table = Table::new(&["MESSAGE", "CAUSE", "COMMANDS"]).left().keeping(&["CAUSE"]);
+        let mut table = Table::new(&["MESSAGE", "CAUSE", "COMMANDS"])
+            .left_aligned()
+            .with_essential_columns(&["CAUSE"]);
         for Listed { message: one, words, place } in messages {
             table.row(vec![
                 format!("{words}{place}"),

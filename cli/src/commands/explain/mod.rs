@@ -56,7 +56,7 @@ impl Json {
 pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
     exit_on_signal(context)?;
     let format = context.global.format;
-    Ok(Answer::sound(match &args.question {
+    Ok(Answer::success(match &args.question {
         Some(Question::Code(code)) => one(format, &Json::of(*code))?,
         Some(Question::Text(text)) => return log::of_text(format, text),
         Some(Question::File(path)) => return log::of_file(format, path),
@@ -71,7 +71,7 @@ pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
 fn exit_on_signal(context: &Context) -> Result<()> {
     let always = Arc::new(AtomicBool::new(true));
     for signal in [SIGINT, SIGTERM] {
-        register_conditional_shutdown(signal, Exit::CouldNot as i32, Arc::clone(&always))
+        register_conditional_shutdown(signal, Exit::Failure as i32, Arc::clone(&always))
             .context("cannot install the signal handlers for SIGINT and SIGTERM")?;
     }
     // An earlier signal has only set the flag.
@@ -129,7 +129,9 @@ fn cause_and_advice(cause: &str, advice: &str, commands: &[&str]) -> String {
 }
 
 fn table(codes: impl Iterator<Item = impl std::borrow::Borrow<Json>>) -> String {
-    let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"]).left().keeping(&["SUMMARY"]);
+    let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"])
+        .left_aligned()
+        .with_essential_columns(&["SUMMARY"]);
     for one in codes {
         let one = one.borrow();
         table.row(vec![one.code.to_string(), one.severities.join(" or "), one.summary.to_owned()]);

@@ -24,13 +24,14 @@ pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
         objects::told(context, ask_who(&args.input.path, &options, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
-    Ok(Answer::sound(match objects::format(context, args.form) {
+    Ok(Answer::success(match objects::format(context, args.form) {
         Format::Simple => subjects.iter().map(line).collect(),
         Format::Fields => {
             subjects.iter().map(|grant| output::fields(&cells(grant)) + "\n").collect()
         }
         Format::Table => {
-            let mut table = Table::new(&["KIND", "SUBJECT", "ONLY", "BINDING", "ROLE"]).left();
+            let mut table =
+                Table::new(&["KIND", "SUBJECT", "ONLY", "BINDING", "ROLE"]).left_aligned();
             subjects.iter().for_each(|grant| {
                 table.row(cells(grant).into_iter().map(|(_, cell)| cell).collect());
             });
@@ -60,7 +61,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
         let answered = rules(path, &options, user, &args.scope.namespace, &context.ui)?;
         let answered = objects::told(context, answered);
         say_doubts(context, &args.input, &answered.answer);
-        return Ok(Answer::sound(match objects::format(context, args.form) {
+        return Ok(Answer::success(match objects::format(context, args.form) {
             Format::Json => output::json(&answered)?,
             _ => permissions(&answered.answer.answer.rules),
         }));
@@ -69,7 +70,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let answered = objects::told(context, ask(path, &options, user, &access, &context.ui)?);
     say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
-    Ok(Answer::sound(match objects::format(context, args.form) {
+    Ok(Answer::success(match objects::format(context, args.form) {
         Format::Json => output::json(&answered)?,
         _ => answer.to_owned(),
     }))
@@ -145,7 +146,7 @@ fn cells(grant: &Grant) -> Vec<(&'static str, String)> {
 /// Formats rules like `kubectl auth can-i --list`.
 fn permissions(rules: &[Rule]) -> String {
     let mut table =
-        Table::new(&["RESOURCES", "NON-RESOURCE URLS", "RESOURCE NAMES", "VERBS"]).left();
+        Table::new(&["RESOURCES", "NON-RESOURCE URLS", "RESOURCE NAMES", "VERBS"]).left_aligned();
     for rule in rules {
         let resources = match (rule.resources.as_slice(), rule.api_groups.as_slice()) {
             ([resource], [group]) if !group.is_empty() => {

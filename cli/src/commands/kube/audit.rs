@@ -57,6 +57,6 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     if options.since.is_none() {
         past::say_compaction(context, &state, found.events.head.compact_revision, args.past);
     }
-    let exit = if found.unreadable.is_empty() { Exit::Sound } else { Exit::Damage };
+    let exit = if found.unreadable.is_empty() { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(found.events.sink.finish("", false)?, exit))
 }

@@ -51,7 +51,7 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
             "warning: {unread} not read, so an expiring certificate may be missing from this list{flag}"
         ));
     }
-    let exit = if found.is_valid() && !fails { Exit::Sound } else { Exit::Damage };
+    let exit = if found.is_valid() && !fails { Exit::Success } else { Exit::Damage };
     Ok(Answer::new(text, exit))
 }
 
@@ -116,8 +116,8 @@ fn fields(certificate: &Certificate, found: &Certs) -> String {
 
 fn table(found: &Certs) -> String {
     let mut table = Table::new(&["VALID UNTIL", "STATE", "SUBJECT", "STORED IN", "USED BY"])
-        .left()
-        .keeping(&["STATE", "SUBJECT"]);
+        .left_aligned()
+        .with_essential_columns(&["STATE", "SUBJECT"]);
     for certificate in &found.certificates {
         let first = |words: &[String]| match words {
             [] => String::new(),

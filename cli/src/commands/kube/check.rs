@@ -55,7 +55,7 @@ pub fn run(context: &Context, args: &Survey) -> Result<Answer> {
     };
     let is_whole = found.closed.is_empty() && answered.state.kube.strays == 0;
     let is_sound = is_whole && flaws.broken.is_empty();
-    Ok(Answer::new(text, if is_sound { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if is_sound { Exit::Success } else { Exit::Damage }))
 }
 
 /// Names the objects with flaws that another command has met.
@@ -224,8 +224,9 @@ fn rows(flaws: &Flaws) -> impl Iterator<Item = [(&'static str, String); 4]> {
 }
 
 fn table(flaws: &Flaws) -> String {
-    let mut table =
-        Table::new(&["STATE", "OBJECT", "KEY", "REASON"]).left().keeping(&["OBJECT", "REASON"]);
+    let mut table = Table::new(&["STATE", "OBJECT", "KEY", "REASON"])
+        .left_aligned()
+        .with_essential_columns(&["OBJECT", "REASON"]);
     for row in rows(flaws) {
         table.row(row.map(|(_, cell)| cell).to_vec());
     }

@@ -204,7 +204,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     restoring::say_claims(context, &summary.claims);
     let is_partial = args.clean && summary.terminations.iter().any(|one| one.partial);
     let is_whole = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
-    if is_whole { Exit::Sound } else { Exit::Damage }
+    if is_whole { Exit::Success } else { Exit::Damage }
 }
 
 /// Says that a namespace has no deleted objects. If the user named no object, the engine reports this as a `missing` namespace.

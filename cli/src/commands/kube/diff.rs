@@ -39,7 +39,9 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     };
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "objects"),
-        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["OBJECT"])),
+        Format::Table => {
+            LongText::table(Table::new(&HEADERS).left_aligned().with_essential_columns(&["OBJECT"]))
+        }
         _ => LongText::lines(),
     };
     let found = diff(
@@ -65,7 +67,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         ),
         _ => String::new(),
     };
-    let exit = if counts.is_empty() { Exit::Sound } else { Exit::Damage };
+    let exit = if counts.is_empty() { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(found.objects.sink.finish(&tail, true)?, exit))
 }
 

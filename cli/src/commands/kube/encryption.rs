@@ -27,7 +27,7 @@ pub fn run(context: &Context, args: &kube::Survey) -> Result<Answer> {
         Format::Fields => storage.iter().map(|alike| fields(alike) + "\n").collect(),
         Format::Json => output::json(&answered)?,
     };
-    let exit = if answered.answer.is_current() { Exit::Sound } else { Exit::Damage };
+    let exit = if answered.answer.is_current() { Exit::Success } else { Exit::Damage };
     Ok(Answer::new(text, exit))
 }
 
@@ -81,8 +81,9 @@ fn fields(alike: &StoredAlike) -> String {
 }
 
 fn table(storage: &[StoredAlike]) -> String {
-    let mut table =
-        Table::new(&["RESOURCE", "OBJECTS", "STORED", "STATE"]).left().keeping(&["STATE"]);
+    let mut table = Table::new(&["RESOURCE", "OBJECTS", "STORED", "STATE"])
+        .left_aligned()
+        .with_essential_columns(&["STATE"]);
     for alike in storage {
         let objects = alike.objects.to_string();
         table.row(vec![escape(&alike.resource), objects, stored(alike), state(alike)]);

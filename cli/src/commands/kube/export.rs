@@ -30,7 +30,7 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let unreadable = &answered.answer.unreadable;
     // A stray object may belong to any namespace.
     let is_whole = unreadable.is_empty() && answered.state.kube.strays == 0;
-    let exit = if is_whole { Exit::Sound } else { Exit::Damage };
+    let exit = if is_whole { Exit::Success } else { Exit::Damage };
     if objects::format(context, args.form) == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));
     }

@@ -77,7 +77,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         objects::no_match(context, &args.input, &options.objects, &answered.state)
             .suggest_objects(&args.asked, options.namespace.as_deref());
     }
-    Ok(Answer::long(got.text.spool, if is_whole { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::long(got.text.spool, if is_whole { Exit::Success } else { Exit::Damage }))
 }
 
 /// The text output. Control characters are escaped if it goes to a terminal.

@@ -54,9 +54,9 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let begin = |head: &Head| {
         Rows::new(match format {
             Format::Json => LongText::list(head, "versions"),
-            Format::Table => {
-                LongText::table(Table::new(&HEADERS).left().keeping(&["CHANGE", "OBJECT"]))
-            }
+            Format::Table => LongText::table(
+                Table::new(&HEADERS).left_aligned().with_essential_columns(&["CHANGE", "OBJECT"]),
+            ),
             _ => LongText::lines(),
         })
     };
@@ -107,7 +107,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     }
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
-    let exit = if is_whole { Exit::Sound } else { Exit::Damage };
+    let exit = if is_whole { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(found.versions.sink.finish(tail)?, exit))
 }
 
@@ -149,7 +149,7 @@ fn on_shelf(
     objects::offer_key(context, &args.input, unreadable);
     fields::say_left_out(context, args.shown);
     let is_whole = !has_gap && missing.is_empty() && unreadable == 0;
-    Ok(Answer::new(text, if is_whole { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if is_whole { Exit::Success } else { Exit::Damage }))
 }
 
 fn details(change: &ObjectChange, signs: &Signs) -> Vec<String> {

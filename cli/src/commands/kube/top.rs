@@ -25,7 +25,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     if answered.answer.lacks_namespaces {
         context.warn("note: there are too many namespaces, so some objects are counted but not attributed to a namespace");
     }
-    Ok(Answer::sound(match objects::format(context, args.survey.form) {
+    Ok(Answer::success(match objects::format(context, args.survey.form) {
         Format::Json => output::json(&answered)?,
         _ => text(&answered.answer, &answered.state),
     }))

@@ -50,7 +50,7 @@ pub fn run(context: &Context, args: &Up) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &objects.reading)?;
     options.revision =
-        input::revision(context, path, &mut options.reading, (objects.rev, objects.at))?;
+        input::select_revision(context, path, &mut options.reading, (objects.rev, objects.at))?;
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let (running, _) = serve::start(context, path, &mut options, &args.clients, (listen, None))?;
     // Only its owner can read the directory. It is removed at the end.

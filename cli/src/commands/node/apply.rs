@@ -77,9 +77,9 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     executor.placement =
         placement.as_ref().filter(|_| executor.plan.actions.contains(&Action::PlaceFiles));
     let mut order = Order::default();
-    if let Some(journal) = &executor.plan.journal {
+    if let Some(journal) = &executor.plan.data_swap {
         (executor.undo, order.earlier_revision) =
-            (plan::actions_to_undo_stop(&seen, journal), journal.highest_revision);
+            (plan::actions_to_undo_stop(&seen, journal), journal.highest_old_revision);
     }
     order.revision = seen.revision().filter(|_| !seen.was_bootstrapped_by_accident());
     order.goes_back = staged::is_deliberate_rollback(&seen, &host.request);
@@ -89,7 +89,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
 impl Applying<'_> {
     fn carry_out(mut self, seen: &Observation) -> Result<Answer> {
         let (host, is_new) = (self.host, !self.executor.plan.is_resumed);
-        let uses_own = staged::uses_own_data(seen, &host.request);
+        let uses_own = staged::reads_own_data_dir(seen, &host.request);
         let (is_preview, before) = (uses_own && seen.data.is_running, fingerprint(&host.node)?);
         let staging = (is_new && !self.console.is_dry_run)
             .then(|| Staging::begin(&host.node, self.source.inputs()))
@@ -104,8 +104,9 @@ impl Applying<'_> {
         }
         self.executor.ask()?;
         staging.into_iter().for_each(Staging::keep);
-        let rescues =
-            is_new && !self.console.is_dry_run && staged::rescues_deleted_db(seen, &host.request);
+        let rescues = is_new
+            && !self.console.is_dry_run
+            && staged::recovers_from_deleted_db(seen, &host.request);
         let rescued = self.executor.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
         if self.executor.begin()? {
             let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
@@ -123,7 +124,7 @@ impl Applying<'_> {
     fn preview(&mut self, seen: &Observation, uses_own: bool) -> Result<()> {
         let request = &self.host.request;
         let has_no_backup = request.inputs.iter().all(|path| self.host.node.is_own(path));
-        if has_no_backup && staged::rescues_deleted_db(seen, request) {
+        if has_no_backup && staged::recovers_from_deleted_db(seen, request) {
             self.console
                 .say("new data: ", "will be recovered from the deleted db after etcd has stopped");
             return Ok(());
@@ -145,13 +146,15 @@ impl Applying<'_> {
             return Ok(());
         };
         self.show(&next, &assessment);
-        if self.order.goes_back || (request.verb == Verb::Restore && !seen.inputs.has_own) {
+        if self.order.goes_back
+            || (request.verb == Verb::Restore && !seen.inputs.includes_own_data_dir)
+        {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.executor);
-        } else if !uses_own && seen.data.has_log && !seen.has_deleted_db {
+        } else if !uses_own && seen.data.has_log && !seen.has_deleted_db_open {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
-        if staged::rescues_deleted_db(seen, request) {
+        if staged::recovers_from_deleted_db(seen, request) {
             self.console.say(
                 "later writes: ",
                 "will be recovered from the deleted db file after etcd has stopped",
@@ -197,7 +200,7 @@ impl Applying<'_> {
         if !self.executor.plan.is_resumed {
             let uses_own = match &rescued {
                 Some(db) => has_wal_writes_after(host, db),
-                None => staged::uses_own_data(&seen, &host.request),
+                None => staged::reads_own_data_dir(&seen, &host.request),
             };
             let (next, losses) = self.shown.take().unzip();
             let next = match next.filter(|_| uses_own == used_own && !is_outdated) {
@@ -235,18 +238,18 @@ impl Applying<'_> {
         Ok(plan::recheck_after_stop(
             &seen,
             &host.request,
-            self.executor.plan.journal.as_mut().context("no journal")?,
+            self.executor.plan.data_swap.as_mut().context("no journal")?,
         )?)
     }
 
     fn adopt(
         &mut self,
         next: NextData,
-        LossAssessment { losses, dropped_dirs, .. }: LossAssessment,
+        LossAssessment { losses, abandoned_dirs: dropped_dirs, .. }: LossAssessment,
     ) {
-        self.executor.plan.dropped_dirs = dropped_dirs;
-        if let Some(journal) = &mut self.executor.plan.journal {
-            (journal.cluster_id, journal.revision) =
+        self.executor.plan.abandoned_dirs = dropped_dirs;
+        if let Some(journal) = &mut self.executor.plan.data_swap {
+            (journal.new_cluster_id, journal.new_revision) =
                 (Some(next.staged.restored.cluster_id), next.staged.restored.revision);
             journal.losses = losses.iter().map(|it| it.text.clone()).collect();
         }

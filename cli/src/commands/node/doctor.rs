@@ -107,7 +107,7 @@ pub fn doctor(
         (Format::Simple, _) if output::is_verbose() => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
-    Ok(Answer::new(text, if *state == NodeState::Healthy { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if *state == NodeState::Healthy { Exit::Success } else { Exit::Damage }))
 }
 
 impl Report<'_> {
@@ -144,14 +144,14 @@ impl Report<'_> {
                     .map(|step| wrapped("by hand: ", step)),
             );
         }
-        let etcd = match seen.local.status() {
+        let etcd = match seen.local_etcd.status() {
             Some(own) => format!(
                 "cluster {}, revision {}, {} leader",
                 own.cluster,
                 own.revision,
                 if own.has_leader { "with a" } else { "no" }
             ),
-            None if seen.local.is_closed() => match &seen.last_exit {
+            None if seen.local_etcd.is_port_closed() => match &seen.last_exit {
                 Some(exit) => format!("is not listening, and its last process {exit}"),
                 None => "is not listening".to_owned(),
             },
@@ -182,8 +182,8 @@ impl Report<'_> {
             ("files: ", files),
             ("others: ", others),
         ];
-        match &seen.log {
-            _ if seen.local.with_leader().is_some() || seen.is_held => {}
+        match &seen.etcd_log {
+            _ if seen.local_etcd.status_if_serving().is_some() || seen.is_kept_stopped => {}
             Probed::Known(log) => facts.push(("etcd's output: ", log.reason.clone())),
             Probed::Unknown(why) => facts.push(("etcd's output: ", format!("unknown: {why}"))),
             Probed::Skipped => {}
@@ -224,11 +224,16 @@ impl Report<'_> {
 
     fn warnings(&self) -> Vec<String> {
         let (seen, is_healthy) = (&self.seen, self.advice.state == NodeState::Healthy);
-        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
+        let mut all = Vec::from_iter(seen.unidentified_peer_urls.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
         all.extend(seen.old_dir_warnings().into_iter().map(|warning| warning.text));
         if is_healthy {
             let latent = seen.faults.iter().filter(|it| {
-                matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest | FaultKind::Owner)
+                matches!(
+                    it.kind,
+                    FaultKind::UnitCannotStart
+                        | FaultKind::BrokenClientManifest
+                        | FaultKind::WrongDataOwner
+                )
             });
             all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
             all.extend(
@@ -237,7 +242,9 @@ impl Report<'_> {
                     .map(|query| format!("failed to query a member: {}", query.error)),
             );
             let rivals = seen.serving_peers().filter(|other| {
-                seen.local.status().is_some_and(|local| !local.is_in_cluster_with(other.status))
+                seen.local_etcd
+                    .status()
+                    .is_some_and(|local| !local.is_in_cluster_with(other.status))
             });
             all.extend(rivals.map(|ServingPeer { peer, status }| {
                 format!("{} serves another {}", peer.name, status.describe())
@@ -258,8 +265,8 @@ impl Report<'_> {
     fn json(&self) -> Value {
         let Self { seen, advice, .. } = self;
         let journal = match JournalStatus::of(seen) {
-            JournalStatus::Abandoned { journal, reason } => Some(journal.ended(reason)),
-            JournalStatus::Unfinished(_) | JournalStatus::NothingPending => seen.journal.clone(),
+            JournalStatus::Abandoned { journal, reason } => Some(journal.abandoned(reason)),
+            JournalStatus::Unfinished(_) | JournalStatus::NothingPending => seen.last_swap.clone(),
         };
         json!({
             "state": advice.state,
@@ -269,16 +276,16 @@ impl Report<'_> {
             "warnings": self.warnings(),
             "name": seen.settings.name,
             "dataDir": seen.settings.data_dir,
-            "walDir": seen.settings.log_dir,
+            "walDir": seen.settings.wal_dir,
             "clientUrl": self.host.advertised_url(),
             "hasData": seen.data.has_db || seen.data.has_log,
-            "hasLeader": seen.local.with_leader().is_some(),
+            "hasLeader": seen.local_etcd.status_if_serving().is_some(),
             "clusterId": seen.cluster(),
             "revision": seen.revision(),
             "voters": seen.voter_count(),
             "silentVoters": self.silent(),
             "unasked": Vec::from_iter(seen.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
-            "unidentifiedCallers": seen.unidentified,
+            "unidentifiedCallers": seen.unidentified_peer_urls,
             "oldDirs": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
             "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),

@@ -34,7 +34,7 @@ pub(super) fn show(
     };
     console.say(
         "goes back to: ",
-        &match (next.time, seen.inputs.modified) {
+        &match (next.time, seen.inputs.newest_write_time) {
             // The control plane may have been down before the backup.
             (Some(time), Some(modified)) if modified - time.seconds() > 60 => format!(
                 "{} or later; the input was last written at {}",
@@ -78,7 +78,7 @@ pub(super) fn show(
         say_some(console, "volumes that return: ", &returning.volumes, NAMED);
         executor
             .plan
-            .journal
+            .data_swap
             .iter_mut()
             .for_each(|journal| journal.vanishing_nodes.clone_from(&vanishing.nodes));
     } else {

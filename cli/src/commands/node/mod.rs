@@ -50,13 +50,13 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
             &host.node,
             &Vec::from_iter(wal_dir.iter().chain([&from]).cloned()),
         )?);
-        if seen.inputs.must_copy {
+        if seen.inputs.must_copy_to_staging_dir {
             Staging::copy(&host.node, &from, wal_dir.as_deref())?;
         }
     }
     executor.undo = executor
         .plan
-        .journal
+        .data_swap
         .as_ref()
         .map(|journal| actions_to_undo_stop(&seen, journal))
         .unwrap_or_default();
@@ -78,7 +78,11 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
 fn plan_again(host: &Host<'_>, agreed: &NodePlan) -> Result<NodePlan> {
     let now = plan_request(&observe(host, None)?, &host.request)?;
     let [was, is] = [agreed, &now].map(|it| {
-        (it.journal.as_ref().map(|it| it.cluster_id), it.is_resumed, it.members_to_remove.clone())
+        (
+            it.data_swap.as_ref().map(|it| it.new_cluster_id),
+            it.is_resumed,
+            it.members_to_remove.clone(),
+        )
     });
     ensure!(was == is, "the cluster has changed since the plan was made");
     Ok(now)

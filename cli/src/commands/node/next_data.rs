@@ -94,7 +94,7 @@ impl<'a> Source<'a> {
         facts.other_voters =
             host.node.others(voters, host.data()?.member).iter().map(name_of).collect();
         facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
-        facts.replaces_kubernetes =
+        facts.current_data_has_kubernetes =
             staged.going_back.iter().any(|it| it.vanishing.counts.contains_key("namespaces"));
         (facts.revision, facts.v2_content, facts.release) =
             (staged.restored.source_revision, staged.restored.v2.content(), staged.release);
@@ -183,7 +183,7 @@ fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextDat
         facts: NewDataFacts {
             losses: kinds
                 .into_iter()
-                .map(|text| DataLoss { kind: LossKind::Input(text.clone()), text })
+                .map(|text| DataLoss { kind: LossKind::IncompleteRecovery(text.clone()), text })
                 .collect(),
             ..NewDataFacts::default()
         },
@@ -217,7 +217,7 @@ fn recovered(
     }
     let Some(recovery) = &found.answer.recovery else { return Err(no_state(host, args, &found)) };
     let plan = &mut order.restore.plan;
-    plan.contents = restore::contents_from_args(&args.parts)?;
+    plan.contents = restore::restore_contents_from_args(&args.parts)?;
     plan.contents.revision = recover::chosen(context, args, &found)?
         .map(|(at, _)| at.revision)
         .or(plan.contents.revision);
@@ -239,7 +239,7 @@ fn recovered(
         .map(|it| (it.code.to_string(), it.message.clone()));
     let losses = open
         .chain(doubts)
-        .map(|(kind, text)| DataLoss { kind: LossKind::Input(kind), text })
+        .map(|(kind, text)| DataLoss { kind: LossKind::IncompleteRecovery(kind), text })
         .collect();
     Ok(Some(NextData {
         staged,
@@ -260,7 +260,7 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
     let answer = &found.answer;
     let given = Vec::from_iter(args.evidence.paths.iter().map(|path| path.display().to_string()));
     let command = |verb: &str, paths: &[String], switch: Option<&str>| {
-        let mut next = host.request.line.clone().unconfirmed();
+        let mut next = host.request.command_line.clone().unconfirmed();
         (next.command, next.operands) =
             (verb.to_owned(), paths.iter().map(PathBuf::from).collect());
         if verb == "restore" {
@@ -358,6 +358,6 @@ fn doctor_of_inputs(host: &Host<'_>, args: &Recover) -> String {
 
     Request::new("doctor", paths)
         .with_paths("--wal-dir", &wal_dirs)
-        .keeping(&host.request.line, &["--restored-with-bump", "--for-etcd", "--manifest"])
+        .keeping(&host.request.command_line, &["--restored-with-bump", "--for-etcd", "--manifest"])
         .to_string()
 }

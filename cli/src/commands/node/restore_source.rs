@@ -30,7 +30,8 @@ pub(super) fn find(host: &Host<'_>, found: &Found) -> Result<Option<RestoreSourc
     let is_whole = flags.iter().all(|flag| {
         matches!(flag.split('=').next(), Some("--apply" | "--node-files" | "--bump-revision"))
     });
-    let is_present = journal.cluster_id.is_some() && journal.cluster_id == host.data()?.cluster;
+    let is_present =
+        journal.new_cluster_id.is_some() && journal.new_cluster_id == host.data()?.cluster;
     if verb != "restore" || !is_whole || !is_present {
         return Ok(None);
     }
@@ -39,7 +40,7 @@ pub(super) fn find(host: &Host<'_>, found: &Found) -> Result<Option<RestoreSourc
             && content_of(input.path.as_ref(), &host.context.unpacking).as_ref() == Some(content)
     });
     Ok(backup.and_then(|backup| {
-        let bump = u64::try_from(journal.revision - backup.revision?).ok()?;
+        let bump = u64::try_from(journal.new_revision - backup.revision?).ok()?;
         Some(RestoreSource { path: backup.path.clone(), bump })
     }))
 }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use etcdsnap_engine::jobs::restore::restore;
 
 pub(super) use self::{
-    options::{contents_from_args, options_from_args},
+    options::{options_from_args, restore_contents_from_args},
     report::{
         NO_BUMP_WARNING, print_keys_with_missing_lease, render_answer, render_bump_warning,
         render_start_commands, should_show_finding,
@@ -17,7 +17,7 @@ pub(super) use self::{
 use super::Context;
 use crate::{args, exit::Answer, output::finding_line};
 
-const NOT_APPLIED_NOTE: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
+const RUNNING_ETCD_UNAFFECTED_NOTE: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
 
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
@@ -30,12 +30,14 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
         restore(&args.path, &options, &context.ui).inspect_err(print_keys_with_missing_lease)?;
     report::warn_of_missing_checksum(context, &restored);
 
-    let mut next_steps = render_bump_warning(restored.is_unraised_kubernetes);
+    let mut next_steps =
+        render_bump_warning(report::is_kubernetes_without_revision_bump(&restored));
     if !restored.dry_run {
-        next_steps += &finding_line("", NOT_APPLIED_NOTE);
+        next_steps += &finding_line(RUNNING_ETCD_UNAFFECTED_NOTE);
     }
-    next_steps += &render_start_commands(&restored.restored);
+    next_steps += &render_start_commands(report::new_data_dirs(&restored));
 
     let summary = report::summarize_restore(&restored, next_steps);
-    render_answer(context, &restored, &restored, summary)
+    let json_body = &restored;
+    render_answer(context, &restored, json_body, summary)
 }

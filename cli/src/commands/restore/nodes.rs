@@ -46,8 +46,8 @@ pub fn restore_from_manifests(
     options.restore = restore_options;
     options.manifests = args.manifest.iter().chain(&args.plan_from).cloned().collect();
     options.given = manifest_overrides_from_args(args);
-    if let Some(root) = &args.all_members {
-        options.root = Some(root.clone());
+    if let Some(parent_of_all_data_dirs) = &args.all_members {
+        options.root = Some(parent_of_all_data_dirs.clone());
         options.wal_root.clone_from(&args.wal_dir);
     }
 
@@ -61,7 +61,7 @@ pub fn restore_from_manifests(
             Format::Json => output::json(&plan)?,
             _ => plan.render("Restore the same snapshot", &bump_warning),
         };
-        return Ok(Answer::sound(text));
+        return Ok(Answer::success(text));
     }
 
     options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
@@ -100,12 +100,12 @@ pub fn manifest_path_on_node(cluster: &Nodes) -> String {
 
     // The unit of a package has no file in /etc.
     let local_path = node.manifest.display().to_string();
-    if let Some((_, unit_name)) = local_path.rsplit_once("lib/systemd/system/") {
-        return format!("/lib/systemd/system/{unit_name}");
+    if let Some((_, packaged_unit_name)) = local_path.rsplit_once("lib/systemd/system/") {
+        return format!("/lib/systemd/system/{packaged_unit_name}");
     }
 
     match &node.installed {
-        Some(installed_path) => installed_path.display().to_string(),
+        Some(service_config_path) => service_config_path.display().to_string(),
         None => KUBEADM_MANIFEST_PATH.to_owned(),
     }
 }
@@ -113,7 +113,6 @@ pub fn manifest_path_on_node(cluster: &Nodes) -> String {
 pub fn render_remaining_steps(cluster: &Nodes, extra_warning: &str) -> String {
     let mut text: String = cluster.nodes.iter().map(render_manifest_changes).collect();
     text += &output::finding_line(
-        "",
         "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
     );
     text += extra_warning;
@@ -177,10 +176,11 @@ impl PerNodePlan<'_> {
 }
 
 fn steps_until_all_nodes_are_stopped(cluster: &Nodes) -> Vec<Step> {
+    let steps_beginning_with_stops = &cluster.next;
     let mut stop_steps = Vec::new();
     let mut stopped_node_count = 0;
-    for step in &cluster.next {
-        stopped_node_count += step.on.len();
+    for step @ Step { on: node_names, .. } in steps_beginning_with_stops {
+        stopped_node_count += node_names.len();
         if stopped_node_count > cluster.nodes.len() {
             break;
         }
@@ -198,14 +198,15 @@ fn render_manifest_changes(node: &Node) -> String {
     }
 
     for warning in manifest_warnings(node) {
-        text += &output::finding_line("", &format!("warning: {warning}"));
+        text += &output::finding_line(&format!("warning: {warning}"));
     }
     text
 }
 
 fn manifest_warnings(node: &Node) -> Vec<String> {
     let mut warnings = Vec::new();
-    for Change { what: setting, before, after: requested_value } in &node.overruled {
+    let settings_overridden_by_flags = &node.overruled;
+    for Change { what: setting, before, after: requested_value } in settings_overridden_by_flags {
         let manifest_value = before.as_deref().unwrap_or_default();
         let warning = format!(
             "the restore uses {requested_value} for {setting} as requested, but the old and new manifests still specify {manifest_value}. Check the addresses and certificates in the manifest"
@@ -214,7 +215,8 @@ fn manifest_warnings(node: &Node) -> Vec<String> {
     }
     warnings.extend(node.warnings.iter().map(|warning| escape(warning)));
 
-    if node.leaves_mount {
+    let is_restored_outside_data_disk = node.leaves_mount;
+    if is_restored_outside_data_disk {
         let old_data_dir = escape(&node.old_data_dir.display().to_string());
         let warning = format!(
             "{old_data_dir} is on a separate disk, and the steps below copy the new data dir to that disk. Make sure that the disk has room for both the old and the new data"

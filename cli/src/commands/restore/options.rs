@@ -28,7 +28,8 @@ pub fn options_from_args(
     options.dry_run = args.dry_run;
 
     let revision_or_time = (args.parts.rev.unwrap_or_default(), args.parts.at);
-    let revision = input::revision(context, &args.path, &mut options.reading, revision_or_time)?;
+    let revision =
+        input::select_revision(context, &args.path, &mut options.reading, revision_or_time)?;
     if revision > 0 {
         options.plan.contents.revision = Some(revision);
     }
@@ -40,7 +41,7 @@ fn cluster_options_from_args(args: &args::Restore) -> Result<ClusterOptions> {
         initial_cluster: args.membership.initial_cluster().to_owned(),
         initial_cluster_token: args.membership.initial_cluster_token().to_owned(),
         target: target_dirs_from_args(args),
-        contents: contents_from_args(&args.parts)?,
+        contents: restore_contents_from_args(&args.parts)?,
         bump_revision: args.bump_revision,
         mark_compacted: args.mark_compacted,
         owner: args.owner,
@@ -61,7 +62,7 @@ fn target_dirs_from_args(args: &args::Restore) -> Target {
     }
 }
 
-pub fn contents_from_args(args: &args::Parts) -> Result<Contents> {
+pub fn restore_contents_from_args(args: &args::RestoreContents) -> Result<Contents> {
     let mut contents = Contents::default();
     contents.revision = args.rev;
     contents.orphans = args.orphan_leases.map(|orphans| match orphans {
@@ -79,7 +80,8 @@ pub fn contents_from_args(args: &args::Parts) -> Result<Contents> {
     contents.clear_alarms = args.clear_alarms;
     contents.cancel_downgrade = args.cancel_downgrade;
     contents.disable_auth = args.disable_auth;
-    contents.for_etcd = args.for_etcd;
+    let target_etcd_version = args.for_etcd;
+    contents.for_etcd = target_etcd_version;
     Ok(contents)
 }
 

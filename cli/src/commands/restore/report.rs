@@ -12,7 +12,9 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::super::written::{DRY_RUN, Fact, Summary, applied, left_out};
+use super::super::written::{
+    DRY_RUN, Fact, Summary, describe_applied_wal_entries, render_omitted_v2_keys,
+};
 use crate::{
     args::Format,
     context::Context,
@@ -29,33 +31,35 @@ pub fn render_answer(
     json_body: &impl Serialize,
     summary: Summary<'_>,
 ) -> Result<Answer> {
-    context.say_source(&[], &restored.state);
+    context.print_wal_replay_notes(&restored.state);
     if context.global.format != Format::Simple {
         print_warnings_to_stderr(context, restored);
     }
 
-    let fields_per_member = restored.restored.iter().map(|member| member_fields(restored, member));
+    let fields_per_member =
+        new_data_dirs(restored).iter().map(|member| member_fields(restored, member));
     let text = match context.global.format {
         Format::Json => output::json(json_body)?,
         Format::Fields => fields_per_member.map(|fields| output::fields(&fields)).collect(),
         Format::Table => Table::of_fields(fields_per_member.flatten()).render(),
         Format::Simple => render_simple(restored, summary),
     };
-    Ok(Answer::sound(text))
+    Ok(Answer::success(text))
 }
 
 fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
-    left_out(&restored.v2).lines().for_each(|line| context.warn(line));
-    unreported_findings(restored).for_each(|finding| context.warn(&output::finding(finding)));
+    render_omitted_v2_keys(&restored.v2).lines().for_each(|line| context.warn(line));
+    findings_not_yet_on_stderr(restored)
+        .for_each(|finding| context.warn(&output::finding(finding)));
     render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
 
-    if restored.is_unraised_kubernetes {
+    if is_kubernetes_without_revision_bump(restored) {
         context.warn(NO_BUMP_WARNING);
     }
 }
 
 pub fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
-    for finding in restored.findings.iter().filter(|finding| finding.code == Code::NoTrailer) {
+    for finding in restored.findings.iter().filter(|finding| is_missing_checksum(finding)) {
         let cause = &finding.message;
         context.warn(&format!(
             "warning: {cause}. etcdutl refuses such a file without --skip-hash-check"
@@ -65,7 +69,7 @@ pub fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
 
 pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'static> {
     let title = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
-    let destination = match restored.restored.len() {
+    let destination = match new_data_dirs(restored).len() {
         1 => "a new data dir".to_owned(),
         count => format!("{count} new data dirs"),
     };
@@ -73,28 +77,29 @@ pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'st
     let verdict = output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"));
 
     let mut facts = vec![("revision", restored.revision.to_string())];
-    let wal_fact = applied(restored.state.entries_applied(), restored.committed);
-    facts.extend(wal_fact);
+    facts
+        .extend(describe_applied_wal_entries(restored.state.entries_applied(), restored.committed));
 
-    Summary { verdict, facts, next: next_steps, ..Summary::default() }
+    Summary { verdict, facts, next_steps, ..Summary::default() }
 }
 
 /// Kubelets and controllers keep watching across a restore, and ignore objects whose revisions are
 /// lower than those that they have seen.
 pub fn render_bump_warning(lacks_revision_bump: bool) -> String {
-    if lacks_revision_bump { finding_line("", NO_BUMP_WARNING) } else { String::new() }
+    if lacks_revision_bump { finding_line(NO_BUMP_WARNING) } else { String::new() }
 }
 
 /// The findings about the new cluster. Those about the input are on standard error already.
-fn unreported_findings(restored: &Restored) -> impl Iterator<Item = &Finding> {
+fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Finding> {
     let mut already_reported = restored.state.findings();
-    // Standard error has at most a note about a truncated WAL.
-    already_reported
-        .retain(|finding| !matches!(finding.code, Code::TornWal | Code::NextSegmentMissing));
+    let is_at_most_noted_on_stderr =
+        |code| matches!(code, Code::TornWal | Code::NextSegmentMissing);
+    already_reported.retain(|finding| !is_at_most_noted_on_stderr(finding.code));
 
-    restored.findings.iter().filter(move |finding| {
-        finding.code != Code::NoTrailer && !already_reported.contains(finding)
-    })
+    restored
+        .findings
+        .iter()
+        .filter(move |finding| !is_missing_checksum(finding) && !already_reported.contains(finding))
 }
 
 /// The user must choose what happens to these keys.
@@ -116,24 +121,30 @@ fn render_simple(restored: &Restored, mut summary: Summary<'_>) -> String {
 
     let mut text = summary.verdict + &output::fact_lines(&summary.facts) + &summary.details;
     text += &render_removed_counts(restored);
-    text += &left_out(&restored.v2);
+    text += &render_omitted_v2_keys(&restored.v2);
 
-    for finding in unreported_findings(restored).filter(|finding| should_show_finding(finding)) {
-        let message = output::coded(&output::for_people(finding), finding.code);
-        text += &finding_line("", &format!("{}: {message}", finding.severity));
+    for finding in
+        findings_not_yet_on_stderr(restored).filter(|finding| should_show_finding(finding))
+    {
+        let message = output::with_hints_and_code(&output::plain_message(finding), finding.code);
+        text += &finding_line(&format!("{}: {message}", finding.severity));
     }
     text += &render_hint_to_keep_old_members(restored);
 
     if restored.dry_run {
-        return text + &output::planned(&restored.planned) + &summary.next + DRY_RUN;
+        return text
+            + &output::render_planned_files(&restored.planned)
+            + &summary.next_steps
+            + DRY_RUN;
     }
-    text + &summary.next
+    text + &summary.next_steps
 }
 
 fn render_removed_counts(restored: &Restored) -> String {
     let removed = &restored.removed;
     // Alarms are no loss of data.
-    let label = if removed.keys == 0 { "removed" } else { "left out" };
+    let is_partial_restore = removed.keys > 0;
+    let label = if is_partial_restore { "left out" } else { "removed" };
 
     let mut text = String::new();
     let mut add_line = |count, singular, plural, suffix: &str| {
@@ -142,7 +153,7 @@ fn render_removed_counts(restored: &Restored) -> String {
         }
     };
 
-    if removed.keys > 0 {
+    if is_partial_restore {
         add_line(removed.records, "record", "records", ", history included");
     }
     add_line(removed.keys, "key", "keys", "");
@@ -153,12 +164,13 @@ fn render_removed_counts(restored: &Restored) -> String {
 
 fn describe_new_data_dirs(restored: &Restored) -> Vec<Fact<'static>> {
     let mut facts = vec![("verified", restored.verified.clone())];
-    if restored.removed.keys == 0 && restored.removed.records > 0 {
+    let was_only_history_removed = restored.removed.keys == 0 && restored.removed.records > 0;
+    if was_only_history_removed {
         let records = counted(restored.removed.records, "record", "records");
         facts.push(("history", format!("removed {records} containing other key versions")));
     }
 
-    for DataDir { name, member_id, data_dir, .. } in &restored.restored {
+    for DataDir { name, member_id, data_dir, .. } in new_data_dirs(restored) {
         let description = format!("{} (member {name}, ID {member_id})", data_dir.display());
         facts.push(("data dir", escape(&description)));
     }
@@ -229,4 +241,16 @@ fn member_fields(restored: &Restored, member: &DataDir) -> [(&'static str, Strin
         ("Start", shell::line(start)),
         ("Owner", format_owner(restored.owner)),
     ]
+}
+
+pub fn new_data_dirs(restored: &Restored) -> &[DataDir] {
+    &restored.restored
+}
+
+pub fn is_kubernetes_without_revision_bump(restored: &Restored) -> bool {
+    restored.is_unraised_kubernetes
+}
+
+fn is_missing_checksum(finding: &Finding) -> bool {
+    finding.code == Code::NoTrailer
 }

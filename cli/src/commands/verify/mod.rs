@@ -34,7 +34,7 @@ struct InputReport {
     verified: Answered<Verified>,
     /// Only for the newest backup of a series.
     #[serde(flatten)]
-    series: Option<SeriesReport>,
+    backup_series: Option<SeriesReport>,
     #[serde(skip)]
     exit: Exit,
     #[serde(skip)]
@@ -48,14 +48,14 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
     let mut counts = None;
     let result = verify_inputs(context, args, &mut counts);
 
-    let is_success = result.as_ref().is_ok_and(|answer| context.exit(answer.exit) == Exit::Sound);
+    let is_success = result.as_ref().is_ok_and(|answer| context.exit(answer.exit) == Exit::Success);
     let metrics_result =
         metrics.map_or(Ok(()), |metrics| metrics.finish_verify(counts, is_success));
 
     let mut answer = result?;
     if let Err(error) = metrics_result {
         say_error(&error.into());
-        answer.exit = Exit::CouldNot;
+        answer.exit = Exit::Failure;
     }
     Ok(answer)
 }
@@ -65,16 +65,16 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
 
     // The metrics may lie in a backup directory, but not in a data dir.
     let inputs = args.inputs.paths.iter().map(PathBuf::as_path);
-    let data_dirs = Vec::from_iter(
+    let protected_data_dirs = Vec::from_iter(
         inputs.filter(|path| path.join("member").is_dir() || path.join("snap").is_dir()),
     );
-    let standard_output = Path::new("-");
-    let metrics = measured::begin(
+    let no_snapshot_file = Path::new("-");
+    let metrics = measured::prepare_metrics_file(
         context,
         Some(metrics_path),
         &args.metrics_label,
-        &data_dirs,
-        standard_output,
+        &protected_data_dirs,
+        no_snapshot_file,
     )?;
 
     let old_metrics = std::fs::read_to_string(metrics_path).unwrap_or_default();
@@ -88,15 +88,25 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
 }
 
 fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> {
+    let args::Verify {
+        state: resume_file,
+        subset: fraction_of_chunks,
+        rehearse: etcd_for_test_restore,
+        node_files: requires_certificate_bundle,
+        ..
+    } = args;
+    let needs_newest_backup_of_each_series =
+        args.max_age.is_some() || etcd_for_test_restore.is_some();
+
     let mut options = Options::default();
     options.each.reading = input::options(context, &args.inputs.reading)?;
     options.each.against_log = args.against_wal;
-    options.state.clone_from(&args.state);
-    options.subset = args.subset;
+    options.state.clone_from(resume_file);
+    options.subset = *fraction_of_chunks;
     options.max_duration = args.max_duration;
     options.shard = args.shard;
-    options.with_jobs = args.max_age.is_some() || args.rehearse.is_some();
-    options.needs_node_files = args.node_files;
+    options.with_jobs = needs_newest_backup_of_each_series;
+    options.needs_node_files = *requires_certificate_bundle;
     Ok(options)
 }
 
@@ -118,7 +128,7 @@ fn verify_inputs(
 
     let run_exit = match run_result {
         Ok(summary) => {
-            super::shelf::say_skipped(context, &summary.companions);
+            super::shelf::report_non_backup_files(context, &summary.companions);
             let series_exit = check_backup_series(&series_checker, summary.jobs, &mut reports);
             if reports.is_empty() {
                 context.warn("note: this shard contains no backups");
@@ -128,7 +138,7 @@ fn verify_inputs(
         }
         Err(error) => {
             say_error(&error.into());
-            Exit::CouldNot
+            Exit::Failure
         }
     };
 
@@ -143,7 +153,7 @@ fn check_backup_series(
     all_series: Vec<Job>,
     reports: &mut [InputReport],
 ) -> Exit {
-    let mut worst_exit = Exit::Sound;
+    let mut worst_exit = Exit::Success;
     for series in all_series {
         let report_of_newest_backup =
             reports.iter_mut().find(|report| report.verified.answer.path == series.newest);
@@ -151,7 +161,7 @@ fn check_backup_series(
         let series_report = checker.check(series);
         worst_exit = worst_exit.max(series_report.exit_code());
         if let Some(report) = report_of_newest_backup {
-            report.series = Some(series_report);
+            report.backup_series = Some(series_report);
         }
     }
     worst_exit
@@ -162,13 +172,13 @@ fn report_verified_input(
     path: &Path,
     verified: Answered<Verified>,
 ) -> InputReport {
-    let verified = context.told(verified);
+    let verified = context.with_input_notes_printed(verified);
     if verified.state.db_alone {
         context.warn(&format!("{}: only the db file was verified, not its WAL", path.display()));
     }
 
-    let exit = if verified.answer.sound { Exit::Sound } else { Exit::Damage };
-    InputReport { verified, series: None, exit, read_error: None }
+    let exit = if verified.answer.sound { Exit::Success } else { Exit::Damage };
+    InputReport { verified, backup_series: None, exit, read_error: None }
 }
 
 /// Such an input gets a line in the JSON too, and does not stop the others from being verified.
@@ -178,7 +188,7 @@ fn report_unreadable_input(path: &Path, error: Error) -> InputReport {
     say_error(&error);
 
     let verified = Answered::unread(path, Verified::unreadable(path, sentence(&error)));
-    InputReport { verified, series: None, exit: fail_code(&error), read_error }
+    InputReport { verified, backup_series: None, exit: fail_code(&error), read_error }
 }
 
 fn count_results(reports: &[InputReport], args: &args::Verify) -> Counts {
@@ -191,7 +201,7 @@ fn count_results(reports: &[InputReport], args: &args::Verify) -> Counts {
         }
     }
 
-    let all_series = || reports.iter().filter_map(|report| report.series.as_ref());
+    let all_series = || reports.iter().filter_map(|report| report.backup_series.as_ref());
     if args.max_age.is_some() {
         counts.stale_jobs = Some(all_series().filter(|series| series.is_stale()).count());
     }
@@ -207,7 +217,7 @@ fn render_reports(format: Format, reports: &[InputReport]) -> Result<String> {
     for report in reports {
         text += &render_report(format, report)?;
     }
-    for series in reports.iter().filter_map(|report| report.series.as_ref()) {
+    for series in reports.iter().filter_map(|report| report.backup_series.as_ref()) {
         text += &series.render(format);
     }
 
@@ -230,8 +240,9 @@ fn render_report(format: Format, report: &InputReport) -> Result<String> {
 }
 
 fn render_table(verified: &Verified) -> String {
-    let mut table =
-        Table::new(&["CHECK", "PASSED", "DETAIL"]).left().keeping(&["PASSED", "DETAIL"]);
+    let mut table = Table::new(&["CHECK", "PASSED", "DETAIL"])
+        .left_aligned()
+        .with_essential_columns(&["PASSED", "DETAIL"]);
     for check in &verified.checks {
         let name = text::display_name(verified, check).to_owned();
         let passed = match verified.status(check) {
@@ -242,7 +253,8 @@ fn render_table(verified: &Verified) -> String {
     }
 
     let path = escape(&verified.path.display().to_string());
-    format!("{path}\n{}{}", table.render(), text::render_findings(verified, ""))
+    let no_indent = "";
+    format!("{path}\n{}{}", table.render(), text::render_findings(verified, no_indent))
 }
 
 fn render_fields(verified: &Verified) -> String {

@@ -41,13 +41,14 @@ struct TestRestore {
     #[serde(flatten)]
     expected_hash: Option<HashKv>,
     /// From the opening of the backup to the first write.
-    seconds: Option<f64>,
+    #[serde(rename = "seconds")]
+    seconds_to_first_write: Option<f64>,
     reason: Option<String>,
 }
 
 struct VerdictLine {
     /// The released name, for `-w fields`.
-    field_name: &'static str,
+    key_in_fields_format: &'static str,
     title: &'static str,
     tone: Tone,
     detail: String,
@@ -73,12 +74,15 @@ impl<'c> SeriesChecker<'c> {
     fn run_test_restore(&self, server: &Server, series: &Job) -> TestRestore {
         let etcd_version = server.version.clone();
 
-        match server.rehearse(&series.newest, &series.reading, &self.context.ui) {
+        match server.test_restore(&series.newest, &series.reading, &self.context.ui) {
             Ok((expected_hash, time_to_first_write)) => TestRestore {
                 passed: Some(time_to_first_write.is_ok()),
                 etcd_version,
                 expected_hash: Some(expected_hash),
-                seconds: time_to_first_write.as_ref().ok().map(Duration::as_secs_f64),
+                seconds_to_first_write: time_to_first_write
+                    .as_ref()
+                    .ok()
+                    .map(Duration::as_secs_f64),
                 reason: time_to_first_write.err().map(|error| format!("{error:#}")),
             },
             Err(setup_error) => {
@@ -87,7 +91,7 @@ impl<'c> SeriesChecker<'c> {
                     passed: None,
                     etcd_version,
                     expected_hash: None,
-                    seconds: None,
+                    seconds_to_first_write: None,
                     reason: Some(format!("{setup_error:#}")),
                 }
             }
@@ -108,11 +112,11 @@ impl SeriesReport {
         let test_could_not_run =
             self.test_restore.as_ref().is_some_and(|test| test.passed.is_none());
         if test_could_not_run {
-            Exit::CouldNot
+            Exit::Failure
         } else if self.has_failed_test_restore() || self.is_stale() {
             Exit::Damage
         } else {
-            Exit::Sound
+            Exit::Success
         }
     }
 
@@ -128,7 +132,7 @@ impl SeriesReport {
         let title = if is_fresh { "fresh" } else { "STALE" };
         let tone = if is_fresh { Tone::Good } else { Tone::Bad };
         Some(VerdictLine {
-            field_name: title,
+            key_in_fields_format: title,
             title,
             tone,
             detail: describe_age_of_newest_backup(&self.series),
@@ -141,16 +145,16 @@ impl SeriesReport {
 
         let Some(HashKv { hash, hash_revision, .. }) = test.expected_hash else {
             return Some(VerdictLine {
-                field_name: "NOT REHEARSED",
+                key_in_fields_format: "NOT REHEARSED",
                 title: "TEST RESTORE NOT RUN",
                 tone: Tone::Bad,
                 detail: subject,
             });
         };
 
-        let Some(seconds) = test.seconds else {
+        let Some(seconds) = test.seconds_to_first_write else {
             return Some(VerdictLine {
-                field_name: "REHEARSAL FAILED",
+                key_in_fields_format: "REHEARSAL FAILED",
                 title: "TEST RESTORE FAILED",
                 tone: Tone::Bad,
                 detail: format!("{subject}: {}", test.reason.as_ref()?),
@@ -161,7 +165,7 @@ impl SeriesReport {
             "{subject}: revision {hash_revision}, HashKV {hash}, first write after {seconds:.1} s"
         );
         Some(VerdictLine {
-            field_name: "rehearsed",
+            key_in_fields_format: "rehearsed",
             title: "test restore passed",
             tone: Tone::Good,
             detail,
@@ -174,39 +178,43 @@ impl VerdictLine {
         let detail = escape(&self.detail);
         match format {
             Format::Json => String::new(),
-            Format::Fields => output::fields(&[(self.field_name, detail)]),
+            Format::Fields => output::fields(&[(self.key_in_fields_format, detail)]),
             Format::Simple | Format::Table => output::verdict_line(self.title, self.tone, &detail),
         }
     }
 }
 
 fn describe_age_of_newest_backup(series: &Job) -> String {
-    if !series.has_sound {
+    let has_intact_backup = series.has_sound;
+    if !has_intact_backup {
         return format!("{}: no intact backup was found", series.name.display());
     }
 
     let newest = series.newest.display();
     let Some(exact_time) = series.time else {
-        return match Suspect::of(&series.newest) {
-            Some(suspect) => format!(
+        let member_problem_in_file_name = Suspect::of(&series.newest);
+        return match member_problem_in_file_name {
+            Some(problem) => format!(
                 "{newest} is {}, and its backup series contains no intact backup from a healthy member",
-                suspect.as_str()
+                problem.as_str()
             ),
             None => format!("{newest}: the time of this backup is unknown"),
         };
     };
 
-    let time = exact_time.whole();
+    let time_to_the_second = exact_time.whole();
     let time_source =
         if series.time_from == Some("file") { " (the file's modification time)" } else { "" };
     let Some(age_seconds) = series.age_seconds else {
-        return format!("{newest} is dated in the future, {time}{time_source}: check the clocks");
+        return format!(
+            "{newest} is dated in the future, {time_to_the_second}{time_source}: check the clocks"
+        );
     };
 
     let hours = age_seconds / 3600;
     let minutes = age_seconds / 60 % 60;
     format!(
-        "{newest} is the newest backup in its series, taken at {time}{time_source}, {hours} h {minutes} min ago"
+        "{newest} is the newest backup in its series, taken at {time_to_the_second}{time_source}, {hours} h {minutes} min ago"
     )
 }
 
@@ -224,7 +232,7 @@ impl Server {
         anyhow::bail!(Self::MISSING_FEATURE)
     }
 
-    fn rehearse(
+    fn test_restore(
         &self,
         _: &std::path::Path,
         _: &etcdsnap_engine::member::Options,

@@ -14,6 +14,10 @@ use crate::{
 };
 
 const CHECKSUM_CHECK: &str = "trailer";
+const UNUSED_FILES_CHECK: &str = "strays";
+const ARCHIVE_TIMES_CHECK: &str = "moments";
+const SNAP_FILES_CHECK: &str = "snap";
+const CHECKS_THAT_ONLY_SHOW_COUNTS: [&str; 2] = ["records", "members"];
 const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
 const WAL_CHECKS: [&str; 2] = ["wal", "against-wal"];
 
@@ -54,16 +58,16 @@ fn render_check_detail(verified: &Verified, check: &Check) -> String {
 
 pub fn render_findings(verified: &Verified, indent: &str) -> String {
     let lines = output::findings(&verified.findings);
-    lines.iter().map(|line| output::finding_line(indent, line)).collect()
+    lines.iter().map(|line| output::indented_finding_line(indent, line)).collect()
 }
 
 /// JSON and `-w fields` have the released names instead.
 pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
-    let is_continuous_archive = status_of_check(verified, "moments").is_some();
+    let is_continuous_archive = status_of_check(verified, ARCHIVE_TIMES_CHECK).is_some();
     match check.name {
         CHECKSUM_CHECK => "checksum",
-        "strays" => "unused",
-        "moments" => "times",
+        UNUSED_FILES_CHECK => "unused",
+        ARCHIVE_TIMES_CHECK => "times",
         "archive" if is_continuous_archive => "files",
         "archive" => "compression",
         name => name,
@@ -135,7 +139,8 @@ fn summarize_damage(result: &Answered<Verified>) -> String {
 /// to check. Beside damage, a check that has passed only matters if it shows that the WAL is
 /// usable.
 fn should_show_check(verified: &Verified, check: &Check) -> bool {
-    if output::is_verbose() || !check.sound {
+    let has_failed = !check.sound;
+    if output::is_verbose() || has_failed {
         return true;
     }
 
@@ -144,7 +149,8 @@ fn should_show_check(verified: &Verified, check: &Check) -> bool {
     let db_matches_wal = status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
 
     match (verified.status(check), check.name) {
-        (CheckStatus::Passed, "records" | "members") | (CheckStatus::Skipped, "snap") => false,
+        (CheckStatus::Passed, name) if CHECKS_THAT_ONLY_SHOW_COUNTS.contains(&name) => false,
+        (CheckStatus::Skipped, SNAP_FILES_CHECK) => false,
         (CheckStatus::Passed, name) if DB_CHECKS.contains(&name) => is_input_intact,
         // The db of a data dir never has a checksum.
         (CheckStatus::Skipped, CHECKSUM_CHECK) if is_data_dir => is_input_intact && !db_matches_wal,

@@ -10,7 +10,7 @@ use etcdsnap_engine::ids::ClusterId;
 
 use crate::node::{
     Host,
-    observation::{MemberStatus, host_of, overlap},
+    observation::{MemberStatus, have_common_url, host_of},
 };
 
 /// Whether the cluster of a `caller` has to do with this node, whose data is of the cluster `own`. A machine that monitors the peer
@@ -25,9 +25,9 @@ pub(super) fn is_related(
         return Some(true);
     }
     match &caller.members {
-        Some(members) => {
-            Some(members.iter().any(|member| overlap(&member.peer_urls, &host.node.peer_urls)))
-        }
+        Some(members) => Some(
+            members.iter().any(|member| have_common_url(&member.peer_urls, &host.node.peer_urls)),
+        ),
         // etcd logs the id of each other cluster that sends it messages of raft.
         None => log.contains(&caller.cluster.to_string()).then_some(true),
     }

@@ -16,7 +16,10 @@ use crate::{
     node::{
         Host,
         members::Member,
-        observation::{Comparison, DirComparison, Listed, Observation, Origin, overlap},
+        observation::{
+            ClusterOrigin, DirComparison, ListedMember, Observation, WriteComparison,
+            have_common_url,
+        },
     },
 };
 
@@ -50,7 +53,7 @@ pub struct OldWrites(Vec<(OldDir, History)>);
 impl OldWrites {
     pub fn read(host: &Host<'_>, seen: &Observation) -> Self {
         let history = |dir: &OldDir| host.node.history_of(dir, &host.reading, &host.context.ui);
-        Self(seen.relevant_old_dirs().map(|dir| (dir.clone(), history(dir))).collect())
+        Self(seen.old_dirs_not_abandoned().map(|dir| (dir.clone(), history(dir))).collect())
     }
 
     /// The keys that a comparison asks for.
@@ -93,13 +96,14 @@ pub(super) fn compare_present(
     seen: &Observation,
     mut history: History,
     cluster: &Member<'_>,
-) -> Comparison {
+) -> WriteComparison {
     // A damaged db may show writes that never were. If the log is the damaged part, the db may have gone further.
-    if seen.files.known().is_some_and(|it| !it.are_sound) && history.committed.1 >= history.applied
+    if seen.file_diagnosis.known().is_some_and(|it| !it.is_content_intact)
+        && history.committed.1 >= history.applied
     {
         (history.revision, history.first, history.stored) = (None, None, Vec::new());
     }
-    if seen.founding.as_ref().is_some_and(|it| it.lacks_kubeadm_config) {
+    if seen.fresh_bootstrap.as_ref().is_some_and(|it| it.lacks_kubeadm_config) {
         history.stored.retain(|it| !it.is_unasked);
         history.first.take_if(|_| seen.settings.serves_kubernetes);
     }
@@ -113,7 +117,7 @@ pub(super) fn compare_present(
     compare(seen, &subject, Target::Cluster(cluster))
 }
 
-fn compare(seen: &Observation, subject: &Subject<'_>, target: Target<'_>) -> Comparison {
+fn compare(seen: &Observation, subject: &Subject<'_>, target: Target<'_>) -> WriteComparison {
     let history = subject.history;
     let (origin, last) = origin(seen, subject, target);
     let mut search = Search {
@@ -128,17 +132,17 @@ fn compare(seen: &Observation, subject: &Subject<'_>, target: Target<'_>) -> Com
             && (history.applied > history.last_index
                 || history.logged.iter().all(|it| it.is_committed)),
         floor: 0,
-        found: Comparison {
-            origin,
-            revision: history.revision.or(subject.revision),
-            is_ahead: origin == Origin::Same
+        found: WriteComparison {
+            cluster_origin: origin,
+            local_revision: history.revision.or(subject.revision),
+            is_local_log_ahead: origin == ClusterOrigin::SameAsLocal
                 && (subject.has_own_writes || target.is_before(history.committed)),
-            lacks_history: history.revision.is_none() && history.logged.is_empty(),
-            ..Comparison::default()
+            is_local_history_unreadable: history.revision.is_none() && history.logged.is_empty(),
+            ..WriteComparison::default()
         },
     };
     if let Err(error) = search.run(history) {
-        search.found.unread = Some(format!("{error:#}"));
+        search.found.cluster_read_error = Some(format!("{error:#}"));
     }
     search.found
 }
@@ -148,9 +152,9 @@ fn origin(
     seen: &Observation,
     subject: &Subject<'_>,
     target: Target<'_>,
-) -> (Origin, Option<(Option<u64>, u64)>) {
+) -> (ClusterOrigin, Option<(Option<u64>, u64)>) {
     let (history, members) = (subject.history, target.members());
-    let Some(cluster) = target.cluster() else { return (Origin::Unmarked, None) };
+    let Some(cluster) = target.cluster() else { return (ClusterOrigin::Unknown, None) };
     // Only the log has the id of the cluster. Without it, the members in the db tell.
     let has_same_members = history.applied > history.last_index
         && subject.others.iter().any(|voter| members.iter().any(|it| Some(it.id) == voter.id));
@@ -159,26 +163,32 @@ fn origin(
     let mark = Mark::of(cluster, own, position, Time::from_seconds(seen.now));
     match mark.filter(|_| target.revision() >= RAISED) {
         Some(Mark::Recovered { index, term }) if Mark::names_old_cluster(cluster) => {
-            (Origin::Recovered, Some((term, index)))
+            (ClusterOrigin::RecoveredFromLocalCluster, Some((term, index)))
         }
-        Some(Mark::Recovered { index, term }) => (Origin::Unmarked, Some((term, index))),
+        Some(Mark::Recovered { index, term }) => (ClusterOrigin::Unknown, Some((term, index))),
         // Nobody chose to go back on a node without data.
-        Some(Mark::Restored { index: 0, .. }) => (Origin::Unmarked, None),
+        Some(Mark::Restored { index: 0, .. }) => (ClusterOrigin::Unknown, None),
         Some(Mark::Restored { index, time }) => {
             // The index is one of the restoring node's cluster, which is this node's only if it lists that node.
-            let is_listed = |member: &Listed| {
+            let is_listed = |member: &ListedMember| {
                 seen.has_address_of(member)
-                    || subject.others.iter().any(|it| overlap(&it.peer_urls, &member.peer_urls))
+                    || subject
+                        .others
+                        .iter()
+                        .any(|it| have_common_url(&it.peer_urls, &member.peer_urls))
             };
             let index = (!members.is_empty() && members.iter().all(is_listed)).then_some(index);
             if has_written_since(history, index, time) {
-                (Origin::RestoredBefore, Some((None, index.unwrap_or_default())))
+                (
+                    ClusterOrigin::RestoredMaybeBeforeLocalWrites,
+                    Some((None, index.unwrap_or_default())),
+                )
             } else {
-                (Origin::Restored, None)
+                (ClusterOrigin::RestoredAfterLocalWrites, None)
             }
         }
-        _ if own == Some(cluster) => (Origin::Same, None),
-        _ => (Origin::Unmarked, None),
+        _ if own == Some(cluster) => (ClusterOrigin::SameAsLocal, None),
+        _ => (ClusterOrigin::Unknown, None),
     }
 }
 
@@ -208,7 +218,7 @@ impl<'t> Target<'t> {
         }
     }
 
-    fn members(self) -> &'t [Listed] {
+    fn members(self) -> &'t [ListedMember] {
         match self {
             Self::Cluster(member) => member.status.members.as_deref().unwrap_or_default(),
             Self::NextData(_) => &[],
@@ -218,9 +228,11 @@ impl<'t> Target<'t> {
     /// Whether its raft log has not reached this term or this index.
     fn is_before(self, (term, index): (u64, u64)) -> bool {
         match self {
-            Self::Cluster(member) => {
-                member.status.details.iter().any(|it| term > it.position.0 || index > it.position.1)
-            }
+            Self::Cluster(member) => member
+                .status
+                .details
+                .iter()
+                .any(|it| term > it.raft.term || index > it.raft.committed_index),
             Self::NextData(next) => index > next.applied,
         }
     }
@@ -283,7 +295,7 @@ struct Search<'s> {
     is_db_later: bool,
     /// The oldest revision that the cluster can show.
     floor: i64,
-    found: Comparison,
+    found: WriteComparison,
 }
 
 impl Search<'_> {
@@ -296,7 +308,7 @@ impl Search<'_> {
             self.in_db(history)?;
         }
         if history.revision.is_none()
-            || (self.found.lacking == 0 && history.committed.1 > history.applied)
+            || (self.found.local_only_key_count == 0 && history.committed.1 > history.applied)
         {
             self.in_log(history)?;
         }
@@ -309,13 +321,13 @@ impl Search<'_> {
     }
 
     fn lacks(&mut self, write: &Write) {
-        self.found.lacking += 1;
-        name(write, &mut self.found.keys);
+        self.found.local_only_key_count += 1;
+        name(write, &mut self.found.local_only_keys);
     }
 
     fn may_lack(&mut self, write: &Write) {
-        self.found.hidden += 1;
-        name(write, &mut self.found.hidden_keys);
+        self.found.compacted_key_count += 1;
+        name(write, &mut self.found.compacted_keys);
     }
 
     /// Two histories that share a write also share all earlier ones.
@@ -331,7 +343,7 @@ impl Search<'_> {
             }
             let theirs = self.version(&write.key, write.revision)?;
             if is_shared(write, theirs) {
-                self.found.shares_writes = true;
+                self.found.cluster_has_some_local_write = true;
                 return Ok(());
             } else if theirs.map(|(_, sum)| sum) == write.value {
                 continue;
@@ -345,7 +357,8 @@ impl Search<'_> {
             }
         }
         if let Some(first) = &history.first {
-            self.found.shares_writes = is_shared(first, self.version(&first.key, first.revision)?);
+            self.found.cluster_has_some_local_write =
+                is_shared(first, self.version(&first.key, first.revision)?);
         }
         Ok(())
     }
@@ -357,13 +370,18 @@ impl Search<'_> {
                 self.lacks(write);
             }
         }
-        if self.found.lacking > 0 || !matches!(self.found.origin, Origin::Same | Origin::Unmarked) {
+        if self.found.local_only_key_count > 0
+            || !matches!(
+                self.found.cluster_origin,
+                ClusterOrigin::SameAsLocal | ClusterOrigin::Unknown
+            )
+        {
             return Ok(());
         }
         let mut differing = Vec::new();
         for write in history.logged.iter().filter(|it| it.is_committed && it.value.is_some()) {
             if self.version(&write.key, i64::MAX)?.map(|(_, sum)| sum) == write.value {
-                self.found.shares_writes = true;
+                self.found.cluster_has_some_local_write = true;
                 break;
             }
             differing.push(write);
@@ -371,13 +389,13 @@ impl Search<'_> {
         let oldest =
             differing.iter().rev().filter(|it| !it.is_unasked).min_by_key(|it| it.is_conditional);
         let is_foreign = || {
-            !self.found.shares_writes
+            !self.found.cluster_has_some_local_write
                 && self.floor == 1
                 && oldest.is_some_and(|it| self.target.never_had(&it.key))
         };
-        if self.found.is_ahead || is_foreign() {
+        if self.found.is_local_log_ahead || is_foreign() {
             differing.iter().for_each(|write| self.lacks(write));
-        } else if self.found.origin == Origin::Unmarked {
+        } else if self.found.cluster_origin == ClusterOrigin::Unknown {
             differing.iter().for_each(|write| self.may_lack(write));
         }
         Ok(())

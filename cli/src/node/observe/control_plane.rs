@@ -18,7 +18,7 @@ use crate::{
     live::Credential,
     node::{
         Host,
-        observation::{ControlPlane, Trouble, TroubleKind},
+        observation::{ControlPlane, ControlPlaneTrouble, ControlPlaneTroubleKind},
         systemd,
         waiting::reason,
     },
@@ -38,7 +38,7 @@ pub(in crate::node) fn is_starting(host: &Host<'_>) -> bool {
         let mut troubles =
             kubelet.clients.iter().filter_map(|pod| of_pod(host, kubelet, pod).ok()?);
         of_manifests(host, kubelet).is_empty()
-            && troubles.next().is_some_and(|it| it.kind == TroubleKind::Down)
+            && troubles.next().is_some_and(|it| it.kind == ControlPlaneTroubleKind::ComponentDown)
     })
 }
 
@@ -51,14 +51,19 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
         return found;
     };
     let mut troubles = Vec::new();
-    let mut note = |what: &str, probed: Result<Option<Trouble>>| match probed {
+    let mut note = |what: &str, probed: Result<Option<ControlPlaneTrouble>>| match probed {
         Ok(trouble) => troubles.extend(trouble),
         Err(error) => found.unchecked.push(format!("{what} was not checked: {error:#}")),
     };
     note(
         "the kubelet",
         systemd::has_ended("kubelet").map(|has_ended| {
-            has_ended.then(|| trouble(TroubleKind::Down, "the kubelet is not running".to_owned()))
+            has_ended.then(|| {
+                trouble(
+                    ControlPlaneTroubleKind::ComponentDown,
+                    "the kubelet is not running".to_owned(),
+                )
+            })
         }),
     );
     let mut wrong = of_manifests(host, kubelet);
@@ -75,7 +80,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
             // In this order, a busy cluster never looks as if etcd were behind.
             let stored = host.local_member().ok().filter(|it| it.status.has_leader).context("etcd does not answer")?.status.revision;
             let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, so new Pods cannot start. This is typical after a restore without a revision bump");
-            Ok((cached > stored).then(|| trouble(TroubleKind::Ahead, cause)))
+            Ok((cached > stored).then(|| trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd, cause)))
         });
         note("the revision of the API server", ahead);
     }
@@ -89,12 +94,15 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
     ControlPlane { trouble: troubles.into_iter().next(), ..found }
 }
 
-fn trouble(kind: TroubleKind, cause: String) -> Trouble {
-    Trouble { kind, cause, remedy: None }
+fn trouble(kind: ControlPlaneTroubleKind, cause: String) -> ControlPlaneTrouble {
+    ControlPlaneTrouble { kind, cause, remedy: None }
 }
 
 /// The pods that would not start as their manifests are, with their names.
-pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'k str, Trouble)> {
+pub(super) fn of_manifests<'k>(
+    host: &Host<'_>,
+    kubelet: &'k Kubelet,
+) -> Vec<(&'k str, ControlPlaneTrouble)> {
     let mut all = Vec::new();
     for (program, title, sign) in PARTS {
         let is_expected =
@@ -107,12 +115,9 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
                     file.display()
                 )
             };
-            all.extend(
-                pod.needed
-                    .iter()
-                    .find(|file| !file.exists())
-                    .map(|file| (pod.name.as_str(), trouble(TroubleKind::Manifest, cause(file)))),
-            );
+            all.extend(pod.needed.iter().find(|file| !file.exists()).map(|file| {
+                (pod.name.as_str(), trouble(ControlPlaneTroubleKind::BadManifest, cause(file)))
+            }));
         } else if let Some((file, why)) = kubelet
             .unusable
             .iter()
@@ -121,7 +126,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
             all.push((
                 program,
                 trouble(
-                    TroubleKind::Manifest,
+                    ControlPlaneTroubleKind::BadManifest,
                     format!("the kubelet cannot read {}: {why}. Correct that file", file.display()),
                 ),
             ));
@@ -139,7 +144,10 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
                     shell::quote(kubelet.manifests.join(&name))
                 )
             });
-            all.push((program, Trouble { kind: TroubleKind::Manifest, cause, remedy }));
+            all.push((
+                program,
+                ControlPlaneTrouble { kind: ControlPlaneTroubleKind::BadManifest, cause, remedy },
+            ));
         }
     }
     all
@@ -165,7 +173,11 @@ pub(in crate::node) fn moved(name: &str) -> Option<PathBuf> {
     found.next().filter(|_| found.next().is_none())
 }
 
-fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<Trouble>> {
+fn of_pod(
+    host: &Host<'_>,
+    kubelet: &Kubelet,
+    pod: &StaticPod,
+) -> Result<Option<ControlPlaneTrouble>> {
     /// A program that has run so long serves on another port, or on none.
     const SETTLED: Duration = Duration::from_secs(60);
     let pods = host.pods()?;
@@ -210,14 +222,16 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
     };
     Ok(Some(match flag.filter(has_flag) {
         Some(flag) => trouble(
-            TroubleKind::Manifest,
+            ControlPlaneTroubleKind::BadManifest,
             format!(
                 "{} does not recognise {flag}: fix the flag in {}",
                 pod.name,
                 pod.file.display()
             ),
         ),
-        None => trouble(TroubleKind::Down, format!("{} {what}: {said}", pod.name)),
+        None => {
+            trouble(ControlPlaneTroubleKind::ComponentDown, format!("{} {what}: {said}", pod.name))
+        }
     }))
 }
 

@@ -41,7 +41,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     };
     if request.verb == Verb::Doctor && Host::is_busy() {
         add(
-            FaultKind::Busy,
+            FaultKind::OtherCommandRunning,
             "another etcdsnap process is changing this node. Run doctor again when it has finished"
                 .to_owned(),
             Some(request.with_command("doctor").to_string()),
@@ -56,21 +56,20 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     let received = seen
         .peers
         .iter()
-        .filter_map(|it| Some(it.reply.with_leader()?.details.as_ref()?.db_bytes))
+        .filter_map(|it| Some(it.reply.status_if_serving()?.details.as_ref()?.db_bytes))
         .max();
-    let copied = request
-        .from
-        .clone()
-        .map(|from| if seen.inputs.must_copy { size_bytes(&from.join("member")) } else { 0 });
+    let copied = request.from.clone().map(|from| {
+        if seen.inputs.must_copy_to_staging_dir { size_bytes(&from.join("member")) } else { 0 }
+    });
     if let Err(error) = node.require_space(Some(copied.or(received).unwrap_or_default())) {
-        add(FaultKind::NoRoom, engine_sentence(&error), None);
+        add(FaultKind::NoRoomForNewData, engine_sentence(&error), None);
     }
     if let Err(error) = require_movable(host) {
-        add(FaultKind::Unmovable, sentence(&error), None);
+        add(FaultKind::DataDirUnmovable, sentence(&error), None);
     } else if let Some(missing) = node.missing_permission() {
         let cause =
             format!("etcd's user does not have permission to use {}", missing.path.display());
-        add(FaultKind::Owner, cause, Some(missing.command));
+        add(FaultKind::WrongDataOwner, cause, Some(missing.command));
     }
     for path in [node.data_dir.clone(), node.log_dir(), node.member_dir().join("snap/db")] {
         let why = match access(&path, Access::WRITE_OK) {
@@ -81,14 +80,14 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             _ => continue,
         };
         add(
-            FaultKind::Unstartable,
+            FaultKind::UnitCannotStart,
             format!("etcd cannot write to {}, because {why}", path.display()),
             None,
         );
         break;
     }
     for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
-        add(FaultKind::Unstartable, sentence(&error), None);
+        add(FaultKind::UnitCannotStart, sentence(&error), None);
     }
     let mut running = Vec::new();
     if let Some(kubelet) = &node.kubelet {
@@ -113,7 +112,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
                     Some(why) => (format!("{unit}.service fails at each start: {why}"), None),
                     None => (sentence(&error), Some(format!("systemctl start {unit}"))),
                 };
-                add(FaultKind::Runtime, cause, remedy);
+                add(FaultKind::ContainerRuntime, cause, remedy);
             }
         }
     }
@@ -138,7 +137,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         });
         let file = naming.unwrap_or(&node.manifest).display();
         add(
-            FaultKind::Unstartable,
+            FaultKind::UnitCannotStart,
             format!(
                 "{file} configures etcd to listen on {address}, which is no longer assigned to this machine. Add the address again, or replace it in that file and in the certificates, as described in docs/lost-machine.md"
             ),
@@ -148,9 +147,9 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
     let Some(kubelet) = &node.kubelet else { return all };
     if let Some(Fault { kind, cause, remedy }) = certificates::of_kubelet(host, seen) {
         add(kind, cause, remedy);
-    } else if let Some(why) = kubelet_obstacle(kubelet, seen.is_held) {
+    } else if let Some(why) = kubelet_obstacle(kubelet, seen.is_kept_stopped) {
         add(
-            FaultKind::Unstartable,
+            FaultKind::UnitCannotStart,
             format!(
                 "the kubelet cannot start: {why}. Fix the error and run `systemctl restart kubelet`"
             ),
@@ -159,7 +158,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
     }
     for (name, trouble) in control_plane::of_manifests(host, kubelet) {
         if running.contains(&name) {
-            add(FaultKind::Manifest, trouble.cause, trouble.remedy);
+            add(FaultKind::BrokenClientManifest, trouble.cause, trouble.remedy);
         }
     }
     for pod in &kubelet.clients {
@@ -168,7 +167,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         if let Some(copy) = copies.find(|it| fs::read(&it.file).ok() != fs::read(&pod.file).ok()) {
             let (one, other) = (pod.file.display(), copy.file.display());
             add(
-                FaultKind::Manifest,
+                FaultKind::BrokenClientManifest,
                 format!(
                     "{one} and {other} define the same pod differently, and the kubelet may run either: keep only one of them in the manifest directory"
                 ),
@@ -194,7 +193,7 @@ fn require_movable(host: &Host<'_>) -> Result<()> {
         owning::open(existing, node.owner).with_context(|| existing.display().to_string())?;
     }
     ensure!(
-        host.request.aside.clone().is_none_or(|it| !it.exists()
+        host.request.dir_for_old_data.clone().is_none_or(|it| !it.exists()
             && !it.starts_with(node.member_dir())
             && Staging::is_near(node, &it)),
         "--aside must be a new directory on the same disk as {}, outside `member`",

@@ -26,7 +26,8 @@ use super::{
     Host, Journal, failure,
     members::Member,
     observation::{
-        Client, ControlPlane, LastRefusal, Log, Observation, Probed, Reply, Settings, TroubleKind,
+        ClientEnvironment, ControlPlane, ControlPlaneTroubleKind, EtcdLogFindings, LastRefusal,
+        NodeSettings, Observation, Probed, RejectedSetting, Reply,
     },
     plan::{PLAYBOOK_PATH, RESCUED_SNAPSHOT},
     requests::Verb,
@@ -49,15 +50,18 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
     let mut seen = Observation {
         now: Time::from(SystemTime::now()).seconds(),
         settings: settings(node),
-        is_held: host.is_held(),
-        has_waiting_clients: node.unit.as_deref().is_some_and(systemd::has_stopped_dependents)
+        is_kept_stopped: host.is_held(),
+        has_components_awaiting_start: node
+            .unit
+            .as_deref()
+            .is_some_and(systemd::has_stopped_dependents)
             || node
                 .kubelet
                 .iter()
                 .any(|it| it.clients.iter().any(|pod| pod.file.starts_with(&it.waiting))),
 
-        last_failure: failure::last(node),
-        local: local
+        last_start_failure: failure::last(node),
+        local_etcd: local
             .as_ref()
             .map_or_else(|error| Reply::Silent(error.clone()), |it| it.reply(node.prefix())),
         client: client(host, local.ok()),
@@ -65,14 +69,14 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
     };
     // A stop must work on a failing disk.
     match host.data() {
-        Err(error) if verb == Verb::Stop => seen.files = Err(error).into(),
+        Err(error) if verb == Verb::Stop => seen.file_diagnosis = Err(error).into(),
         data => seen.data = data?,
     }
-    seen.journal = match Journal::read(node) {
+    seen.last_swap = match Journal::read(node) {
         Err(_) if verb == Verb::Stop => None,
         journal => journal?,
     };
-    if seen.journal.is_none() {
+    if seen.last_swap.is_none() {
         seen.earlier_revision = Journal::highest_of_all();
     }
     if node.kubelet.is_some() {
@@ -87,37 +91,38 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
             Err(error) => Err(error).into(),
         };
     }
-    seen.has_deleted_db = !seen.local.is_closed() && node.deleted_db().is_some();
-    if verb == Verb::Doctor && !seen.local.is_closed() && !seen.data.is_running {
-        seen.has_newer_settings = has_newer_settings(node);
+    seen.has_deleted_db_open = !seen.local_etcd.is_port_closed() && node.deleted_db().is_some();
+    if verb == Verb::Doctor && !seen.local_etcd.is_port_closed() && !seen.data.is_running {
+        seen.settings_changed_since_etcd_start = has_newer_settings(node);
     }
     let is_resumable =
-        seen.journal.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
+        seen.last_swap.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
-        seen.files = diagnosis.files(host, &seen.data);
+        seen.file_diagnosis = diagnosis.files(host, &seen.data);
     } else if verb == Verb::Rejoin
         || (is_resumable && matches!(verb, Verb::Restore | Verb::Recover))
     {
-        seen.files = Diagnosis::plain(host)?.files(host, &seen.data);
+        seen.file_diagnosis = Diagnosis::plain(host)?.files(host, &seen.data);
     }
     stored::add_journal_and_inputs(host, &mut seen);
     let log = host.log();
     peers::add(host, &mut seen, log.as_deref().unwrap_or_default());
-    seen.log = log.map(|log| read_log(node, &log)).into();
+    seen.etcd_log = log.map(|log| read_log(node, &log)).into();
     if verb == Verb::Doctor {
         seen.last_refusal = LastRefusal::load(&seen);
-        seen.unlisted_dirs = node.unlisted_dirs();
-        if seen.local.with_leader().is_none() && !seen.is_held {
+        seen.unlistable_dirs = node.unlisted_dirs();
+        if seen.local_etcd.status_if_serving().is_none() && !seen.is_kept_stopped {
             seen.last_exit = host.last_exit();
         }
     }
     seen.faults = faults::all(host, &seen);
-    if !seen.is_held && verb != Verb::Stop && seen.local.with_leader().is_some() {
+    if !seen.is_kept_stopped && verb != Verb::Stop && seen.local_etcd.status_if_serving().is_some()
+    {
         // The control plane may be starting.
         let may_pass = |it: &ControlPlane| {
             verb == Verb::Doctor
                 && !seen.is_kubelet_down()
-                && it.trouble.iter().any(|it| it.kind == TroubleKind::Down)
+                && it.trouble.iter().any(|it| it.kind == ControlPlaneTroubleKind::ComponentDown)
         };
         let Err(found) =
             retry::<std::convert::Infallible, _>(|| Err(control_plane::check(host)), may_pass);
@@ -139,18 +144,18 @@ fn record(host: &Host<'_>, seen: &Observation, directory: &Path) -> Result<()> {
     Ok(fs::write(directory.join(name), serde_json::to_vec(seen)?)?)
 }
 
-fn settings(node: &Node) -> Settings {
+fn settings(node: &Node) -> NodeSettings {
     let serves_kubernetes = node.kubernetes_prefix.is_some();
-    Settings {
+    NodeSettings {
         name: node.name.clone(),
         peer_urls: node.peer_urls.clone(),
         manifest: node.manifest.clone(),
         data_dir: node.data_dir.clone(),
-        log_dir: node.log_dir(),
+        wal_dir: node.log_dir(),
         staging_dir: node.staging_dir(),
-        aside_dir: node.aside_dir(),
+        dir_for_old_data: node.aside_dir(),
         layout: node.layout(),
-        release: node.release.map(|it| it.version().to_owned()),
+        etcd_version: node.release.map(|it| it.version().to_owned()),
         quota_bytes: node.quota_bytes,
         serves_kubernetes,
         is_kubeadm: serves_kubernetes
@@ -165,22 +170,22 @@ fn settings_text(file: &Path) -> std::io::Result<String> {
 }
 
 /// Takes the connection, because an open one would delay a stop.
-fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
+fn client(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
     // A flag would conflict with a variable that the user has exported.
     let variables = local
         .into_iter()
         .flat_map(|it| [("ENDPOINTS", it.status.url.into())].into_iter().chain(it.remote.files));
-    Client {
+    ClientEnvironment {
         has_user: host.dialer.has_user(),
         has_exported_certificates: ["CACERT", "CERT", "KEY"]
             .iter()
             .any(|name| env::var_os(format!("ETCDCTL_{name}")).is_some()),
-        variables: Vec::from_iter(
+        etcdctl_env_vars: Vec::from_iter(
             variables.map(|(name, value)| format!("ETCDCTL_{name}={}", shell::quote(value))),
         )
         .join(" "),
         etcdctl: etcdctl(&host.node),
-        rescued_revision: rescued_revision(host),
+        saved_snapshot_revision: rescued_revision(host),
         has_playbook: Path::new(PLAYBOOK_PATH).exists(),
     }
 }
@@ -233,23 +238,23 @@ fn etcdctl(node: &Node) -> Option<PathBuf> {
     in_image().into_iter().chain(beside).chain(installed).find(|file| file.is_file())
 }
 
-fn read_log(node: &Node, log: &str) -> Log {
+fn read_log(node: &Node, log: &str) -> EtcdLogFindings {
     let reason = reason(log);
     let word = ["flag provided but not defined: ", "invalid value \""]
         .iter()
         .find_map(|sign| reason.split_once(sign)?.1.split('"').next());
-    let refused = word.filter(|word| !word.is_empty()).and_then(|word| {
+    let rejected_setting = word.filter(|word| !word.is_empty()).and_then(|word| {
         let has_word = |text: String| {
             text.split(|it: char| it.is_whitespace() || "=\"'".contains(it))
                 .any(|it| it.trim_start_matches('-') == word.trim_start_matches('-'))
         };
-        Some((
-            node.settings_files
-                .iter()
-                .find(|file| settings_text(file).is_ok_and(has_word))?
-                .clone(),
-            word.to_owned(),
-        ))
+        let config_file =
+            node.settings_files.iter().find(|file| settings_text(file).is_ok_and(has_word))?;
+        Some(RejectedSetting { config_file: config_file.clone(), setting: word.to_owned() })
     });
-    Log { lacks_entries: log.contains("is out of range [lastIndex"), refused, reason }
+    EtcdLogFindings {
+        lacks_entries: log.contains("is out of range [lastIndex"),
+        rejected_setting,
+        reason,
+    }
 }

@@ -14,18 +14,19 @@ use crate::{
     node::{
         Host,
         observation::{
-            Listed, Observation, Peer, Probed, Reply, Source, host_of, name_of, overlap,
+            ListedMember, Observation, Peer, PeerDiscovery, Probed, Reply, have_common_url,
+            host_of, name_of,
         },
         requests::Verb,
     },
 };
 
 pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
-    let (node, verb, local) = (&host.node, host.request.verb, seen.local.status().cloned());
-    if verb == Verb::Stop && seen.local.with_leader().is_none() {
+    let (node, verb, local) = (&host.node, host.request.verb, seen.local_etcd.status().cloned());
+    if verb == Verb::Stop && seen.local_etcd.status_if_serving().is_none() {
         return;
     }
-    let voter = |it: &Listed| {
+    let voter = |it: &ListedMember| {
         Voter::new(Some(it.id), it.name.clone(), it.peer_urls.clone(), it.client_urls.clone())
     };
     let at = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
@@ -36,36 +37,40 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
         served.chain(stored).collect(),
         local.as_ref().map(|it| it.member).or(seen.data.member),
     );
-    ask(host, seen, Source::Voter, voters);
-    if let Some(last) = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished) {
+    ask(host, seen, PeerDiscovery::LocalVoterList, voters);
+    if let Some(last) = seen.last_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
         let of_peer = |url: &String| Voter::new(None, url.clone(), vec![url.clone()], Vec::new());
         let others = last
-            .others
+            .other_member_urls
             .iter()
             .map(|url| if last.goal == Goal::Rejoin { at(url) } else { of_peer(url) })
             .collect();
-        ask(host, seen, Source::Journal, others);
+        ask(host, seen, PeerDiscovery::SwapJournal, others);
     }
     let is_other = |url: &&String| !host.dialer.is_among(url, &node.client_urls);
     let named = host.dialer.endpoints.iter().filter(is_other);
-    ask(host, seen, Source::Flag, named.map(at).collect());
+    ask(host, seen, PeerDiscovery::EndpointsFlag, named.map(at).collect());
     let is_alone = seen.serving_peers().next().is_none()
         && seen.data.others.as_ref().is_none_or(Vec::is_empty);
     if is_alone && matches!(verb, Verb::Doctor | Verb::Restore | Verb::Recover) {
         ask(
             host,
             seen,
-            Source::Caller,
+            PeerDiscovery::IncomingConnection,
             callers(host, log).iter().filter(is_other).map(at).collect(),
         );
         let cluster = local.as_ref().map(|it| it.cluster).or(seen.data.cluster);
         seen.peers.retain(|peer| {
             // A member without a leader answers nothing.
-            let Some(caller) = peer.reply.status().filter(|_| peer.source == Source::Caller) else {
+            let Some(caller) = peer
+                .reply
+                .status()
+                .filter(|_| peer.discovered_via == PeerDiscovery::IncomingConnection)
+            else {
                 return true;
             };
             let related = is_related(host, caller, cluster, log);
-            seen.unidentified.extend(related.is_none().then(|| peer.url.clone()));
+            seen.unidentified_peer_urls.extend(related.is_none().then(|| peer.client_url.clone()));
             related == Some(true)
         });
     }
@@ -75,22 +80,22 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
     // A caller may list any address, so those are not asked.
     let lists = seen
         .serving_peers()
-        .filter(|serving| serving.peer.source != Source::Caller)
+        .filter(|serving| serving.peer.discovered_via != PeerDiscovery::IncomingConnection)
         .filter_map(|serving| serving.status.members.as_ref());
     let listed = node.others(lists.flatten().map(voter).collect(), None);
-    ask(host, seen, Source::Cluster, listed);
+    ask(host, seen, PeerDiscovery::PeerMemberList, listed);
     if verb == Verb::Doctor {
-        seen.rounds = readings::rounds(host, seen);
+        seen.poll_rounds = readings::rounds(host, seen);
     }
     add_comparisons(host, seen);
 }
 
 /// Adds those of `voters` that are new. They are asked at once, because each silent one takes seconds.
-fn ask(host: &Host<'_>, seen: &mut Observation, source: Source, mut voters: Vec<Voter>) {
+fn ask(host: &Host<'_>, seen: &mut Observation, source: PeerDiscovery, mut voters: Vec<Voter>) {
     voters.retain(|it| {
         !seen.peers.iter().any(|peer| {
-            overlap(&peer.peer_urls, &it.peer_urls)
-                || (it.peer_urls.is_empty() && it.client_urls.contains(&peer.url))
+            have_common_url(&peer.peer_urls, &it.peer_urls)
+                || (it.peer_urls.is_empty() && it.client_urls.contains(&peer.client_url))
         })
     });
     std::thread::scope(|scope| {
@@ -105,7 +110,7 @@ fn ask(host: &Host<'_>, seen: &mut Observation, source: Source, mut voters: Vec<
     });
 }
 
-fn probe(host: &Host<'_>, source: Source, voter: Voter) -> Peer {
+fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
     let name = name_of(&voter);
     let Voter { peer_urls, mut client_urls, .. } = voter;
     // Some members advertise localhost, and settings have no client URLs. Such a member is taken to listen as this node does.
@@ -119,7 +124,8 @@ fn probe(host: &Host<'_>, source: Source, voter: Voter) -> Peer {
         );
     }
     let listens = || peer_urls.iter().any(|url| host.dialer.is_listening(url));
-    let whose = if source == Source::Caller { Whose::Guessed } else { Whose::Named };
+    let whose =
+        if source == PeerDiscovery::IncomingConnection { Whose::Guessed } else { Whose::Named };
     let (was_listening, reply) = std::thread::scope(|scope| {
         let listening = scope.spawn(listens);
         let reply = host
@@ -128,7 +134,7 @@ fn probe(host: &Host<'_>, source: Source, voter: Voter) -> Peer {
         (listening.join().unwrap_or(true), reply)
     });
     Peer {
-        url: reply
+        client_url: reply
             .status()
             .map(|it| &it.url)
             .or(client_urls.first())
@@ -138,11 +144,11 @@ fn probe(host: &Host<'_>, source: Source, voter: Voter) -> Peer {
         // One that fails at its start listens for a moment.
         is_listening: was_listening && (reply.status().is_some() || listens()),
         name,
-        source,
+        discovered_via: source,
         peer_urls,
         reply,
-        comparison: Probed::Skipped,
-        dirs: Vec::new(),
+        local_data_comparison: Probed::Skipped,
+        old_dir_comparisons: Vec::new(),
     }
 }
 
@@ -155,18 +161,19 @@ fn is_loopback(url: &str) -> bool {
 fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
     let mut open = Vec::from_iter(
         seen.serving_peers()
-            .filter(|serving| serving.peer.source != Source::Caller)
+            .filter(|serving| serving.peer.discovered_via != PeerDiscovery::IncomingConnection)
             .map(|serving| serving.status.clone()),
     );
     while let Some(cluster) = open.pop() {
         open.retain(|it| !it.is_in_cluster_with(&cluster));
-        let local = seen.local.with_leader().filter(|it| it.is_in_cluster_with(&cluster));
-        let is_well = local
-            .is_some_and(|it| it.details.iter().all(|it| it.corrupt.is_empty() && !it.is_learner))
-            && seen.file_damage().is_none()
+        let local =
+            seen.local_etcd.status_if_serving().filter(|it| it.is_in_cluster_with(&cluster));
+        let is_well = local.is_some_and(|it| {
+            it.details.iter().all(|it| it.corrupt_alarm_members.is_empty() && !it.is_learner)
+        }) && seen.file_damage().is_none()
             && seen.data.has_db;
         // A member that differs from the others is to rejoin, and that plan needs its old dirs.
-        let has_difference = seen.rounds.len() > 1;
+        let has_difference = seen.poll_rounds.len() > 1;
         if is_well && !has_difference && host.request.verb == Verb::Doctor {
             continue;
         }
@@ -187,8 +194,9 @@ fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
             if let Reply::Status(status) = &mut peer.reply
                 && (status.is_in_cluster_with(&cluster) || status.url == cluster.url)
             {
-                (peer.comparison, status.denial) = (comparison.clone(), denial.clone());
-                peer.dirs.clone_from(&dirs);
+                (peer.local_data_comparison, status.permission_error) =
+                    (comparison.clone(), denial.clone());
+                peer.old_dir_comparisons.clone_from(&dirs);
             }
         }
     }

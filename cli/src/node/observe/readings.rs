@@ -12,7 +12,7 @@ use crate::{
     live::{Remote, Whose},
     node::{
         Host,
-        observation::{KeyHash, MemberStatus, Observation, Sample},
+        observation::{KeyHash, MemberStatus, Observation, PolledMember},
     },
 };
 
@@ -30,8 +30,8 @@ struct Asked<'h> {
 }
 
 /// Returns one round of samples, and a second one if the first shows any difference. This node's sample comes first.
-pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<Sample>> {
-    let Some(local) = seen.local.with_leader() else { return Vec::new() };
+pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<PolledMember>> {
+    let Some(local) = seen.local_etcd.status_if_serving() else { return Vec::new() };
     let others = Vec::from_iter(seen.serving_peers_of_own_cluster());
     if others.is_empty() {
         return Vec::new();
@@ -56,7 +56,7 @@ pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<Sample>> {
     vec![first, round(&members, may_hash)]
 }
 
-fn round(members: &[Asked<'_>], may_hash: bool) -> Vec<Sample> {
+fn round(members: &[Asked<'_>], may_hash: bool) -> Vec<PolledMember> {
     // Each member answers between two answers of every other one, so that few entries lie between their revisions.
     let [before, during, after] = [(); 3].map(|()| Vec::from_iter(members.iter().map(status)));
     let answers = before.iter().zip(&during).zip(&after);
@@ -66,11 +66,11 @@ fn round(members: &[Asked<'_>], may_hash: bool) -> Vec<Sample> {
     let common_revision = readings.iter().flatten().map(|reading| reading.revision).min();
     let mut samples = Vec::new();
     for (asked, reading) in members.iter().zip(readings) {
-        let mut sample = Sample {
+        let mut sample = PolledMember {
             name: asked.name.clone(),
             member: asked.member,
             // A load balancer may have passed the call to another member.
-            reading: reading.filter(|reading| reading.member_id == asked.member),
+            revision_at_index: reading.filter(|reading| reading.member_id == asked.member),
             members: member_ids(asked),
             hash: None,
         };

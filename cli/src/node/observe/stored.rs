@@ -20,7 +20,9 @@ use crate::{
     exit::engine_sentence,
     node::{
         Host, Staging, dropped,
-        observation::{Files, Inputs, Leftovers, Observation, Probed},
+        observation::{
+            ClusterRevision, FileDiagnosis, InputFacts, Observation, Probed, UnfinishedSwap,
+        },
         requests::Verb,
         retry,
     },
@@ -85,7 +87,7 @@ impl Diagnosis {
         self.0.iter().flat_map(|files| &files.members).flat_map(|member| &member.findings)
     }
 
-    pub(super) fn files(&self, host: &Host<'_>, data: &Data) -> Probed<Files> {
+    pub(super) fn files(&self, host: &Host<'_>, data: &Data) -> Probed<FileDiagnosis> {
         const HINDERING: [Code; 4] =
             [Code::SnapshotAhead, Code::FileOwner, Code::RefusingRelease, Code::NextSegmentMissing];
         let hinders = |it: &Finding| {
@@ -104,10 +106,13 @@ impl Diagnosis {
 
         match &self.0 {
             Err(why) => Probed::Unknown(why.reason().to_owned()),
-            Ok(answer) => Probed::Known(Files {
+            Ok(answer) => Probed::Known(FileDiagnosis {
                 damage: damage.map(|it| crate::output::cause(it).message),
-                are_sound: self.findings().all(|it| it.severity != Severity::Damage),
-                are_enough: answer.recovery.as_ref().is_some_and(|it| it.is_whole()),
+                is_content_intact: self.findings().all(|it| it.severity != Severity::Damage),
+                is_recoverable_without_backup: answer
+                    .recovery
+                    .as_ref()
+                    .is_some_and(|it| it.is_whole()),
                 revision: answer.members.first().and_then(|it| it.revision),
                 keys: answer.members.first().and_then(|it| it.keys),
             }),
@@ -117,42 +122,51 @@ impl Diagnosis {
 
 pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
     let (node, request, verb) = (&host.node, &host.request, host.request.verb);
-    if let Some(last) = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished) {
-        let now = request.line.resuming(last).operands.into_iter().map(|path| content(host, &path));
-        seen.leftovers = Leftovers {
-            staged: raft_identity(&node.staging_dir().join("member/wal")).map(|it| it.cluster),
-            has_set_aside: ["member", "wal"]
+    if let Some(last) = seen.last_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
+        let now = request
+            .command_line
+            .command_to_resume(last)
+            .operands
+            .into_iter()
+            .map(|path| content(host, &path));
+        seen.unfinished_swap = UnfinishedSwap {
+            staged_cluster_id: raft_identity(&node.staging_dir().join("member/wal"))
+                .map(|it| it.cluster),
+            is_old_data_still_moved_away: ["member", "wal"]
                 .iter()
-                .any(|part| last.aside.join(part).try_exists().unwrap_or(true)),
-            has_other_input: now
+                .any(|part| last.dir_for_old_data.join(part).try_exists().unwrap_or(true)),
+            has_input_file_changed: now
                 .zip(&last.contents)
                 .any(|(is, was)| is.is_some() && was.is_some() && is != *was),
         };
     }
-    if verb == Verb::Stop && (seen.data.has_db || seen.local.is_closed()) {
+    if verb == Verb::Stop && (seen.data.has_db || seen.local_etcd.is_port_closed()) {
         return;
     }
-    (seen.old_dirs, seen.dropped_dirs) = (node.old_dirs(&host.reading), dropped::read());
+    (seen.old_dirs, seen.abandoned_dirs) = (node.old_dirs(&host.reading), dropped::read());
     if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover | Verb::Restore)
         || !seen.old_dirs.is_empty()
     {
-        seen.founding = node.founding(&seen.old_dirs, &host.reading, &host.context.ui);
+        seen.fresh_bootstrap = node.founding(&seen.old_dirs, &host.reading, &host.context.ui);
     }
     let modified =
         |path: &PathBuf| Some(Time::from(path.metadata().ok()?.modified().ok()?).seconds());
-    seen.inputs = Inputs {
-        contents: request.inputs.iter().map(|path| content(host, path)).collect(),
-        has_own: request.inputs.iter().any(|path| node.is_own(path)),
-        modified: request.inputs.iter().filter_map(modified).max(),
-        ..Inputs::default()
+    seen.inputs = InputFacts {
+        fingerprints: request.inputs.iter().map(|path| content(host, path)).collect(),
+        includes_own_data_dir: request.inputs.iter().any(|path| node.is_own(path)),
+        newest_write_time: request.inputs.iter().filter_map(modified).max(),
+        ..InputFacts::default()
     };
     if let Some(from) = &request.from {
         let is_in_place = node.is_own(from)
             || from.starts_with(node.member_dir())
             || request.from_wal == Some(node.log_dir());
-        seen.inputs.from = host.examine(from).into();
-        seen.inputs.has_member = from.join("member").exists();
-        seen.inputs.must_copy = is_in_place || !Staging::is_near(node, from);
+        seen.inputs.source_dir = host
+            .examine(from)
+            .map(|(cluster_id, revision)| ClusterRevision { cluster_id, revision })
+            .into();
+        seen.inputs.source_has_member_dir = from.join("member").exists();
+        seen.inputs.must_copy_to_staging_dir = is_in_place || !Staging::is_near(node, from);
     }
 }
 

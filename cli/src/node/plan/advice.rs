@@ -17,16 +17,20 @@ pub enum NodeState {
     Unfinished,
     DiskFull,
     NotMounted,
-    Runtime,
+    #[serde(rename = "runtime")]
+    ContainerRuntimeBroken,
     Certificate,
     NoData,
     Damaged,
     LeftBehind,
     Learner,
-    TwoClusters,
-    NoMajority,
+    #[serde(rename = "two-clusters")]
+    ConflictingClusters,
+    #[serde(rename = "no-majority")]
+    NoQuorum,
     Alarm,
-    ApiServer,
+    #[serde(rename = "api-server")]
+    ControlPlaneUnhealthy,
 }
 
 #[derive(Debug)]
@@ -55,7 +59,7 @@ impl NodeState {
 
     /// The verdict for people. The released names stay in the JSON.
     pub fn title(self) -> String {
-        if self == Self::NoMajority { "NO-QUORUM".to_owned() } else { self.name().to_uppercase() }
+        if self == Self::NoQuorum { "NO-QUORUM".to_owned() } else { self.name().to_uppercase() }
     }
 }
 

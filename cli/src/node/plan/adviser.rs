@@ -13,7 +13,7 @@ use super::{
 use crate::{
     node::{
         NodeRequest, Observation, Verb,
-        observation::{FaultKind, MemberStatus, Source},
+        observation::{FaultKind, MemberStatus, PeerDiscovery},
     },
     request::Request,
 };
@@ -48,10 +48,12 @@ impl NodeAdviser<'_> {
             return NodeAdvice::new(state, cause, step);
         }
 
-        let repeats_last_attempt = plan.is_resumed
-            || request.verb == Verb::Start
-            || (plan.join_obstacle.is_some() && plan.members_to_remove.is_empty());
-        if repeats_last_attempt && let Some(error) = &self.node.last_failure {
+        let can_only_wait_to_add_learner =
+            plan.add_learner_blocker.is_some() && plan.members_to_remove.is_empty();
+        let only_starts_unchanged_node = request.verb == Verb::Start;
+        let would_fail_again =
+            plan.is_resumed || only_starts_unchanged_node || can_only_wait_to_add_learner;
+        if would_fail_again && let Some(error) = &self.node.last_start_failure {
             let task =
                 format!("the last attempt failed: {error}. Fix the error and run `{command}`");
             return NodeAdvice::manual(state, cause, task);
@@ -68,7 +70,7 @@ impl NodeAdviser<'_> {
         refusal: PlanRefusal,
     ) -> NodeAdvice {
         let state = match refusal.kind {
-            RefusalKind::DataLoss => NodeState::TwoClusters,
+            RefusalKind::DataLoss => NodeState::ConflictingClusters,
             RefusalKind::Fault(FaultKind::Certificate) => NodeState::Certificate,
             _ => state,
         };
@@ -84,9 +86,10 @@ impl NodeAdviser<'_> {
             }
 
             // A caller gets the password only once the user has named it.
-            let doctor_with_endpoints = refused_command.with_command("doctor");
-            if doctor_with_endpoints != self.request.with_command("doctor") {
-                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_endpoints));
+            let doctor = refused_command.with_command("doctor");
+            let inherits_new_connection_flags = doctor != self.request.with_command("doctor");
+            if inherits_new_connection_flags {
+                return NodeAdvice::new(state, cause, NextStep::Run(doctor));
             }
         }
 
@@ -103,11 +106,24 @@ impl NodeAdviser<'_> {
         cause: &str,
         inputs: Vec<PathBuf>,
     ) -> NodeAdvice {
-        self.advise_command(state, cause, self.request.line.applying("recover", inputs))
+        self.advise_command(
+            state,
+            cause,
+            self.request.command_line.with_command_and_apply_flag("recover", inputs),
+        )
+    }
+
+    pub fn advise_rebuilding_own_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        let inputs_besides_own_data_dir = Vec::new();
+        self.advise_recover(state, cause, inputs_besides_own_data_dir)
     }
 
     pub fn advise_restore(&self, state: NodeState, cause: &str, backup: &str) -> NodeAdvice {
-        self.advise_command(state, cause, self.request.line.applying("restore", [backup]))
+        self.advise_command(
+            state,
+            cause,
+            self.request.command_line.with_command_and_apply_flag("restore", [backup]),
+        )
     }
 
     pub fn advise_rejoin(&self, state: NodeState, cause: &str) -> NodeAdvice {
@@ -121,16 +137,17 @@ impl NodeAdviser<'_> {
         }
 
         // Beside the remains of lost data, etcd may have begun a new history.
-        let is_newly_bootstrapped = self.node.founding.is_some();
-        let mut inputs = Vec::new();
-        if state == NodeState::Damaged && is_newly_bootstrapped {
-            inputs.push(BACKUP_PLACEHOLDER.into());
+        let may_have_lost_earlier_history =
+            state == NodeState::Damaged && self.node.fresh_bootstrap.is_some();
+        if may_have_lost_earlier_history {
+            self.advise_recover(state, cause, vec![BACKUP_PLACEHOLDER.into()])
+        } else {
+            self.advise_rebuilding_own_data(state, cause)
         }
-        self.advise_recover(state, cause, inputs)
     }
 
     /// A lone member that has just bootstrapped an empty cluster is none to join.
-    pub fn joinable_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+    pub fn peers_of_established_clusters(&self) -> impl Iterator<Item = ServingPeer<'_>> {
         self.node.serving_peers().filter(|ServingPeer { status, .. }| {
             let is_empty = status.revision <= 1
                 || (self.node.settings.is_kubeadm && status.lacks_kubeadm_config);
@@ -138,8 +155,8 @@ impl NodeAdviser<'_> {
         })
     }
 
-    pub fn has_joinable_peer(&self) -> bool {
-        self.joinable_peers().next().is_some()
+    pub fn has_peer_of_established_cluster(&self) -> bool {
+        self.peers_of_established_clusters().next().is_some()
     }
 
     fn build_rejoin_command(&self) -> Request {
@@ -147,9 +164,9 @@ impl NodeAdviser<'_> {
         let mut command = self.request.with_command("node rejoin");
 
         // Of several clusters, only one that lists this node can be meant.
-        let mut candidates = Vec::from_iter(self.joinable_peers());
+        let mut candidates = Vec::from_iter(self.peers_of_established_clusters());
         let lists_node = |candidate: &ServingPeer<'_>| self.is_address_listed_in(candidate.status);
-        if candidates.iter().any(lists_node) && node.local.with_leader().is_some() {
+        if candidates.iter().any(lists_node) && node.local_etcd.status_if_serving().is_some() {
             candidates.retain(lists_node);
         }
 
@@ -160,7 +177,7 @@ impl NodeAdviser<'_> {
             return command;
         }
 
-        let needs_explicit_endpoint = peer.source != Source::Voter
+        let needs_explicit_endpoint = peer.discovered_via != PeerDiscovery::LocalVoterList
             || !self.request.endpoints.is_empty()
             || node.serving_peers().count() > candidates.len();
         if needs_explicit_endpoint {

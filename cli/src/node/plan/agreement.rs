@@ -10,14 +10,14 @@ use super::{
     adviser::NodeAdviser,
     facts::{is_quorum, join_with_commas},
 };
-use crate::node::observation::{MemberStatus, Peer, Sample, Source, host_of};
+use crate::node::observation::{MemberStatus, Peer, PeerDiscovery, PolledMember, host_of};
 
 const COMPARE_SNAPSHOTS_TASK: &str = "save a snapshot of each node with `etcdsnap save`, and compare them with `etcdsnap diff`. Run `etcdsnap node stop` on every \
     node, `etcdsnap recover --apply --others-stopped` on the node whose data you keep, and `etcdsnap node rejoin` on the others";
 
 struct DataMismatch<'o> {
     /// The members that differ from this one.
-    differing_members: Vec<&'o Sample>,
+    differing_members: Vec<&'o PolledMember>,
     quorum_side: QuorumSide,
 }
 
@@ -55,7 +55,8 @@ impl NodeAdviser<'_> {
         for peer in &self.node.peers {
             if let Some(status) = peer.reply.status()
                 && status.cluster == local.cluster
-                && (is_separate_machine(peer, local) || status.is_twin_of(local))
+                && (is_known_to_be_separate_machine(peer, local)
+                    || status.is_other_server_with_same_id(local))
             {
                 reports.push(ReportedId { node_name: &peer.name, member_id: status.member });
             }
@@ -64,9 +65,10 @@ impl NodeAdviser<'_> {
     }
 
     pub fn check_member_lists_match(&self, local: &MemberStatus) -> CheckOutcome {
-        let differing_members = self.peers_differing_in_both_rounds(Sample::has_other_members);
+        let differing_members =
+            self.peers_differing_in_poll_and_recheck(PolledMember::has_different_member_list);
         if differing_members.is_empty() {
-            return self.pass_if_all_answered(local, |sample| sample.members.is_some());
+            return self.pass_if_all_answered(local, |answer| answer.members.is_some());
         }
 
         let nodes = join_with_commas(differing_members.iter().map(|member| &member.name));
@@ -80,7 +82,7 @@ impl NodeAdviser<'_> {
     pub fn check_members_have_same_data(&self, local: &MemberStatus) -> CheckOutcome {
         let mismatch = self.find_revision_mismatch(local).or_else(|| self.find_hash_mismatch());
         let Some(DataMismatch { differing_members, quorum_side }) = mismatch else {
-            return self.pass_if_all_answered(local, |sample| sample.reading.is_some());
+            return self.pass_if_all_answered(local, |answer| answer.revision_at_index.is_some());
         };
 
         let nodes = join_with_commas(differing_members.iter().map(|member| &member.name));
@@ -110,15 +112,15 @@ impl NodeAdviser<'_> {
 
     /// Looks for another revision at the same applied index, in both rounds.
     fn find_revision_mismatch(&self, local: &MemberStatus) -> Option<DataMismatch<'_>> {
-        let [first_round, second_round] = self.node.rounds.as_slice() else { return None };
-        let readings_of = |round: &[Sample]| -> Vec<Reading> {
-            round.iter().filter_map(|sample| sample.reading).collect()
+        let [first_round, recheck_round] = self.node.poll_rounds.as_slice() else { return None };
+        let revisions_of = |round: &[PolledMember]| -> Vec<Reading> {
+            round.iter().filter_map(|answer| answer.revision_at_index).collect()
         };
-        let readings = [&readings_of(first_round)[..], &readings_of(second_round)];
+        let revisions = [&revisions_of(first_round)[..], &revisions_of(recheck_round)];
 
         // If the number of voters is unknown, no side has a quorum.
         let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
-        let disagreement = Disagreement::find(local.member, voter_count, readings)?;
+        let disagreement = Disagreement::find(local.member, voter_count, revisions)?;
 
         let quorum_side = if disagreement.is_outvoted() {
             QuorumSide::OtherMembers
@@ -128,28 +130,30 @@ impl NodeAdviser<'_> {
             QuorumSide::Unknown
         };
         let differing_members =
-            second_round.iter().filter(|sample| disagreement.includes(sample.member)).collect();
+            recheck_round.iter().filter(|answer| disagreement.includes(answer.member)).collect();
         Some(DataMismatch { differing_members, quorum_side })
     }
 
     fn find_hash_mismatch(&self) -> Option<DataMismatch<'_>> {
-        let differing_members = self.peers_differing_in_both_rounds(Sample::has_other_hash);
+        let differing_members =
+            self.peers_differing_in_poll_and_recheck(PolledMember::has_different_hash);
         if differing_members.is_empty() {
             return None;
         }
 
-        let last_round = self.node.rounds.last()?;
-        let local_sample = last_round.first()?;
-        let voters = self.node.local.status()?.voters().unwrap_or_default();
-        let is_from_voter = |sample: &&Sample| voters.iter().any(|voter| voter.id == sample.member);
-        let quorum_shares_hash = |sample: &Sample| {
-            let matching_samples = last_round.iter().filter(|other| other.hash == sample.hash);
-            is_quorum(matching_samples.filter(is_from_voter).count(), voters.len())
+        let last_round = self.node.poll_rounds.last()?;
+        let local_answer = last_round.first()?;
+        let voters = self.node.local_etcd.status()?.voters().unwrap_or_default();
+        let is_from_voter =
+            |answer: &&PolledMember| voters.iter().any(|voter| voter.id == answer.member);
+        let quorum_shares_hash = |answer: &PolledMember| {
+            let matching_answers = last_round.iter().filter(|other| other.hash == answer.hash);
+            is_quorum(matching_answers.filter(is_from_voter).count(), voters.len())
         };
 
-        let quorum_side = if quorum_shares_hash(local_sample) {
+        let quorum_side = if quorum_shares_hash(local_answer) {
             QuorumSide::ThisMember
-        } else if differing_members.iter().any(|sample| quorum_shares_hash(sample)) {
+        } else if differing_members.iter().any(|answer| quorum_shares_hash(answer)) {
             QuorumSide::OtherMembers
         } else {
             QuorumSide::Unknown
@@ -158,39 +162,43 @@ impl NodeAdviser<'_> {
     }
 
     /// A difference in a single round may be lag.
-    fn peers_differing_in_both_rounds(
+    fn peers_differing_in_poll_and_recheck(
         &self,
-        differs: fn(&Sample, &Sample) -> bool,
-    ) -> Vec<&Sample> {
-        let [first_round, second_round] = self.node.rounds.as_slice() else { return Vec::new() };
-        let differs_from_local = |round: &[Sample], peer_name: &str| {
+        differs: fn(&PolledMember, &PolledMember) -> bool,
+    ) -> Vec<&PolledMember> {
+        let [first_round, recheck_round] = self.node.poll_rounds.as_slice() else {
+            return Vec::new();
+        };
+        let differs_from_local = |round: &[PolledMember], peer_name: &str| {
             let Some((local, peers)) = round.split_first() else { return false };
             local.name == self.node.settings.name
                 && peers.iter().any(|peer| peer.name == peer_name && differs(local, peer))
         };
 
-        let peer_samples = second_round.iter().skip(1);
-        peer_samples
+        let peer_answers = recheck_round.iter().skip(1);
+        peer_answers
             .filter(|peer| differs_from_local(first_round, &peer.name))
-            .filter(|peer| differs_from_local(second_round, &peer.name))
+            .filter(|peer| differs_from_local(recheck_round, &peer.name))
             .collect()
     }
 
     fn pass_if_all_answered(
         &self,
         local: &MemberStatus,
-        contains_answer: fn(&Sample) -> bool,
+        has_needed_field: fn(&PolledMember) -> bool,
     ) -> CheckOutcome {
         let node = self.node;
         if node.is_only_voter() {
             return CheckOutcome::Passed;
         }
 
-        let last_round = node.rounds.last().map(Vec::as_slice).unwrap_or_default();
+        let last_round = node.poll_rounds.last().map(Vec::as_slice).unwrap_or_default();
         let has_answered = |name: &str| {
-            last_round.iter().any(|sample| sample.name == name && contains_answer(sample))
+            last_round.iter().any(|answer| answer.name == name && has_needed_field(answer))
         };
-        if !last_round.is_empty() && !has_answered(&node.settings.name) {
+        let has_local_etcd_withheld_field =
+            !last_round.is_empty() && !has_answered(&node.settings.name);
+        if has_local_etcd_withheld_field {
             return CheckOutcome::permission_denied();
         }
 
@@ -199,7 +207,7 @@ impl NodeAdviser<'_> {
             let is_in_other_cluster =
                 peer.reply.status().is_some_and(|status| status.cluster != local.cluster);
             let is_voter = node.has_in_member_list(peer) && !peer.reply.is_learner();
-            if peer.runs() && is_voter && !is_in_other_cluster && !has_answered(&peer.name) {
+            if peer.is_running() && is_voter && !is_in_other_cluster && !has_answered(&peer.name) {
                 missing_names.push(&peer.name);
             }
         }
@@ -216,9 +224,13 @@ impl NodeAdviser<'_> {
 }
 
 /// A client URL on another host than the peer URL may be that of a load balancer.
-fn is_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
-    let is_from_member_list = matches!(peer.source, Source::Voter | Source::Cluster);
-    let is_queried_directly = peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.url));
+fn is_known_to_be_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
+    let is_from_member_list = matches!(
+        peer.discovered_via,
+        PeerDiscovery::LocalVoterList | PeerDiscovery::PeerMemberList
+    );
+    let is_queried_directly =
+        peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.client_url));
     is_from_member_list && (local.is_single_member_cluster() || is_queried_directly)
 }
 

@@ -8,7 +8,10 @@ use super::{
     facts::is_quorum,
     types::NextStep,
 };
-use crate::node::observation::{Details, MemberStatus};
+use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails};
+
+/// Stands for etcdctl in an advised script.
+const ETCDCTL: &str = "$e";
 
 /// Members with equal fingerprints have the same keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,7 +22,7 @@ struct DataFingerprint {
 }
 
 fn fingerprint_of(member: &MemberStatus) -> Option<DataFingerprint> {
-    let (compact_revision, key_hash) = member.details.as_ref()?.hash?;
+    let HashSinceCompaction { compact_revision, key_hash } = member.details.as_ref()?.hash?;
     Some(DataFingerprint { revision: member.revision, compact_revision, key_hash })
 }
 
@@ -27,26 +30,26 @@ impl NodeAdviser<'_> {
     pub fn check_alarms(&self, local: &MemberStatus) -> CheckOutcome {
         let Some(details) = &local.details else { return CheckOutcome::permission_denied() };
 
-        if !details.corrupt.is_empty() {
+        if !details.corrupt_alarm_members.is_empty() {
             CheckOutcome::Failed(self.advise_on_corrupt_alarm(local, details))
-        } else if details.has_no_space {
+        } else if details.has_nospace_alarm {
             CheckOutcome::Failed(self.advise_on_nospace_alarm(local, details))
         } else {
             CheckOutcome::Passed
         }
     }
 
-    fn advise_on_nospace_alarm(&self, local: &MemberStatus, details: &Details) -> NodeAdvice {
+    fn advise_on_nospace_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
         /// Clients write a little between the end of an alarm and the next one.
-        const MAX_WRITES_SINCE_COMPACTION: i64 = 3;
+        const TOLERATED_WRITES_BETWEEN_ALARMS: i64 = 3;
 
         let cause = "a db has reached its quota, and the NOSPACE alarm blocks all writes";
         if self.node.is_only_voter() {
-            return self.advise_replacing_data(NodeState::Alarm, cause);
+            return self.advise_rebuilding_own_data(NodeState::Alarm, cause);
         }
 
         let is_compacted = fingerprint_of(local).is_some_and(|data| {
-            data.compact_revision >= data.revision - MAX_WRITES_SINCE_COMPACTION
+            data.compact_revision >= data.revision - TOLERATED_WRITES_BETWEEN_ALARMS
         });
         let is_near_quota = details.used_bytes > self.node.settings.quota_bytes / 10 * 9;
         if is_compacted && is_near_quota {
@@ -60,13 +63,13 @@ impl NodeAdviser<'_> {
         let cause =
             format!("{cause}. The next command compacts the history without deleting any keys");
         let script = format!(
-            "$e compact --physical {}; $e defrag --cluster && $e alarm disarm",
+            "{ETCDCTL} compact --physical {}; {ETCDCTL} defrag --cluster && {ETCDCTL} alarm disarm",
             local.revision
         );
         NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&script))
     }
 
-    fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &Details) -> NodeAdvice {
+    fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
         let cause = "the CORRUPT alarm blocks all requests";
         let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
         let peers = Vec::from_iter(
@@ -85,16 +88,17 @@ impl NodeAdviser<'_> {
         let is_local_corrupt = if fingerprint_of(local).is_some() {
             !matches_quorum(local) && peers.iter().any(|peer| matches_quorum(peer.status))
         } else {
-            details.corrupt == [local.member]
+            details.corrupt_alarm_members == [local.member]
         };
-        if self.node.is_only_voter() || is_local_corrupt {
+        let has_no_peer_to_blame = self.node.is_only_voter();
+        if has_no_peer_to_blame || is_local_corrupt {
             let cause = format!("{cause}, and this member's data differs");
             return self.advise_replacing_data(NodeState::Alarm, &cause);
         }
 
         if count_identical_copies(local) == voter_count {
             let cause = format!("{cause}, but all members now have the same keys");
-            let disarm = self.step_to_run_etcdctl("$e alarm disarm");
+            let disarm = self.step_to_run_etcdctl(&format!("{ETCDCTL} alarm disarm"));
             return NodeAdvice::new(NodeState::Alarm, cause, disarm);
         }
 
@@ -112,13 +116,12 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(NodeState::Alarm, cause, task)
     }
 
-    /// `$e` in `script` stands for etcdctl.
     fn step_to_run_etcdctl(&self, script: &str) -> NextStep {
         let client = &self.node.client;
         let Some(etcdctl_path) = &client.etcdctl else {
             return NextStep::Manual(format!(
                 "install etcdctl, or run this on a machine that has it: {}",
-                script.replace("$e", "etcdctl")
+                script.replace(ETCDCTL, "etcdctl")
             ));
         };
 
@@ -128,7 +131,7 @@ impl NodeAdviser<'_> {
         };
         NextStep::Shell(format!(
             "(export {}{user_variable} ETCDCTL_COMMAND_TIMEOUT=10m; e={}; {script})",
-            client.variables,
+            client.etcdctl_env_vars,
             shell::quote(etcdctl_path)
         ))
     }

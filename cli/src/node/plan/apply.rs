@@ -1,6 +1,6 @@
 //! Plans `--apply`, which makes this node a cluster of its own.
 
-use etcdsnap_engine::jobs::node::{Goal, Phase};
+use etcdsnap_engine::jobs::node::Goal;
 
 use super::{
     facts::join_with_commas,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::node::{
     Journal, NodeRequest, Observation,
-    observation::{Peer, Source},
+    observation::{Peer, PeerDiscovery},
 };
 
 pub(super) fn plan_new_cluster(
@@ -18,17 +18,17 @@ pub(super) fn plan_new_cluster(
 ) -> Result<NodePlan, PlanRefusal> {
     // This program must be able to query etcd after its start.
     let installs_certificates = node.settings.layout.gets_files;
-    if !installs_certificates && let Some(tls_error) = node.local.refused_certificates() {
+    if !installs_certificates && let Some(tls_error) = node.local_etcd.refused_certificates() {
         return Err(PlanRefusal::for_rejected_certificates(tls_error));
     }
     require_other_members_stopped(node, request)?;
 
     let mut journal = Journal::new(node, Goal::NewCluster, request);
     record_other_member_urls(node, &mut journal);
-    let earlier_identical_run = node.journal.as_ref().filter(|earlier| {
+    let earlier_identical_run = node.last_swap.as_ref().filter(|earlier| {
         earlier.request == journal.request
-            && earlier.ended.is_none()
-            && earlier.phase >= Phase::Exchanged
+            && !earlier.was_abandoned()
+            && earlier.is_new_data_installed()
     });
 
     let mut plan = plan_data_swap(node, journal);
@@ -40,11 +40,11 @@ pub(super) fn plan_new_cluster(
         plan.add_warning(warning);
     }
 
-    let is_membership_unknown = node.data.others.is_none() && node.local.status().is_none();
+    let is_membership_unknown = node.data.others.is_none() && node.local_etcd.status().is_none();
     if is_membership_unknown && !request.are_others_stopped {
         plan.add_warning("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead");
     }
-    if node.settings.release.is_none() {
+    if node.settings.etcd_version.is_none() {
         plan.add_warning("could not detect a supported etcd version (3.4 to 3.7) from this node's configuration, so etcd might not start with this data");
     }
     Ok(plan)
@@ -60,45 +60,54 @@ pub fn recheck_after_stop(
     require_other_members_stopped(node, request)?;
     record_other_member_urls(node, journal);
 
-    if node.data.revision >= Some(journal.revision) {
+    let has_old_data_reached_bumped_revision = node.data.revision >= Some(journal.new_revision);
+    if has_old_data_reached_bumped_revision {
         let message = "this node's data has changed since the plan was created";
         return Err(PlanRefusal::new(RefusalKind::DataLoss, message));
     }
-    Ok(format!("the plan is still valid: the new cluster starts at revision {}", journal.revision))
+    Ok(format!(
+        "the plan is still valid: the new cluster starts at revision {}",
+        journal.new_revision
+    ))
 }
 
 fn require_other_members_stopped(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<(), PlanRefusal> {
-    require_no_old_member_running(node, Phase::Planned)?;
+    let is_data_swapped = false;
+    require_no_member_of_replaced_cluster_running(node, is_data_swapped)?;
 
-    let voters = node.peers.iter().filter(|peer| peer.source == Source::Voter);
+    let voters =
+        node.peers.iter().filter(|peer| peer.discovered_via == PeerDiscovery::LocalVoterList);
     let voter_names = Vec::from_iter(voters.map(|voter| voter.name.clone()));
-    require_others_stopped_flag(&voter_names, "this node", node, request)
+    let voters_listed_by = "this node";
+    require_others_stopped_flag(&voter_names, voters_listed_by, node, request)
 }
 
 /// After the swap, the node's files no longer show the other members.
 fn record_other_member_urls(node: &Observation, journal: &mut Journal) {
     for peer in &node.peers {
-        match peer.source {
-            Source::Voter => journal.others.extend_from_slice(&peer.peer_urls),
-            Source::Flag => journal.others.push(peer.url.clone()),
-            Source::Journal | Source::Cluster | Source::Caller => {}
+        match peer.discovered_via {
+            PeerDiscovery::LocalVoterList => {
+                journal.other_member_urls.extend_from_slice(&peer.peer_urls)
+            }
+            PeerDiscovery::EndpointsFlag => journal.other_member_urls.push(peer.client_url.clone()),
+            PeerDiscovery::SwapJournal
+            | PeerDiscovery::PeerMemberList
+            | PeerDiscovery::IncomingConnection => {}
         }
     }
 
-    journal.others.sort();
-    journal.others.dedup();
+    journal.other_member_urls.sort();
+    journal.other_member_urls.dedup();
 }
 
 /// Once the data is swapped, the members that it lists have rejoined.
-pub(super) fn require_no_old_member_running(
+pub(super) fn require_no_member_of_replaced_cluster_running(
     node: &Observation,
-    swap_phase: Phase,
+    is_data_swapped: bool,
 ) -> Result<(), PlanRefusal> {
-    let is_data_swapped = swap_phase >= Phase::Exchanged;
-
     for peer in node.peers.iter().filter(|peer| is_running_member(peer)) {
         let has_same_cluster_id =
             peer.reply.status().is_some_and(|status| Some(status.cluster) == node.data.cluster);
@@ -108,7 +117,7 @@ pub(super) fn require_no_old_member_running(
             let message = format!(
                 "another member answers at {}, and this command would create a second cluster. Run `etcdsnap node stop` on every other \
              node. Or, if the other nodes have the right data and quorum, run `etcdsnap node rejoin` here",
-                peer.peer_urls.first().unwrap_or(&peer.url)
+                peer.peer_urls.first().unwrap_or(&peer.client_url)
             );
             return Err(PlanRefusal::new(RefusalKind::SecondCluster, message));
         }
@@ -118,7 +127,11 @@ pub(super) fn require_no_old_member_running(
 
 fn is_running_member(peer: &Peer) -> bool {
     // Anybody can call, so a caller counts only if it answers as etcd.
-    if peer.source == Source::Caller { peer.reply.status().is_some() } else { peer.runs() }
+    if peer.discovered_via == PeerDiscovery::IncomingConnection {
+        peer.reply.status().is_some()
+    } else {
+        peer.is_running()
+    }
 }
 
 /// An unreachable voter may still run, so only the user can vouch for its stop.
@@ -133,7 +146,7 @@ pub(super) fn require_others_stopped_flag(
     }
 
     let names = join_with_commas(other_voters);
-    let message = if node.has_lost_data() && node.relevant_old_dirs().next().is_none() {
+    let message = if node.has_lost_data() && node.old_dirs_not_abandoned().next().is_none() {
         format!(
             "{listed_by} lists other voting members ({names}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )

@@ -7,8 +7,8 @@ use etcdsnap_engine::jobs::node::{OldDir, Relation};
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    old_dirs::{OldDirWarning, data_dir_of, is_recent_at},
-    only_copy::{RESCUED_SNAPSHOT, must_read_deleted_file, step_to_save_live_data},
+    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, is_recent_at},
+    only_copy::{RESCUED_SNAPSHOT, is_etcd_unable_to_snapshot_deleted_db, step_to_save_live_data},
 };
 use crate::node::observation::{MemberStatus, Probed};
 
@@ -33,7 +33,7 @@ impl NodeAdviser<'_> {
             return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task));
         }
 
-        if node.has_deleted_db {
+        if node.has_deleted_db_open {
             let cause = format!(
                 "etcd is using a deleted db, and after a restart it would use different data in {configured_dir}"
             );
@@ -61,20 +61,22 @@ impl NodeAdviser<'_> {
 
     fn have_files_vanished(&self) -> bool {
         let node = self.node;
-        let was_data_dir_reconfigured = node.has_newer_settings
-            && node.old_dir_in_use().is_some_and(|dir| dir.path.ends_with("member"));
+        let runs_in_other_data_dir =
+            node.old_dir_in_use().is_some_and(|dir| dir.path.ends_with("member"));
+        let was_data_dir_reconfigured =
+            node.settings_changed_since_etcd_start && runs_in_other_data_dir;
         if was_data_dir_reconfigured {
             return false;
         }
 
-        let is_db_replaced = node.has_deleted_db && node.data.is_running;
+        let is_db_replaced = node.has_deleted_db_open && node.data.is_running;
         !node.data.has_db || !node.data.has_log || is_db_replaced
     }
 
     fn advise_on_vanished_files(&self) -> NodeAdvice {
         let node = self.node;
         let state = NodeState::NoData;
-        let cause = if node.has_deleted_db && node.data.has_db {
+        let cause = if node.has_deleted_db_open && node.data.has_db {
             "etcd is using a deleted db, and another file has taken its place"
         } else {
             "etcd is still serving requests, but its files are gone"
@@ -83,7 +85,7 @@ impl NodeAdviser<'_> {
             return self.advise_rejoin(state, cause);
         }
 
-        if !node.has_deleted_db
+        if !node.has_deleted_db_open
             && let Some(moved_dir) = node.old_dir_in_use()
         {
             let cause = format!(
@@ -93,17 +95,17 @@ impl NodeAdviser<'_> {
             return self.advise_command(state, &cause, self.request.with_command("node stop"));
         }
 
-        if must_read_deleted_file(node) {
-            return self.advise_recover(state, cause, Vec::new());
+        if is_etcd_unable_to_snapshot_deleted_db(node) {
+            return self.advise_rebuilding_own_data(state, cause);
         }
 
-        let Some(saved_revision) = node.client.rescued_revision else {
+        let Some(saved_revision) = node.client.saved_snapshot_revision else {
             let cause = format!("{cause}. Save the data before etcd stops");
             return NodeAdvice::new(state, cause, step_to_save_live_data(node, self.request));
         };
 
-        if node.has_deleted_db || node.data.has_db {
-            // This also takes the writes since the snapshot, from the db of the stopped etcd.
+        let can_read_writes_since_snapshot = node.has_deleted_db_open || node.data.has_db;
+        if can_read_writes_since_snapshot {
             self.advise_recover(state, cause, vec![RESCUED_SNAPSHOT.into()])
         } else if node.revision() <= Some(saved_revision) {
             self.advise_restore(state, cause, RESCUED_SNAPSHOT)
@@ -120,7 +122,7 @@ impl NodeAdviser<'_> {
             return CheckOutcome::Failed(self.advise_replacing_data(NodeState::Damaged, damage));
         }
 
-        match &self.node.files {
+        match &self.node.file_diagnosis {
             Probed::Known(_) => CheckOutcome::Passed,
             Probed::Unknown(error) => CheckOutcome::not_checked(error),
             Probed::Skipped => CheckOutcome::not_checked("the files were not read"),
@@ -140,9 +142,9 @@ impl NodeAdviser<'_> {
     /// the copy lacks.
     pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
         let node = self.node;
-        let recently_diverged_dir = node
-            .relevant_old_dirs()
-            .find(|dir| dir.relation == Relation::Forked && is_recent_at(dir, node.now));
+        let recently_diverged_dir = node.old_dirs_not_abandoned().find(|dir| {
+            dir.relation_to_current_data() == Relation::Forked && is_recent_at(dir, node.now)
+        });
         if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {
             return CheckOutcome::Failed(self.advise_on_writes_left_in(dir));
         }
@@ -160,11 +162,11 @@ impl NodeAdviser<'_> {
         for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
             let is_unreadable = dir.modified == 0 || dir.last_index == 0;
             let may_be_recent = is_unreadable || is_recent_at(dir, self.node.now);
-            if dir.relation == Relation::Unknown && may_be_recent {
+            if dir.relation_to_current_data() == Relation::Unknown && may_be_recent {
                 return Some(&dir.path);
             }
         }
-        self.node.unlisted_dirs.first()
+        self.node.unlistable_dirs.first()
     }
 
     fn advise_on_writes_left_in(&self, dir: &OldDir) -> NodeAdvice {
@@ -174,11 +176,11 @@ impl NodeAdviser<'_> {
             "etcd is using {current_dir}, which is missing writes found in {}",
             old_dir.display()
         );
-        if dir.relation == Relation::Ahead && self.node.is_only_voter() {
+        if dir.relation_to_current_data() == Relation::Ahead && self.node.is_only_voter() {
             return self.advise_recover(NodeState::Alarm, &cause, vec![old_dir.to_owned()]);
         }
 
-        let problem = match dir.relation {
+        let problem = match dir.relation_to_current_data() {
             Relation::Ahead => "the cluster is running without those writes",
             _ => "each data dir contains writes that are missing from the other",
         };

@@ -1,10 +1,18 @@
 //! What follows from an observation, for more than one request.
 
-use etcdsnap_engine::{finding::counted, ids::ClusterId, time::Time};
+use etcdsnap_engine::{
+    finding::counted,
+    ids::ClusterId,
+    jobs::{
+        doctor::Server,
+        node::{Founding, Voter},
+    },
+    time::Time,
+};
 
 use crate::node::observation::{
-    Fault, FaultKind, Listed, MemberStatus, Observation, Peer, Probed, Source, TroubleKind,
-    name_of, overlap,
+    ControlPlaneTroubleKind, Fault, FaultKind, ListedMember, MemberStatus, Observation, Peer,
+    PeerDiscovery, Probed, have_common_url, name_of,
 };
 
 /// Another voter that has a leader.
@@ -35,24 +43,32 @@ impl Observation {
     }
 
     pub fn file_damage(&self) -> Option<&String> {
-        self.files.known()?.damage.as_ref()
+        self.file_diagnosis.known()?.damage.as_ref()
     }
 
     pub fn is_kubelet_down(&self) -> bool {
         self.kubelet_runs == Probed::Known(false)
     }
 
-    pub(super) fn has_control_plane_trouble(&self, kind: TroubleKind) -> bool {
+    pub(super) fn has_control_plane_trouble(&self, kind: ControlPlaneTroubleKind) -> bool {
         self.control_plane.trouble.as_ref().is_some_and(|trouble| trouble.kind == kind)
     }
 
-    /// Whether a stop keeps etcd or the kubelet from starting.
-    pub(super) fn is_kept_stopped(&self) -> bool {
-        self.is_held
+    pub(super) fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
+        self.fresh_bootstrap.as_ref().filter(|bootstrap| bootstrap.is_used)
+    }
+
+    pub(super) fn other_voters_in_data_dir(&self) -> Option<&[Voter]> {
+        self.data.others.as_deref()
+    }
+
+    pub(super) fn etcd_minor_version(&self) -> Option<Server> {
+        self.settings.etcd_version.as_deref().and_then(Server::of_version)
     }
 
     pub(super) fn is_etcd_started(&self) -> bool {
-        !self.is_kept_stopped() && (self.local.status().is_some() || self.local.is_learner())
+        !self.is_kept_stopped
+            && (self.local_etcd.status().is_some() || self.local_etcd.is_learner())
     }
 
     pub fn is_serving(&self) -> bool {
@@ -60,55 +76,57 @@ impl Observation {
     }
 
     pub fn cluster(&self) -> Option<ClusterId> {
-        self.local.status().map(|local| local.cluster).or(self.data.cluster)
+        self.local_etcd.status().map(|local| local.cluster).or(self.data.cluster)
     }
 
     pub fn revision(&self) -> Option<i64> {
-        let served_revision = self.local.status().map(|local| local.revision);
-        let diagnosed_revision = self.files.known().and_then(|files| files.revision);
+        let served_revision = self.local_etcd.status().map(|local| local.revision);
+        let diagnosed_revision = self.file_diagnosis.known().and_then(|files| files.revision);
         served_revision.or(diagnosed_revision).or(self.data.revision)
     }
 
     pub fn voter_count(&self) -> Option<usize> {
-        match self.local.status().and_then(MemberStatus::voters) {
+        match self.local_etcd.status().and_then(MemberStatus::voters) {
             Some(voters) => Some(voters.len()),
-            None => self.data.others.as_ref().map(|other_voters| other_voters.len() + 1),
+            None => self.other_voters_in_data_dir().map(|other_voters| other_voters.len() + 1),
         }
     }
 
     /// False if the voters are unknown.
     pub fn is_only_voter(&self) -> bool {
-        self.voter_count() == Some(1) && !self.local.is_learner()
+        self.voter_count() == Some(1) && !self.local_etcd.is_learner()
     }
 
     /// Whether etcd has bootstrapped its cluster because it found no data, and not because somebody
     /// wanted one.
     pub fn was_bootstrapped_by_accident(&self) -> bool {
-        let last_swap = self.journal.as_ref().filter(|journal| journal.ended.is_none());
+        let last_swap = self.last_swap.as_ref().filter(|swap| !swap.was_abandoned());
         let has_data_of_last_swap = last_swap.is_some_and(|swap| {
-            swap.cluster_id == self.cluster() && Some(swap.revision) <= self.revision()
+            swap.new_cluster_id == self.cluster() && Some(swap.new_revision) <= self.revision()
         });
         if has_data_of_last_swap {
             return false;
         }
 
-        let bootstrap = self.founding.as_ref();
+        let bootstrap = self.fresh_bootstrap.as_ref();
         if self.settings.is_kubeadm {
             // kubeadm stores its configuration in every cluster that it bootstraps.
             let lacks_config =
-                self.local.with_leader().is_some_and(|local| local.lacks_kubeadm_config)
+                self.local_etcd.status_if_serving().is_some_and(|local| local.lacks_kubeadm_config)
                     || bootstrap.is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config);
             return lacks_config && self.is_only_voter();
         }
 
         let Some(bootstrap) = bootstrap else { return false };
         let revision_went_backwards =
-            last_swap.is_some_and(|swap| Some(swap.revision) > self.revision());
-        bootstrap.follows_old_dir || (revision_went_backwards && !bootstrap.is_used)
+            last_swap.is_some_and(|swap| Some(swap.new_revision) > self.revision());
+        let recently_displaced_older_data = bootstrap.follows_old_dir;
+        recently_displaced_older_data
+            || (revision_went_backwards && self.is_new_cluster_without_client_writes())
     }
 
-    pub(super) fn is_unused_new_cluster(&self) -> bool {
-        self.founding.as_ref().is_some_and(|bootstrap| !bootstrap.is_used)
+    pub(super) fn is_new_cluster_without_client_writes(&self) -> bool {
+        self.fresh_bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_used)
     }
 
     pub fn has_no_data(&self) -> bool {
@@ -123,7 +141,7 @@ impl Observation {
         self.peers
             .iter()
             .filter(|peer| !peer.reply.is_learner())
-            .filter_map(|peer| Some(ServingPeer { peer, status: peer.reply.with_leader()? }))
+            .filter_map(|peer| Some(ServingPeer { peer, status: peer.reply.status_if_serving()? }))
     }
 
     pub(super) fn serving_peer_statuses(&self) -> impl Iterator<Item = &MemberStatus> {
@@ -141,16 +159,20 @@ impl Observation {
     }
 
     pub(super) fn has_in_member_list(&self, peer: &Peer) -> bool {
-        match self.local.status().and_then(|local| local.members.as_ref()) {
+        match self.local_etcd.status().and_then(|local| local.members.as_ref()) {
             Some(members) => {
-                members.iter().any(|member| overlap(&member.peer_urls, &peer.peer_urls))
+                members.iter().any(|member| have_common_url(&member.peer_urls, &peer.peer_urls))
             }
-            None => peer.source == Source::Voter,
+            None => peer.discovered_via == PeerDiscovery::LocalVoterList,
         }
     }
 
     pub(super) fn data_dir_lists_voter(&self, peer: &Peer) -> bool {
-        self.data.others.iter().flatten().any(|voter| overlap(&voter.peer_urls, &peer.peer_urls))
+        self.data
+            .others
+            .iter()
+            .flatten()
+            .any(|voter| have_common_url(&voter.peer_urls, &peer.peer_urls))
     }
 
     /// Goes by the ids in this node's data dir.
@@ -165,29 +187,33 @@ impl Observation {
         is_unseen.then_some(Time::from_seconds(restore.time.seconds()))
     }
 
-    pub fn has_address_of(&self, member: &Listed) -> bool {
-        overlap(&member.peer_urls, &self.settings.peer_urls)
+    pub fn has_address_of(&self, member: &ListedMember) -> bool {
+        have_common_url(&member.peer_urls, &self.settings.peer_urls)
     }
 
-    pub(super) fn sees_member_serving(&self, member: &Listed, cluster: &MemberStatus) -> bool {
+    pub(super) fn sees_member_serving(
+        &self,
+        member: &ListedMember,
+        cluster: &MemberStatus,
+    ) -> bool {
         self.peers
             .iter()
-            .filter_map(|peer| peer.reply.with_leader())
+            .filter_map(|peer| peer.reply.status_if_serving())
             .any(|status| status.member == member.id && status.is_in_cluster_with(cluster))
     }
 
-    pub(super) fn peer_at_address_of(&self, member: &Listed) -> Option<&Peer> {
-        self.peers.iter().find(|peer| overlap(&peer.peer_urls, &member.peer_urls))
+    pub(super) fn peer_at_address_of(&self, member: &ListedMember) -> Option<&Peer> {
+        self.peers.iter().find(|peer| have_common_url(&peer.peer_urls, &member.peer_urls))
     }
 
     pub fn quorum_margin(&self) -> Option<QuorumMargin> {
-        let local = self.local.with_leader()?;
+        let local = self.local_etcd.status_if_serving()?;
 
         let mut other_voter_count: usize = 0;
         let mut unreachable_voters = Vec::new();
         let mut count_voter = |name: String, peer_urls: &[String]| {
             other_voter_count += 1;
-            if !self.may_have_fellow_member_at(peer_urls, local) {
+            if !self.may_member_of_same_cluster_run_at(peer_urls, local) {
                 unreachable_voters.push(name);
             }
         };
@@ -197,7 +223,7 @@ impl Observation {
                 count_voter(voter.name.clone(), &voter.peer_urls);
             }
         } else {
-            for voter in self.data.others.as_ref()? {
+            for voter in self.other_voters_in_data_dir()? {
                 count_voter(name_of(voter), &voter.peer_urls);
             }
         }
@@ -206,24 +232,31 @@ impl Observation {
         Some(QuorumMargin { unreachable_voters, tolerated_failures })
     }
 
-    fn may_have_fellow_member_at(&self, peer_urls: &[String], local: &MemberStatus) -> bool {
+    fn may_member_of_same_cluster_run_at(
+        &self,
+        peer_urls: &[String],
+        local: &MemberStatus,
+    ) -> bool {
         let mut peers_at_urls =
-            self.peers.iter().filter(|peer| overlap(&peer.peer_urls, peer_urls));
+            self.peers.iter().filter(|peer| have_common_url(&peer.peer_urls, peer_urls));
         peers_at_urls.any(|peer| {
             peer.query_error().is_some()
-                || peer.reply.with_leader().is_some_and(|status| status.is_in_cluster_with(local))
+                || peer
+                    .reply
+                    .status_if_serving()
+                    .is_some_and(|status| status.is_in_cluster_with(local))
         })
     }
 
     pub fn failed_queries(&self) -> Vec<FailedQuery<'_>> {
         let mut failures = Vec::new();
-        if let Some(tls_error) = self.local.refused_certificates() {
+        if let Some(tls_error) = self.local_etcd.refused_certificates() {
             failures.push(FailedQuery { target: &self.settings.name, error: tls_error.to_owned() });
         }
 
         for peer in &self.peers {
             if let Some(error) = peer.query_error() {
-                failures.push(FailedQuery { target: &peer.url, error });
+                failures.push(FailedQuery { target: &peer.client_url, error });
             }
         }
         failures
@@ -242,8 +275,8 @@ impl Observation {
             Some(revision) => format!("revision {revision}"),
             None => "an unknown revision".to_owned(),
         };
-        let served_key_count = self.local.status().and_then(|local| local.keys);
-        let key_count = served_key_count.or_else(|| self.files.known()?.keys);
+        let served_key_count = self.local_etcd.status().and_then(|local| local.keys);
+        let key_count = served_key_count.or_else(|| self.file_diagnosis.known()?.keys);
 
         format!("{cluster}, {revision}, {}", describe_key_count(key_count))
     }
@@ -260,7 +293,7 @@ impl MemberStatus {
     }
 }
 
-impl Listed {
+impl ListedMember {
     pub(super) fn describe(&self) -> String {
         let urls = self.peer_urls.join(",");
         if self.name == urls {

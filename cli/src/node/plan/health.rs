@@ -141,7 +141,7 @@ impl HealthCheck {
     fn run(&self, adviser: &NodeAdviser<'_>) -> CheckOutcome {
         match self.function {
             CheckFn::Always(check) => check(adviser),
-            CheckFn::IfServing(check) => match adviser.node.local.with_leader() {
+            CheckFn::IfServing(check) => match adviser.node.local_etcd.status_if_serving() {
                 Some(local) => check(adviser, local),
                 None => CheckOutcome::not_checked("etcd is not serving"),
             },
@@ -165,7 +165,7 @@ impl HealthCheck {
 
 fn describe_healthy_node(node: &Observation) -> String {
     let is_empty =
-        node.local.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
+        node.local_etcd.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
     let local_state = if is_empty && node.is_only_voter() {
         "the cluster's only member is empty. If it previously contained keys, its data has been lost"
     } else {

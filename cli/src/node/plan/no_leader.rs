@@ -12,7 +12,7 @@ use super::{
     rejoin::require_no_failed_query,
     types::NextStep,
 };
-use crate::node::observation::{FaultKind, Peer, Source, host_of};
+use crate::node::observation::{FaultKind, Peer, PeerDiscovery, RejectedSetting, host_of};
 
 /// Where the Debian package has the playbook.
 pub const PLAYBOOK_PATH: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml";
@@ -21,11 +21,11 @@ const ASK_FOR_OTHER_COPY: &str = "is there a copy of this data dir elsewhere, or
 
 impl NodeAdviser<'_> {
     pub fn check_leader(&self) -> CheckOutcome {
-        let local = &self.node.local;
-        if local.is_learner() && self.has_joinable_peer() {
+        let local = &self.node.local_etcd;
+        if local.is_learner() && self.has_peer_of_established_cluster() {
             let cause = "this member is a learner that has not been promoted";
             CheckOutcome::Failed(self.advise_rejoin(NodeState::Learner, cause))
-        } else if local.is_learner() || local.with_leader().is_none() {
+        } else if local.is_learner() || local.status_if_serving().is_none() {
             CheckOutcome::Failed(self.advise_on_missing_leader())
         } else {
             CheckOutcome::Passed
@@ -34,8 +34,8 @@ impl NodeAdviser<'_> {
 
     fn advise_on_missing_leader(&self) -> NodeAdvice {
         if !self.node.data.is_running
-            && let Some(etcd_log) = self.node.log.known()
-            && let Some((config_file, setting)) = &etcd_log.refused
+            && let Some(etcd_log) = self.node.etcd_log.known()
+            && let Some(RejectedSetting { config_file, setting }) = &etcd_log.rejected_setting
         {
             let file = config_file.display();
             let cause = format!("etcd rejects {setting} in {file}");
@@ -81,7 +81,7 @@ impl NodeAdviser<'_> {
     }
 
     fn has_lost_acknowledged_entries(&self) -> bool {
-        self.node.log.known().is_some_and(|etcd_log| etcd_log.lacks_entries)
+        self.node.etcd_log.known().is_some_and(|etcd_log| etcd_log.lacks_entries)
     }
 
     fn has_other_members(&self) -> bool {
@@ -90,12 +90,12 @@ impl NodeAdviser<'_> {
     }
 
     fn advise_on_damage(&self, cause: &str) -> NodeAdvice {
-        let files = self.node.files.known();
+        let files = self.node.file_diagnosis.known();
 
         // Intact data needs no swap.
         let is_content_intact =
-            self.node.data.has_log && files.is_some_and(|files| files.are_sound);
-        if is_content_intact && let Some(wrong_owner) = self.node.fault(FaultKind::Owner) {
+            self.node.data.has_log && files.is_some_and(|files| files.is_content_intact);
+        if is_content_intact && let Some(wrong_owner) = self.node.fault(FaultKind::WrongDataOwner) {
             return NodeAdvice::for_fault(NodeState::Damaged, wrong_owner);
         }
 
@@ -104,7 +104,7 @@ impl NodeAdviser<'_> {
         }
 
         let mut inputs = self.old_dir_paths_to_recover_from();
-        let needs_backup = files.is_none_or(|files| !files.are_enough);
+        let needs_backup = files.is_none_or(|files| !files.is_recoverable_without_backup);
         if needs_backup {
             inputs.insert(0, BACKUP_PLACEHOLDER.into());
         }
@@ -112,7 +112,7 @@ impl NodeAdviser<'_> {
     }
 
     fn advise_repair_from_peers(&self, state: NodeState, cause: &str) -> Option<NodeAdvice> {
-        if self.has_joinable_peer() {
+        if self.has_peer_of_established_cluster() {
             Some(self.advise_rejoin(state, cause))
         } else if self.has_other_members() {
             Some(self.advise_on_lost_quorum(state, cause))
@@ -123,12 +123,14 @@ impl NodeAdviser<'_> {
 
     fn advise_on_intact_member_without_leader(&self) -> NodeAdvice {
         let node = self.node;
-        let others_lack_quorum = self.has_other_members() && !self.has_joinable_peer();
-        if others_lack_quorum && node.has_serving_peer() {
+        let others_lack_quorum =
+            self.has_other_members() && !self.has_peer_of_established_cluster();
+        let peer_serves_alone_without_data = others_lack_quorum && node.has_serving_peer();
+        if peer_serves_alone_without_data {
             let cause = "one member has bootstrapped an empty cluster";
             return self.advise_on_lost_quorum(NodeState::Down, cause);
         }
-        if node.is_kept_stopped() {
+        if node.is_kept_stopped {
             let cause = "this node remains stopped after `node stop`";
             return self.advise_start(NodeState::Stopped, cause);
         }
@@ -159,22 +161,27 @@ impl NodeAdviser<'_> {
     fn advise_on_lost_quorum(&self, local_state: NodeState, cause: &str) -> NodeAdvice {
         if let Err(refusal) = require_no_failed_query(&self.node.peers) {
             let cause = format!("another member could not be queried, and {cause}");
-            return self.advise_on_refusal(local_state, &cause, &self.request.line, refusal);
+            return self.advise_on_refusal(
+                local_state,
+                &cause,
+                &self.request.command_line,
+                refusal,
+            );
         }
 
         // From here, a quorum behind a broken network looks like one that is down.
-        let peer_problem = if self.node.peers.iter().any(Peer::runs) {
+        let peer_problem = if self.node.peers.iter().any(Peer::is_running) {
             "no other member reports a leader"
         } else {
             "the other members are down or unreachable from this node"
         };
         let step = NextStep::Playbook(self.build_playbook_command());
-        NodeAdvice::new(NodeState::NoMajority, format!("{peer_problem}, and {cause}"), step)
+        NodeAdvice::new(NodeState::NoQuorum, format!("{peer_problem}, and {cause}"), step)
     }
 
     fn build_playbook_command(&self) -> String {
         let local_url = self.node.settings.peer_urls.first();
-        let other_urls = self.node.peers.iter().map(|peer| &peer.url);
+        let other_urls = self.node.peers.iter().map(|peer| &peer.client_url);
 
         let mut inventory_entries = BTreeSet::new();
         for url in other_urls.chain(local_url) {
@@ -189,7 +196,7 @@ impl NodeAdviser<'_> {
     /// For a node that knows no member which still serves its data.
     pub fn advise_on_lost_data(&self, cause: &str) -> NodeAdvice {
         // A restore beside this node's running cluster would give two.
-        if let Some(url) = self.node.unidentified.first() {
+        if let Some(url) = self.node.unidentified_peer_urls.first() {
             let cause = format!(
                 "{cause}. Continue only if {url} belongs to this node's cluster. Otherwise, restore your newest backup"
             );
@@ -197,11 +204,11 @@ impl NodeAdviser<'_> {
             return NodeAdvice::new(NodeState::NoData, cause, NextStep::Run(doctor));
         }
 
-        if self.has_joinable_peer() {
+        if self.has_peer_of_established_cluster() {
             let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
-            return NodeAdvice::manual(NodeState::TwoClusters, cause, task);
+            return NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);
         }
-        if self.node.peers.iter().any(|peer| peer.source == Source::Voter) {
+        if self.node.peers.iter().any(|peer| peer.discovered_via == PeerDiscovery::LocalVoterList) {
             return self.advise_on_lost_quorum(NodeState::NoData, cause);
         }
 

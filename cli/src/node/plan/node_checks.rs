@@ -11,17 +11,17 @@ use super::{
 };
 use crate::node::{
     Journal,
-    observation::{FaultKind, Probed, Trouble, TroubleKind},
+    observation::{ControlPlaneTrouble, ControlPlaneTroubleKind, FaultKind, Probed},
 };
 
 impl NodeAdviser<'_> {
     /// Finds what would fail every other command too.
     pub fn check_machine(&self) -> CheckOutcome {
         let state_by_fault = [
-            (FaultKind::Busy, NodeState::Busy),
+            (FaultKind::OtherCommandRunning, NodeState::Busy),
             (FaultKind::NotMounted, NodeState::NotMounted),
             (FaultKind::DiskFull, NodeState::DiskFull),
-            (FaultKind::Runtime, NodeState::Runtime),
+            (FaultKind::ContainerRuntime, NodeState::ContainerRuntimeBroken),
             (FaultKind::Certificate, NodeState::Certificate),
         ];
         for (fault_kind, state) in state_by_fault {
@@ -30,7 +30,7 @@ impl NodeAdviser<'_> {
             }
         }
 
-        match self.node.local.refused_certificates() {
+        match self.node.local_etcd.refused_certificates() {
             Some(tls_error) => CheckOutcome::Failed(self.advise_on_tls_error(tls_error)),
             None => CheckOutcome::Passed,
         }
@@ -51,7 +51,7 @@ impl NodeAdviser<'_> {
         let JournalStatus::Unfinished(journal) = JournalStatus::of(self.node) else {
             return CheckOutcome::Passed;
         };
-        if !journal.is_half_moved() && self.is_pointless_to_resume(journal) {
+        if !journal.is_data_half_swapped() && self.is_pointless_to_resume(journal) {
             return CheckOutcome::Passed;
         }
 
@@ -61,12 +61,16 @@ impl NodeAdviser<'_> {
     }
 
     fn is_pointless_to_resume(&self, journal: &Journal) -> bool {
-        let has_no_cluster_to_join = journal.goal == Goal::Rejoin && !self.has_joinable_peer();
+        let has_no_cluster_to_join =
+            journal.goal == Goal::Rejoin && !self.has_peer_of_established_cluster();
         // The others may have been recovered without this node.
         let peers_run_other_cluster = journal.goal == Goal::NewCluster
-            && self.joinable_peers().any(|peer| Some(peer.status.cluster) != journal.cluster_id);
+            && self
+                .peers_of_established_clusters()
+                .any(|peer| Some(peer.status.cluster) != journal.new_cluster_id);
         let must_be_planned_again = journal.phase == Phase::Planned
-            && (self.node.leftovers.has_other_input || journal.goal == Goal::GivenData);
+            && (self.node.unfinished_swap.has_input_file_changed
+                || journal.installs_user_supplied_dir());
 
         has_reached_goal(self.node, journal)
             || has_no_cluster_to_join
@@ -75,8 +79,10 @@ impl NodeAdviser<'_> {
     }
 
     pub fn check_node_is_in_running_cluster(&self) -> CheckOutcome {
-        let Some(first_peer) = self.joinable_peers().next() else { return CheckOutcome::Passed };
-        if self.joinable_peers().any(|peer| self.shares_cluster_with(peer)) {
+        let Some(first_peer) = self.peers_of_established_clusters().next() else {
+            return CheckOutcome::Passed;
+        };
+        if self.peers_of_established_clusters().any(|peer| self.shares_cluster_with(peer)) {
             return CheckOutcome::Passed;
         }
 
@@ -98,19 +104,25 @@ impl NodeAdviser<'_> {
     }
 
     fn shares_cluster_with(&self, other: ServingPeer<'_>) -> bool {
-        let ids_match = match self.node.local.status() {
+        let ids_match = match self.node.local_etcd.status() {
             Some(local) => local.is_in_cluster_with(other.status),
-            None => self.node.is_member_of(other.status) && !self.node.is_only_voter(),
+            None => {
+                let would_start_own_cluster = self.node.is_only_voter();
+                self.node.is_member_of(other.status) && !would_start_own_cluster
+            }
         };
 
         // Members that have lost their data bootstrap a cluster with the old ids.
-        let lacks_local_writes =
-            other.peer.comparison.known().is_some_and(|comparison| comparison.lacking > 0);
+        let lacks_local_writes = other
+            .peer
+            .local_data_comparison
+            .known()
+            .is_some_and(|comparison| comparison.local_only_key_count > 0);
         ids_match && !lacks_local_writes
     }
 
     pub fn check_no_pending_stop_or_start(&self) -> CheckOutcome {
-        if !self.node.is_kept_stopped() && !self.node.has_waiting_clients {
+        if !self.node.is_kept_stopped && !self.node.has_components_awaiting_start {
             return CheckOutcome::Passed;
         }
 
@@ -129,7 +141,7 @@ impl NodeAdviser<'_> {
             CheckOutcome::not_checked(node.control_plane.unchecked.join("; "))
         } else if !node.settings.layout.has_kubelet {
             CheckOutcome::NotApplicable
-        } else if node.is_kept_stopped() {
+        } else if node.is_kept_stopped {
             CheckOutcome::not_checked("this node is stopped")
         } else {
             CheckOutcome::Passed
@@ -137,8 +149,8 @@ impl NodeAdviser<'_> {
     }
 
     fn advise_on_stopped_kubelet(&self) -> NodeAdvice {
-        if let Some(fault) = self.node.fault(FaultKind::Unstartable) {
-            return NodeAdvice::for_fault(NodeState::ApiServer, fault);
+        if let Some(fault) = self.node.fault(FaultKind::UnitCannotStart) {
+            return NodeAdvice::for_fault(NodeState::ControlPlaneUnhealthy, fault);
         }
 
         let cause = "etcd is serving requests, but the kubelet is not running";
@@ -146,25 +158,30 @@ impl NodeAdviser<'_> {
         NodeAdvice::new(NodeState::Down, cause, step)
     }
 
-    fn advise_on_control_plane_trouble(&self, trouble: &Trouble) -> NodeAdvice {
-        let state = NodeState::ApiServer;
+    fn advise_on_control_plane_trouble(&self, trouble: &ControlPlaneTrouble) -> NodeAdvice {
+        let state = NodeState::ControlPlaneUnhealthy;
         let cause = format!("etcd serves, but {}", trouble.cause);
 
         match trouble.kind {
-            TroubleKind::Manifest => {
+            ControlPlaneTroubleKind::BadManifest => {
                 let step = NextStep::shell_or_manual(trouble.remedy.as_deref(), &trouble.cause);
                 NodeAdvice::new(state, cause, step)
             }
             // A bump makes every client list again, also on the other nodes.
-            TroubleKind::Ahead if self.node.is_only_voter() => {
-                self.advise_recover(state, &cause, Vec::new())
+            ControlPlaneTroubleKind::ApiServerAheadOfEtcd if self.node.is_only_voter() => {
+                self.advise_rebuilding_own_data(state, &cause)
             }
-            TroubleKind::Ahead => {
+            ControlPlaneTroubleKind::ApiServerAheadOfEtcd => {
                 let cause = format!("{cause}. Restart the kubelets on the worker nodes too");
-                self.advise_start(state, &cause)
+                self.advise_restarting_control_plane(&cause)
             }
-            TroubleKind::Down => self.advise_start(state, &cause),
+            ControlPlaneTroubleKind::ComponentDown => self.advise_restarting_control_plane(&cause),
         }
+    }
+
+    /// While etcd serves, `node start` restarts the kubelet, and etcd's clients if necessary.
+    fn advise_restarting_control_plane(&self, cause: &str) -> NodeAdvice {
+        self.advise_start(NodeState::ControlPlaneUnhealthy, cause)
     }
 
     pub fn check_kubelet_noticed_restore(&self) -> CheckOutcome {
@@ -177,7 +194,7 @@ impl NodeAdviser<'_> {
             let cause = format!(
                 "etcd was restored at {time} without a revision bump, so the running kubelet does not detect new Pods. Restart the kubelet on every other node too"
             );
-            return CheckOutcome::Failed(self.advise_start(NodeState::ApiServer, &cause));
+            return CheckOutcome::Failed(self.advise_restarting_control_plane(&cause));
         }
 
         match &node.restore_after_kubelet {

@@ -20,7 +20,7 @@ pub(super) fn protect_deleted_db(
     request: &NodeRequest,
     plan: &mut NodePlan,
 ) -> Result<(), PlanRefusal> {
-    if !uses_deleted_db(node) || !plan.actions.contains(&action_that_stops_etcd(node)) {
+    if !seems_to_serve_deleted_db(node) || !plan.actions.contains(&action_that_stops_etcd(node)) {
         return Ok(());
     }
 
@@ -38,12 +38,13 @@ pub(super) fn protect_deleted_db(
     }
 
     // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-    let snapshot_revision = node.client.rescued_revision;
-    let needs_no_snapshot = snapshot_revision.is_some() || must_read_deleted_file(node);
-    let swaps_data = plan.journal.is_some();
-    let may_stop =
-        is_loss_checked_later || !can_request_snapshot(node) || (swaps_data && needs_no_snapshot);
-    if may_stop && node.has_deleted_db {
+    let snapshot_revision = node.client.saved_snapshot_revision;
+    let needs_no_snapshot =
+        snapshot_revision.is_some() || is_etcd_unable_to_snapshot_deleted_db(node);
+    let should_save_snapshot_first =
+        can_request_snapshot(node) && !(plan.data_swap.is_some() && needs_no_snapshot);
+    let may_stop = is_loss_checked_later || !should_save_snapshot_first;
+    if may_stop && node.has_deleted_db_open {
         add_copy_of_deleted_db(node, plan);
         return Ok(());
     }
@@ -56,7 +57,7 @@ pub(super) fn protect_deleted_db(
 }
 
 fn can_request_snapshot(node: &Observation) -> bool {
-    node.is_only_voter() && node.local.status().is_some()
+    node.is_only_voter() && node.local_etcd.status().is_some()
 }
 
 fn add_copy_of_deleted_db(node: &Observation, plan: &mut NodePlan) {
@@ -72,8 +73,9 @@ fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusa
         "{STOP_DESTROYS_DB}, and no other member {has_a_copy}. Save the data first, or add --accept-loss to discard it"
     );
 
-    let has_snapshot = node.client.rescued_revision.is_some();
-    let next_step = if has_snapshot && can_request_snapshot(node) {
+    let can_doctor_continue_from_snapshot =
+        node.client.saved_snapshot_revision.is_some() && can_request_snapshot(node);
+    let next_step = if can_doctor_continue_from_snapshot {
         NextStep::Run(request.with_command("doctor"))
     } else {
         step_to_save_live_data(node, request)
@@ -85,23 +87,24 @@ fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusa
 ///
 /// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
 /// nothing, or the pages of the file that has replaced it.
-pub(super) fn must_read_deleted_file(node: &Observation) -> bool {
+pub(super) fn is_etcd_unable_to_snapshot_deleted_db(node: &Observation) -> bool {
     const FIRST_TESTED_VERSION: [u32; 3] = [3, 6, 16];
 
-    let details = node.local.status().and_then(|local| local.details.as_ref());
+    let details = node.local_etcd.status().and_then(|local| local.details.as_ref());
     let version = details.map_or("", |details| &details.version);
     let version_numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
     let can_snapshot_deleted_db = version_numbers.ge(FIRST_TESTED_VERSION);
 
-    node.has_deleted_db && !can_snapshot_deleted_db
+    node.has_deleted_db_open && !can_snapshot_deleted_db
 }
 
 pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) -> NextStep {
-    if must_read_deleted_file(node) {
-        return NextStep::Run(request.with_command("recover").with_flag("--apply"));
+    if is_etcd_unable_to_snapshot_deleted_db(node) {
+        let recover_from_open_file = request.with_command("recover").with_flag("--apply");
+        return NextStep::Run(recover_from_open_file);
     }
 
-    let mut command = format!("{} etcdsnap save {RESCUED_SNAPSHOT}", node.client.variables);
+    let mut command = format!("{} etcdsnap save {RESCUED_SNAPSHOT}", node.client.etcdctl_env_vars);
     if let Some(user) = &request.user {
         command += &format!(" --user {}", shell::quote(user));
     }
@@ -109,11 +112,11 @@ pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) 
 }
 
 /// If etcd's process cannot be examined, a db that is nowhere to be found shows the same.
-fn uses_deleted_db(node: &Observation) -> bool {
+fn seems_to_serve_deleted_db(node: &Observation) -> bool {
     let is_db_missing = !node.data.has_db
         && node.old_dir_in_use().is_none()
-        && !matches!(node.files, Probed::Unknown(_));
-    node.has_deleted_db || (is_db_missing && node.local.status().is_some())
+        && !matches!(node.file_diagnosis, Probed::Unknown(_));
+    node.has_deleted_db_open || (is_db_missing && node.local_etcd.status().is_some())
 }
 
 fn action_that_stops_etcd(node: &Observation) -> Action {
@@ -122,7 +125,7 @@ fn action_that_stops_etcd(node: &Observation) -> Action {
 
 /// The disk of a member that does not answer may be lost, so it does not count.
 fn has_copy_on_other_member(node: &Observation) -> bool {
-    let Some(local) = node.local.status() else { return false };
+    let Some(local) = node.local_etcd.status() else { return false };
     if node.is_only_voter() {
         return false;
     }

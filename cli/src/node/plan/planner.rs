@@ -1,6 +1,6 @@
 //! Chooses the plan for a request, and applies the guards that all plans share.
 
-use etcdsnap_engine::jobs::node::{Action, Goal, Phase};
+use etcdsnap_engine::jobs::node::{Action, Goal};
 
 use super::{
     apply,
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::node::{
     Journal, NodeRequest, Observation, Verb,
-    observation::{FaultKind, TroubleKind},
+    observation::{ControlPlaneTroubleKind, FaultKind},
 };
 
 /// For a new `--apply`, `staged::assess_losses` completes the plan.
@@ -29,9 +29,9 @@ pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePla
     };
 
     plan.abandoned_journal = match journal_status {
-        JournalStatus::Abandoned { journal, reason } => Some(journal.ended(reason)),
-        JournalStatus::Unfinished(journal) if !plan.is_resumed && !plan.is_plain_stop => {
-            Some(journal.ended("it was superseded by another command"))
+        JournalStatus::Abandoned { journal, reason } => Some(journal.abandoned(reason)),
+        JournalStatus::Unfinished(journal) if !plan.is_resumed && !plan.only_stops_node => {
+            Some(journal.abandoned("it was superseded by another command"))
         }
         JournalStatus::Unfinished(_) | JournalStatus::NothingPending => None,
     };
@@ -48,25 +48,25 @@ pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePla
 fn should_check_control_plane(node: &Observation, plan: &NodePlan) -> bool {
     let has_api_server = node.settings.layout.has_api_server;
     let has_control_plane = node.settings.serves_kubernetes || has_api_server;
-    if plan.is_plain_stop || !has_control_plane {
+    if plan.only_stops_node || !has_control_plane {
         return false;
     }
 
     // Whoever only starts a node may have put manifests away on purpose.
-    let is_restore = plan.journal.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
+    let is_restore = plan.data_swap.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
     let has_all_manifests =
-        has_api_server && !node.has_control_plane_trouble(TroubleKind::Manifest);
+        has_api_server && !node.has_control_plane_trouble(ControlPlaneTroubleKind::BadManifest);
     is_restore || has_all_manifests
 }
 
 fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRefusal> {
-    let is_data_swapped = journal.phase >= Phase::Exchanged;
+    let is_data_swapped = journal.is_new_data_installed();
     let serves_new_data = is_data_swapped && node.is_serving();
     if !serves_new_data {
-        match journal.goal {
-            Goal::NewCluster => apply::require_no_old_member_running(node, journal.phase)?,
-            Goal::GivenData => start::require_no_other_cluster(node, journal.cluster_id)?,
-            _ => {}
+        if journal.goal == Goal::NewCluster {
+            apply::require_no_member_of_replaced_cluster_running(node, is_data_swapped)?;
+        } else if journal.installs_user_supplied_dir() {
+            start::require_no_other_cluster(node, journal.new_cluster_id)?;
         }
     }
 
@@ -84,8 +84,8 @@ fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRe
     plan.add_note("resuming: ", format!("the command started at {} {progress}", journal.began));
 
     if !is_data_swapped
-        && let Some(local) = node.local.status()
-        && Some(local.cluster) != journal.cluster_id
+        && let Some(local) = node.local_etcd.status()
+        && Some(local.cluster) != journal.new_cluster_id
     {
         let warning = format!(
             "etcd is now serving revision {}, and this command will move etcd's current data to another directory",
@@ -109,30 +109,38 @@ fn require_no_blocking_fault(node: &Observation, plan: &NodePlan) -> Result<(), 
 }
 
 fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> bool {
-    if plan.is_plain_stop {
-        return fault == FaultKind::Runtime;
+    if plan.only_stops_node {
+        return fault == FaultKind::ContainerRuntime;
     }
 
     let has_action = |action| plan.actions.contains(&action);
-    let goal = plan.journal.as_ref().map(|journal| journal.goal);
+    let goal = plan.data_swap.as_ref().map(|journal| journal.goal);
     let begins_data_swap = goal.is_some() && !plan.is_resumed;
 
     match fault {
-        FaultKind::Runtime | FaultKind::NotMounted => true,
-        FaultKind::Busy | FaultKind::DiskFull => false,
-        FaultKind::Owner => plan.journal.is_none() && node.local.is_closed(),
-        // `--apply` measures its new data itself.
-        FaultKind::NoRoom => begins_data_swap && goal != Some(Goal::NewCluster),
-        FaultKind::Certificate => begins_data_swap && goal != Some(Goal::GivenData),
-        FaultKind::Unmovable => begins_data_swap || has_action(Action::Confirm),
-        FaultKind::Unstartable => plan
+        FaultKind::ContainerRuntime | FaultKind::NotMounted => true,
+        FaultKind::OtherCommandRunning | FaultKind::DiskFull => false,
+        FaultKind::WrongDataOwner => plan.data_swap.is_none() && node.local_etcd.is_port_closed(),
+        FaultKind::NoRoomForNewData => {
+            let checks_free_space_itself = goal == Some(Goal::NewCluster);
+            begins_data_swap && !checks_free_space_itself
+        }
+        FaultKind::Certificate => {
+            begins_data_swap
+                && !plan.data_swap.as_ref().is_some_and(Journal::installs_user_supplied_dir)
+        }
+        FaultKind::DataDirUnmovable => {
+            let has_yet_to_move_data = has_action(Action::Confirm);
+            begins_data_swap || has_yet_to_move_data
+        }
+        FaultKind::UnitCannotStart => plan
             .actions
             .iter()
             .any(|action| matches!(action, Action::Start(_) | Action::RestartClients)),
-        FaultKind::Manifest => {
+        FaultKind::BrokenClientManifest => {
             let stops_clients =
                 has_action(Action::StopContainers) || has_action(Action::RestartClients);
-            stops_clients && (begins_data_swap || !node.is_kept_stopped())
+            stops_clients && (begins_data_swap || !node.is_kept_stopped)
         }
     }
 }

@@ -16,14 +16,14 @@ use super::{
 };
 use crate::node::{
     Journal, NodeRequest, Observation,
-    observation::{Listed, MemberStatus, Peer, Source, host_of},
+    observation::{ListedMember, MemberStatus, Peer, PeerDiscovery, host_of},
 };
 
 /// The members of the cluster, by their part in the rejoin.
 struct MemberGroups<'m> {
-    to_remove: Vec<&'m Listed>,
-    serving_voters: Vec<&'m Listed>,
-    unreachable_or_learners: Vec<&'m Listed>,
+    to_remove: Vec<&'m ListedMember>,
+    serving_voters: Vec<&'m ListedMember>,
+    unreachable_or_learners: Vec<&'m ListedMember>,
     /// Before the removals.
     voter_count: usize,
 }
@@ -32,14 +32,14 @@ pub(super) fn plan_rejoin(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
-    if let Some(tls_error) = node.local.refused_certificates() {
+    if let Some(tls_error) = node.local_etcd.refused_certificates() {
         return Err(PlanRefusal::for_rejected_certificates(tls_error));
     }
 
     let contact = choose_peer_to_join(node, request)?;
     let cluster = contact.status;
     let members = require_member_list(node, cluster, request)?;
-    let now_serving = match node.local.with_leader() {
+    let now_serving = match node.local_etcd.status_if_serving() {
         None => Serving::Nothing,
         Some(local) if local.is_in_cluster_with(cluster) => Serving::SameCluster,
         Some(_) => Serving::OtherCluster,
@@ -58,19 +58,21 @@ pub(super) fn plan_rejoin(
 
     let groups = group_members(node, request, cluster, members)?;
     // The command will name this caller, and then query the members that it lists.
-    if contact.peer.source == Source::Caller {
+    let will_replan_with_explicit_endpoint =
+        contact.peer.discovered_via == PeerDiscovery::IncomingConnection;
+    if will_replan_with_explicit_endpoint {
         return Ok(plan);
     }
 
     require_quorum_without_node(node, &groups)?;
     require_compatible_version(node, cluster)?;
     require_reachable_peer_url(node, contact.peer, &groups.serving_voters)?;
-    if let Some(obstacle) = describe_join_obstacle(request, &groups.unreachable_or_learners) {
-        if !may_begin_despite_obstacle(node, &groups, now_serving) {
+    if let Some(obstacle) = describe_add_learner_blocker(request, &groups.unreachable_or_learners) {
+        if !may_begin_rejoin_while_add_learner_is_blocked(node, &groups, now_serving) {
             return Err(PlanRefusal::new(RefusalKind::CannotJoin, obstacle));
         }
         plan.add_warning(&obstacle);
-        plan.join_obstacle = Some(obstacle);
+        plan.add_learner_blocker = Some(obstacle);
     }
 
     for member in groups.to_remove {
@@ -89,9 +91,9 @@ fn new_rejoin_journal(
     cluster: &MemberStatus,
 ) -> Journal {
     let mut journal = Journal::new(node, Goal::Rejoin, request);
-    journal.cluster_id = Some(cluster.cluster);
-    journal.revision = cluster.revision;
-    journal.others = node
+    journal.new_cluster_id = Some(cluster.cluster);
+    journal.new_revision = cluster.revision;
+    journal.other_member_urls = node
         .serving_peer_statuses()
         .filter(|peer| peer.is_in_cluster_with(cluster))
         .map(|peer| peer.url.clone())
@@ -104,11 +106,18 @@ fn choose_peer_to_join<'o>(
     node: &'o Observation,
     request: &NodeRequest,
 ) -> Result<ServingPeer<'o>, PlanRefusal> {
-    let mut candidates =
-        Vec::from_iter(node.peers.iter().filter(|peer| request.endpoints.contains(&peer.url)));
+    let mut candidates = Vec::from_iter(
+        node.peers.iter().filter(|peer| request.endpoints.contains(&peer.client_url)),
+    );
     if candidates.is_empty() {
-        let is_known_to_node =
-            |peer: &&Peer| matches!(peer.source, Source::Voter | Source::Journal | Source::Flag);
+        let is_known_to_node = |peer: &&Peer| {
+            matches!(
+                peer.discovered_via,
+                PeerDiscovery::LocalVoterList
+                    | PeerDiscovery::SwapJournal
+                    | PeerDiscovery::EndpointsFlag
+            )
+        };
         candidates.extend(node.peers.iter().filter(is_known_to_node));
     }
     if candidates.is_empty() {
@@ -116,12 +125,12 @@ fn choose_peer_to_join<'o>(
         return Err(PlanRefusal::new(RefusalKind::NoQuorum, message));
     }
 
-    let mut serving_candidates = node
-        .serving_peers()
-        .filter(|serving| candidates.iter().any(|candidate| candidate.url == serving.peer.url));
+    let mut serving_candidates = node.serving_peers().filter(|serving| {
+        candidates.iter().any(|candidate| candidate.client_url == serving.peer.client_url)
+    });
     let Some(chosen) = serving_candidates.next() else {
         require_no_failed_query(candidates.iter().copied())?;
-        let urls = join_with_commas(candidates.iter().map(|peer| &peer.url));
+        let urls = join_with_commas(candidates.iter().map(|peer| &peer.client_url));
         let message = format!("the other members have no quorum: no member at {urls} has a leader");
         let refusal = PlanRefusal::new(RefusalKind::NoQuorum, message);
         return Err(refusal.suggest(request.with_command("doctor")));
@@ -160,8 +169,8 @@ fn require_member_list<'c>(
     node: &Observation,
     cluster: &'c MemberStatus,
     request: &NodeRequest,
-) -> Result<&'c [Listed], PlanRefusal> {
-    let permission_error = cluster.denial.as_deref();
+) -> Result<&'c [ListedMember], PlanRefusal> {
+    let permission_error = cluster.permission_error.as_deref();
     if permission_error.is_none()
         && let Some(members) = &cluster.members
     {
@@ -174,14 +183,14 @@ fn require_member_list<'c>(
     if node.client.has_user {
         return Err(refusal);
     }
-    Err(refusal.suggest(request.line.clone().with("--user", "root")))
+    Err(refusal.suggest(request.command_line.clone().with("--user", "root")))
 }
 
 fn group_members<'m>(
     node: &Observation,
     request: &NodeRequest,
     cluster: &MemberStatus,
-    members: &'m [Listed],
+    members: &'m [ListedMember],
 ) -> Result<MemberGroups<'m>, PlanRefusal> {
     let to_remove = choose_members_to_remove(node, request, cluster, members)?;
     let (serving_voters, unreachable_or_learners) = members
@@ -198,22 +207,22 @@ fn choose_members_to_remove<'m>(
     node: &Observation,
     request: &NodeRequest,
     cluster: &MemberStatus,
-    members: &'m [Listed],
-) -> Result<Vec<&'m Listed>, PlanRefusal> {
+    members: &'m [ListedMember],
+) -> Result<Vec<&'m ListedMember>, PlanRefusal> {
     let mut to_remove = Vec::from_iter(members.iter().filter(|member| {
         node.has_address_of(member) || is_node_at_former_address(node, cluster, member)
     }));
 
     for name in &request.replaced {
         let has_name_or_id =
-            |member: &&Listed| member.name == *name || name.parse() == Ok(member.id);
+            |member: &&ListedMember| member.name == *name || name.parse() == Ok(member.id);
         let remaining_members =
             members.iter().filter(|member| !contains_member(&to_remove, member));
         let matching_members = Vec::from_iter(remaining_members.filter(has_name_or_id));
 
         let flag = format!("--replace={name}");
         let was_replaced_by_last_run =
-            node.journal.as_ref().is_some_and(|journal| journal.flags.contains(&flag));
+            node.last_swap.as_ref().is_some_and(|journal| journal.flags.contains(&flag));
 
         let problem = match matching_members[..] {
             [] if was_replaced_by_last_run || to_remove.iter().any(has_name_or_id) => continue,
@@ -236,17 +245,21 @@ fn choose_members_to_remove<'m>(
     Ok(to_remove)
 }
 
-fn contains_member(members: &[&Listed], wanted: &Listed) -> bool {
+fn contains_member(members: &[&ListedMember], wanted: &ListedMember) -> bool {
     members.iter().any(|member| member.id == wanted.id)
 }
 
-fn is_member_down(node: &Observation, cluster: &MemberStatus, member: &Listed) -> bool {
+fn is_member_down(node: &Observation, cluster: &MemberStatus, member: &ListedMember) -> bool {
     !node.sees_member_serving(member, cluster)
-        && node.peer_at_address_of(member).is_some_and(|peer| !peer.runs())
+        && node.peer_at_address_of(member).is_some_and(|peer| !peer.is_running())
 }
 
 /// The ids are not enough, because a copy of another node's data has that node's id.
-fn is_node_at_former_address(node: &Observation, cluster: &MemberStatus, member: &Listed) -> bool {
+fn is_node_at_former_address(
+    node: &Observation,
+    cluster: &MemberStatus,
+    member: &ListedMember,
+) -> bool {
     node.data.cluster == Some(cluster.cluster)
         && node.data.member == Some(member.id)
         && member.name == node.settings.name
@@ -270,7 +283,10 @@ fn require_quorum_without_node(
     Err(PlanRefusal::new(RefusalKind::NoQuorum, message))
 }
 
-fn describe_join_obstacle(request: &NodeRequest, blocking_members: &[&Listed]) -> Option<String> {
+fn describe_add_learner_blocker(
+    request: &NodeRequest,
+    blocking_members: &[&ListedMember],
+) -> Option<String> {
     let name_to_replace = match blocking_members {
         [] => return None,
         [member] => member.name.as_str(),
@@ -285,18 +301,19 @@ fn describe_join_obstacle(request: &NodeRequest, blocking_members: &[&Listed]) -
     ))
 }
 
-fn may_begin_despite_obstacle(
+fn may_begin_rejoin_while_add_learner_is_blocked(
     node: &Observation,
     groups: &MemberGroups<'_>,
     now_serving: Serving,
 ) -> bool {
-    let is_working_voter = now_serving == Serving::SameCluster && !node.local.is_learner();
+    let is_working_voter = now_serving == Serving::SameCluster && !node.local_etcd.is_learner();
     if is_working_voter {
         return false;
     }
 
     // A broken member may go at once, so that two of them do not block each other.
-    if !groups.to_remove.is_empty() {
+    let removal_may_unblock_other_rejoins = !groups.to_remove.is_empty();
+    if removal_may_unblock_other_rejoins {
         return true;
     }
 
@@ -310,12 +327,12 @@ fn may_begin_despite_obstacle(
 fn require_reachable_peer_url(
     node: &Observation,
     peer: &Peer,
-    voters: &[&Listed],
+    voters: &[&ListedMember],
 ) -> Result<(), PlanRefusal> {
     const DEFAULT_URL: &str = "http://localhost:2380";
 
     let [only_voter] = voters else { return Ok(()) };
-    let host = host_of(&peer.url).unwrap_or_default();
+    let host = host_of(&peer.client_url).unwrap_or_default();
     let is_on_this_machine = ["localhost", "127.0.0.1"].contains(&host)
         || node.settings.peer_urls.iter().any(|url| host_of(url) == Some(host));
     if only_voter.peer_urls != [DEFAULT_URL] || is_on_this_machine {
@@ -350,8 +367,9 @@ fn require_compatible_version(
         return Err(PlanRefusal::new(RefusalKind::IncompatibleVersion, message));
     }
 
-    let node_release = node.settings.release.as_deref().and_then(Server::of_version);
-    if node_release.is_some() && node_release < Server::of_version(oldest_version) {
+    let node_minor_version = node.etcd_minor_version();
+    let cluster_minor_version = Server::of_version(oldest_version);
+    if node_minor_version.is_some() && node_minor_version < cluster_minor_version {
         let message = format!(
             "the other members run etcd {oldest_version}, but this node has an earlier release: upgrade this node first"
         );

@@ -4,12 +4,12 @@ use etcdsnap_engine::finding::counted;
 
 use super::{
     facts::ServingPeer,
-    old_dirs::TargetData,
+    old_dirs::ReplacementData,
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    DroppedDir, NodeRequest, Observation,
-    observation::{Comparison, MemberStatus, Origin, Probed, Source},
+    AbandonedDir, NodeRequest, Observation,
+    observation::{ClusterOrigin, MemberStatus, PeerDiscovery, Probed, WriteComparison},
 };
 
 /// Names the writes that only the current data has, unless somebody has chosen to drop them.
@@ -22,22 +22,27 @@ pub(super) fn find_losses_in_current_data(
     // A start on a wiped dir leaves an empty db, even if it fails.
     let db_may_have_writes =
         node.data.has_db && node.data.revision.is_none_or(|revision| revision > 1);
-    let is_history_unreadable =
-        contact.peer.comparison.known().is_some_and(|comparison| comparison.lacks_history);
+    let is_history_unreadable = contact
+        .peer
+        .local_data_comparison
+        .known()
+        .is_some_and(|comparison| comparison.is_local_history_unreadable);
     if (db_may_have_writes || node.data.has_log) && is_history_unreadable {
         plan.add_warning("no write history could be read from this node's files, so etcdsnap cannot tell whether this node has writes that the cluster is missing");
     }
-    if node.has_no_data() || node.is_unused_new_cluster() {
+    if node.has_no_data() || node.is_new_cluster_without_client_writes() {
         return Ok(Vec::new());
     }
 
-    let comparison = match &contact.peer.comparison {
+    let comparison = match &contact.peer.local_data_comparison {
         Probed::Known(comparison) => comparison.clone(),
         Probed::Unknown(error) => {
             let refusal = PlanRefusal::new(RefusalKind::QueryFailed, error);
             return Err(refusal.suggest(request.with_command("doctor")));
         }
-        Probed::Skipped => Comparison { revision: node.revision(), ..Comparison::default() },
+        Probed::Skipped => {
+            WriteComparison { local_revision: node.revision(), ..WriteComparison::default() }
+        }
     };
 
     let mut losses = find_known_losses(node, contact.status, &comparison, plan);
@@ -48,27 +53,27 @@ pub(super) fn find_losses_in_current_data(
 fn find_known_losses(
     node: &Observation,
     cluster: &MemberStatus,
-    comparison: &Comparison,
+    comparison: &WriteComparison,
     plan: &mut NodePlan,
 ) -> Vec<String> {
     let mut losses = Vec::new();
 
-    if comparison.lacking > 0 {
+    if comparison.local_only_key_count > 0 {
         let text = format!(
             "only this node has the latest write to at least {}: {}",
-            counted(comparison.lacking, "key", "keys"),
-            comparison.keys.join(" ")
+            counted(comparison.local_only_key_count, "key", "keys"),
+            comparison.local_only_keys.join(" ")
         );
-        if comparison.origin == Origin::Restored {
+        if comparison.cluster_origin == ClusterOrigin::RestoredAfterLocalWrites {
             plan.add_warning(text + ". A restore intentionally discarded these writes");
         } else {
             losses.push(text);
         }
     }
 
-    if let Some(bootstrap) = &node.founding
+    if let Some(bootstrap) = &node.fresh_bootstrap
         && node.was_bootstrapped_by_accident()
-        && !comparison.shares_writes
+        && !comparison.cluster_has_some_local_write
         && losses.is_empty()
     {
         let loss = format!(
@@ -78,7 +83,7 @@ fn find_known_losses(
         losses.push(loss);
     }
 
-    if let Some(node_revision) = comparison.revision
+    if let Some(node_revision) = comparison.local_revision
         && node_revision > cluster.revision
     {
         losses.push(format!(
@@ -89,30 +94,39 @@ fn find_known_losses(
     losses
 }
 
-fn find_possible_losses(comparison: &Comparison, plan: &mut NodePlan) -> Vec<String> {
+fn find_possible_losses(comparison: &WriteComparison, plan: &mut NodePlan) -> Vec<String> {
     let mut losses = Vec::new();
 
-    if let Some(read_error) = &comparison.unread {
+    if let Some(read_error) = &comparison.cluster_read_error {
         let text = format!(
             "this node's writes could not be compared with the cluster's data: {read_error}"
         );
-        if comparison.is_ahead || !matches!(comparison.origin, Origin::Same | Origin::Restored) {
+        let are_local_writes_kept_or_rolled_back = matches!(
+            comparison.cluster_origin,
+            ClusterOrigin::SameAsLocal | ClusterOrigin::RestoredAfterLocalWrites
+        );
+        if comparison.is_local_log_ahead || !are_local_writes_kept_or_rolled_back {
             losses.push(text);
         } else {
             plan.add_warning(text);
         }
     }
 
-    let compacted_key_count = comparison.hidden;
-    if compacted_key_count > 0 {
-        let keys = counted(compacted_key_count, "key", "keys");
-        if matches!(comparison.origin, Origin::Same | Origin::Recovered | Origin::Restored) {
+    if comparison.compacted_key_count > 0 {
+        let keys = counted(comparison.compacted_key_count, "key", "keys");
+        let cluster_succeeds_local_data = matches!(
+            comparison.cluster_origin,
+            ClusterOrigin::SameAsLocal
+                | ClusterOrigin::RecoveredFromLocalCluster
+                | ClusterOrigin::RestoredAfterLocalWrites
+        );
+        if cluster_succeeds_local_data {
             let text = format!(
                 "the history was compacted, so it is unknown whether the cluster ever received this node's last write to {keys}"
             );
             plan.add_note("note: ", text);
         } else {
-            let examples = comparison.hidden_keys.join(" ");
+            let examples = comparison.compacted_keys.join(" ");
             let loss = format!(
                 "the cluster is on a diverged timeline and may be missing this node's last write to {keys}: {examples}"
             );
@@ -127,27 +141,29 @@ pub(super) fn find_losses_in_old_dirs(
     contact: ServingPeer<'_>,
     plan: &mut NodePlan,
 ) -> Vec<String> {
-    // The command will name a caller, and only then compare.
-    if contact.peer.source == Source::Caller {
+    let will_replan_with_explicit_endpoint =
+        contact.peer.discovered_via == PeerDiscovery::IncomingConnection;
+    if will_replan_with_explicit_endpoint {
         return Vec::new();
     }
 
     let members = contact.status.members.iter().flatten();
     let mut started_members = members.filter(|member| !member.client_urls.is_empty());
-    let target = TargetData {
+    let replacement = ReplacementData {
         display_name: "the cluster",
         revision: contact.status.revision,
         last_write_time: node.now,
-        comparisons: &contact.peer.dirs,
-        covers_current_data: true,
+        comparisons: &contact.peer.old_dir_comparisons,
+        is_also_compared_with_current_data: true,
         is_deliberate_rollback: false,
-        was_served_by_node: started_members.any(|member| node.has_address_of(member)),
+        is_running_cluster_that_node_joined: started_members
+            .any(|member| node.has_address_of(member)),
     };
 
     let mut losses = Vec::new();
-    for risk in node.old_dirs_at_risk(&target) {
+    for risk in node.old_dirs_at_risk(&replacement) {
         if risk.needs_consent {
-            plan.dropped_dirs.push(DroppedDir::of(risk.dir));
+            plan.abandoned_dirs.push(AbandonedDir::of(risk.dir));
             losses.push(risk.text);
         } else {
             plan.add_warning(risk.text);

@@ -6,11 +6,11 @@ use etcdsnap_engine::jobs::{doctor::Server, node::Relation};
 
 use super::{
     apply::require_others_stopped_flag,
-    old_dirs::{OldDirRisk, TargetData, data_dir_of},
+    old_dirs::{OldDirFacts as _, OldDirRisk, ReplacementData, data_dir_of},
     only_copy::step_to_save_live_data,
     types::{PlanRefusal, RefusalKind},
 };
-use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
+use crate::node::{AbandonedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
 pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 
@@ -22,7 +22,7 @@ pub struct NewDataFacts {
     pub other_voters: Vec<String>,
     pub has_kubernetes: bool,
     /// Whether the current data has a Kubernetes cluster, whose API servers may run elsewhere.
-    pub replaces_kubernetes: bool,
+    pub current_data_has_kubernetes: bool,
     /// What the v2 store of the input holds, in words.
     pub v2_content: Option<String>,
     pub release: Option<Server>,
@@ -41,7 +41,7 @@ pub struct DataLoss {
 /// The kind of a loss, without the numbers that grow while etcd runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LossKind {
-    Input(String),
+    IncompleteRecovery(String),
     KeyFileMismatch,
     NoKubernetes,
     V2,
@@ -58,38 +58,35 @@ pub struct LossAssessment {
     pub losses: Vec<DataLoss>,
     pub warnings: Vec<String>,
     /// The old dirs whose writes the user gives up by agreeing.
-    pub dropped_dirs: Vec<DroppedDir>,
+    pub abandoned_dirs: Vec<AbandonedDir>,
 }
 
 /// A restore on a node without data is no rollback.
 pub fn is_deliberate_rollback(node: &Observation, request: &NodeRequest) -> bool {
-    let has_data = !node.has_lost_data() && !node.is_unused_new_cluster();
-    let restores_backup = request.verb == Verb::Restore && !node.inputs.has_own;
-    request.selects_less || (restores_backup && has_data)
+    let has_data = !node.has_lost_data() && !node.is_new_cluster_without_client_writes();
+    let restores_backup = request.verb == Verb::Restore && !node.inputs.includes_own_data_dir;
+    request.selects_past_or_partial_state || (restores_backup && has_data)
 }
 
 /// Whether `recover` reads the deleted db of the running etcd once that has stopped.
-pub fn rescues_deleted_db(node: &Observation, request: &NodeRequest) -> bool {
-    request.verb == Verb::Recover && node.has_deleted_db
+pub fn recovers_from_deleted_db(node: &Observation, request: &NodeRequest) -> bool {
+    request.verb == Verb::Recover && node.has_deleted_db_open
 }
 
-pub fn uses_own_data(node: &Observation, request: &NodeRequest) -> bool {
-    let is_own_dir_an_input = node.inputs.has_own;
+pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
     if request.verb != Verb::Recover {
-        return is_own_dir_an_input;
+        return node.inputs.includes_own_data_dir;
     }
 
     // The deleted db has all writes, and the files in the data dir may not fit together.
-    if node.has_deleted_db {
+    if recovers_from_deleted_db(node, request) {
         return false;
     }
 
     // A cluster that etcd has bootstrapped by itself is no rival of the other inputs.
-    let has_other_inputs = request.inputs.len() > usize::from(is_own_dir_an_input);
-    let is_unwanted_cluster = node
-        .founding
-        .as_ref()
-        .is_some_and(|bootstrap| !bootstrap.is_used || node.was_bootstrapped_by_accident());
+    let has_other_inputs = request.inputs.len() > usize::from(node.inputs.includes_own_data_dir);
+    let is_unwanted_cluster = node.fresh_bootstrap.is_some()
+        && (node.is_new_cluster_without_client_writes() || node.was_bootstrapped_by_accident());
     if has_other_inputs && is_unwanted_cluster {
         return false;
     }
@@ -103,8 +100,10 @@ pub fn assess_losses(
 ) -> Result<LossAssessment, PlanRefusal> {
     // The user should hear of a wrong input before being asked to stop its members.
     let kubernetes_loss = find_kubernetes_loss(node, new_data);
-    if kubernetes_loss.is_none() || request.accepts_loss {
-        require_others_stopped_flag(&new_data.other_voters, "an input", node, request)?;
+    let will_refuse_wrong_input = kubernetes_loss.is_some() && !request.accepts_loss;
+    if !will_refuse_wrong_input {
+        let voters_listed_by = "an input";
+        require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)?;
     }
 
     let mut losses = new_data.losses.clone();
@@ -116,8 +115,8 @@ pub fn assess_losses(
     let mut assessment = LossAssessment { losses, ..LossAssessment::default() };
     assessment.add_old_dirs_at_risk(node, request, new_data);
 
-    let node_release = node.settings.release.as_deref().and_then(Server::of_version);
-    let is_from_older_release = new_data.release.is_some() && new_data.release < node_release;
+    let is_from_older_release =
+        new_data.release.is_some() && new_data.release < node.etcd_minor_version();
     if is_from_older_release && !new_data.other_voters.is_empty() {
         assessment.warnings.push("the old cluster ran an earlier etcd release than this node: upgrade the other members so that they can rejoin".to_owned());
     }
@@ -125,7 +124,8 @@ pub fn assess_losses(
 }
 
 fn find_kubernetes_loss(node: &Observation, new_data: &NewDataFacts) -> Option<DataLoss> {
-    let is_used_by_kubernetes = node.settings.serves_kubernetes || new_data.replaces_kubernetes;
+    let is_used_by_kubernetes =
+        node.settings.serves_kubernetes || new_data.current_data_has_kubernetes;
     if new_data.has_kubernetes || !is_used_by_kubernetes {
         return None;
     }
@@ -147,9 +147,11 @@ fn find_unsaved_writes(
     request: &NodeRequest,
     new_data: &NewDataFacts,
 ) -> Option<DataLoss> {
-    let local = node.local.status()?;
-    let is_db_in_data_dir = node.data.has_db && !node.has_deleted_db;
-    if is_db_in_data_dir || local.revision <= new_data.revision || rescues_deleted_db(node, request)
+    let local = node.local_etcd.status()?;
+    let is_db_in_data_dir = node.data.has_db && !node.has_deleted_db_open;
+    if is_db_in_data_dir
+        || local.revision <= new_data.revision
+        || recovers_from_deleted_db(node, request)
     {
         return None;
     }
@@ -165,10 +167,10 @@ fn find_unsaved_writes(
 }
 
 fn find_lost_writes_since_bootstrap(node: &Observation, request: &NodeRequest) -> Option<DataLoss> {
-    let bootstrap = node.founding.as_ref()?;
-    let recovers_without_own_data =
-        request.verb == Verb::Recover && !node.has_deleted_db && !uses_own_data(node, request);
-    if !bootstrap.is_used || !recovers_without_own_data {
+    let bootstrap = node.bootstrap_with_client_writes()?;
+    let keeps_current_writes =
+        recovers_from_deleted_db(node, request) || reads_own_data_dir(node, request);
+    if request.verb != Verb::Recover || keeps_current_writes {
         return None;
     }
 
@@ -180,20 +182,25 @@ fn find_lost_writes_since_bootstrap(node: &Observation, request: &NodeRequest) -
 }
 
 impl NewDataFacts {
-    fn as_target(&self, node: &Observation, request: &NodeRequest) -> TargetData<'_> {
-        let includes_own_data = uses_own_data(node, request);
-        let newest_input_time = node.inputs.modified.unwrap_or_default();
-        let has_input_loss = self.losses.iter().any(|loss| matches!(loss.kind, LossKind::Input(_)));
+    fn as_replacement_data(
+        &self,
+        node: &Observation,
+        request: &NodeRequest,
+    ) -> ReplacementData<'_> {
+        let includes_own_data = reads_own_data_dir(node, request);
+        let newest_input_time = node.inputs.newest_write_time.unwrap_or_default();
+        let has_input_loss =
+            self.losses.iter().any(|loss| matches!(loss.kind, LossKind::IncompleteRecovery(_)));
 
-        TargetData {
+        ReplacementData {
             display_name: "the new data",
             revision: self.revision,
             last_write_time: if includes_own_data { node.now } else { newest_input_time },
             comparisons: &self.old_dir_comparisons,
             // If a part of the current data cannot be recovered, an earlier copy may still have it.
-            covers_current_data: includes_own_data && !has_input_loss,
+            is_also_compared_with_current_data: includes_own_data && !has_input_loss,
             is_deliberate_rollback: is_deliberate_rollback(node, request),
-            was_served_by_node: false,
+            is_running_cluster_that_node_joined: false,
         }
     }
 }
@@ -205,24 +212,27 @@ impl LossAssessment {
         request: &NodeRequest,
         new_data: &NewDataFacts,
     ) {
-        let target = new_data.as_target(node, request);
+        let replacement = new_data.as_replacement_data(node, request);
 
-        for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&target) {
+        for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&replacement) {
             // The recovery itself accounts for every write of its inputs.
-            let is_rescued = dir.is_running && rescues_deleted_db(node, request);
+            let is_rescued = dir.is_running && recovers_from_deleted_db(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
             if is_rescued || is_input {
                 continue;
             }
 
-            let is_loss = needs_consent && request.verb == Verb::Recover;
-            if is_loss || target.is_deliberate_rollback {
-                self.dropped_dirs.push(DroppedDir::of(dir));
+            let promises_to_keep_all_writes = request.verb == Verb::Recover;
+            let is_loss = needs_consent && promises_to_keep_all_writes;
+            if is_loss || replacement.is_deliberate_rollback {
+                self.abandoned_dirs.push(AbandonedDir::of(dir));
             }
 
             if !is_loss {
                 self.warnings.push(text);
-            } else if dir.relation == Relation::Forked && uses_own_data(node, request) {
+            } else if dir.relation_to_current_data() == Relation::Forked
+                && reads_own_data_dir(node, request)
+            {
                 self.losses.push(DataLoss { kind: LossKind::ForkedDir, text });
             } else {
                 let kind = LossKind::OldDir(data_dir_of(dir).to_owned());
@@ -295,8 +305,7 @@ impl LossAssessment {
             |loss: &DataLoss| known_losses.iter().any(|known| known.kind == loss.kind);
         let is_accepted_in_advance = request.accepts_loss
             && (previewed_losses.is_none() || self.losses.iter().all(is_of_known_kind));
-        let skips_prompt = request.has_agreed;
-        if skips_prompt && !is_accepted_in_advance {
+        if request.skips_prompt && !is_accepted_in_advance {
             return Err(PlanRefusal::new(
                 RefusalKind::DataLoss,
                 "after the node was stopped, etcdsnap detected known or possible data loss that was not listed in the plan",

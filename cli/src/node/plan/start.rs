@@ -7,18 +7,18 @@ use etcdsnap_engine::{
 
 use super::{
     facts::join_with_commas,
-    old_dirs::{OldDirWarning, data_dir_of},
+    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of},
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    DroppedDir, Journal, NodeRequest, Observation,
-    observation::{FaultKind, Probed, Source, TroubleKind},
+    AbandonedDir, Journal, NodeRequest, Observation,
+    observation::{ClusterRevision, ControlPlaneTroubleKind, FaultKind, PeerDiscovery, Probed},
 };
 
 pub(super) fn plan_stop(node: &Observation) -> NodePlan {
     NodePlan {
         actions: node.settings.layout.stop(),
-        is_plain_stop: true,
+        only_stops_node: true,
         warnings: Vec::from_iter(warning_if_stop_breaks_quorum(node)),
         ..NodePlan::default()
     }
@@ -27,12 +27,12 @@ pub(super) fn plan_stop(node: &Observation) -> NodePlan {
 /// Stops etcd, swaps its data and starts it, from the phase that `journal` has reached.
 pub(super) fn plan_data_swap(node: &Observation, journal: Journal) -> NodePlan {
     let actions = node.settings.layout.exchange(journal.goal, journal.phase, node.is_serving());
-    NodePlan { actions, journal: Some(journal), ..NodePlan::default() }
+    NodePlan { actions, data_swap: Some(journal), ..NodePlan::default() }
 }
 
 pub(super) fn warning_if_stop_breaks_quorum(node: &Observation) -> Option<String> {
     let margin = node.quorum_margin()?;
-    if margin.tolerated_failures > 0 || node.is_only_voter() || node.local.is_learner() {
+    if margin.tolerated_failures > 0 || node.is_only_voter() || node.local_etcd.is_learner() {
         return None;
     }
 
@@ -63,9 +63,11 @@ pub(super) fn plan_start(
         plan.add_warning(&fault.cause);
     }
     for OldDirWarning { dir, text } in node.old_dir_warnings() {
-        if request.accepts_loss && matches!(dir.relation, Relation::Ahead | Relation::Forked) {
+        if request.accepts_loss
+            && matches!(dir.relation_to_current_data(), Relation::Ahead | Relation::Forked)
+        {
             plan.add_loss(text);
-            plan.dropped_dirs.push(DroppedDir::of(dir));
+            plan.abandoned_dirs.push(AbandonedDir::of(dir));
         } else {
             plan.add_warning(text);
         }
@@ -85,7 +87,7 @@ fn require_wal(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefu
 
     let message = format!(
         "{} contains no WAL, so etcd would start as an empty member",
-        node.settings.log_dir.display()
+        node.settings.wal_dir.display()
     );
     Err(PlanRefusal::new(RefusalKind::NoData, message).suggest(request.with_command("doctor")))
 }
@@ -96,7 +98,7 @@ fn require_membership_in_running_cluster(
 ) -> Result<(), PlanRefusal> {
     // The settings may still list the members of an earlier cluster.
     let relevant_peers = Vec::from_iter(node.serving_peers().filter(|serving| {
-        let is_named_by_user = serving.peer.source == Source::Flag;
+        let is_named_by_user = serving.peer.discovered_via == PeerDiscovery::EndpointsFlag;
         is_named_by_user || (!node.is_etcd_started() && node.data_dir_lists_voter(serving.peer))
     }));
     let Some(first_peer) = relevant_peers.first() else { return Ok(()) };
@@ -128,16 +130,18 @@ fn actions_to_restart_clients(node: &Observation) -> Vec<Action> {
         return Vec::new();
     }
 
-    let is_api_server_ahead_of_etcd = node.has_control_plane_trouble(TroubleKind::Ahead);
-    if is_api_server_ahead_of_etcd || node.restore_unseen_by_kubelet().is_some() {
+    if node.has_control_plane_trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd)
+        || node.restore_unseen_by_kubelet().is_some()
+    {
         return vec![Action::RestartClients];
     }
 
-    let has_failed_client =
-        node.has_control_plane_trouble(TroubleKind::Down) && !node.has_waiting_clients;
+    let has_failed_client = node.has_control_plane_trouble(ControlPlaneTroubleKind::ComponentDown)
+        && !node.has_components_awaiting_start;
     if node.is_kubelet_down() || has_failed_client {
         // This also ends the back-off of a container.
-        return vec![Action::Hold("kubelet".to_owned()), Action::Start("kubelet".to_owned())];
+        let stop_kubelet = Action::Hold("kubelet".to_owned());
+        return vec![stop_kubelet, Action::Start("kubelet".to_owned())];
     }
     Vec::new()
 }
@@ -146,20 +150,20 @@ pub(super) fn plan_start_from_dir(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
-    if !node.is_kept_stopped() {
+    if !node.is_kept_stopped {
         let message = "this node is not stopped: stop every node of the cluster before you replace the data on any of them";
         let refusal = PlanRefusal::new(RefusalKind::NotStopped, message);
         return Err(refusal.suggest(request.with_command("node stop")));
     }
 
     let source_dir = request.from.clone().unwrap_or_default();
-    let (cluster_id, new_revision) = match &node.inputs.from {
+    let ClusterRevision { cluster_id, revision: new_revision } = match &node.inputs.source_dir {
         Probed::Known(cluster_and_revision) => *cluster_and_revision,
         Probed::Unknown(error) => return Err(PlanRefusal::new(RefusalKind::NoData, error)),
         Probed::Skipped => {
             let message = format!(
                 "run `{}` again, or run `node start` to start etcd on the old data",
-                request.line
+                request.command_line
             );
             return Err(PlanRefusal::new(RefusalKind::NoData, message));
         }
@@ -167,14 +171,14 @@ pub(super) fn plan_start_from_dir(
     require_no_other_cluster(node, Some(cluster_id))?;
 
     let mut journal = Journal::new(node, Goal::GivenData, request);
-    journal.cluster_id = Some(cluster_id);
-    journal.revision = new_revision;
-    if let Some(dir_for_old_data) = &request.aside {
-        journal.aside.clone_from(dir_for_old_data);
+    journal.new_cluster_id = Some(cluster_id);
+    journal.new_revision = new_revision;
+    if let Some(dir_for_old_data) = &request.dir_for_old_data {
+        journal.dir_for_old_data.clone_from(dir_for_old_data);
     }
-    if !node.inputs.must_copy {
-        journal.source.clone_from(&source_dir);
-        journal.source_wal.clone_from(&request.from_wal);
+    if !node.inputs.must_copy_to_staging_dir {
+        journal.new_data_dir.clone_from(&source_dir);
+        journal.new_wal_dir.clone_from(&request.from_wal);
     }
 
     let mut plan = plan_data_swap(node, journal);
@@ -218,7 +222,8 @@ pub(super) fn require_no_other_cluster(
 
 /// Starts what a swap has stopped before it changed anything.
 pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec<Action> {
-    if journal.was_stopped || !before_stop.data.has_log || before_stop.has_deleted_db {
+    let cannot_restart_on_same_data = !before_stop.data.has_log || before_stop.has_deleted_db_open;
+    if journal.was_already_stopped || cannot_restart_on_same_data {
         return Vec::new();
     }
 
@@ -227,8 +232,8 @@ pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec
     let stop_action_count = before_stop.settings.layout.stop().len();
     let mut start_actions = stop_and_start_actions.split_off(stop_action_count);
 
-    // An etcd that did not serve would not pass the check now.
-    if before_stop.local.with_leader().is_none() {
+    let would_fail_health_checks = before_stop.local_etcd.status_if_serving().is_none();
+    if would_fail_health_checks {
         start_actions.retain(|action| matches!(action, Action::Start(_) | Action::StartDependents));
     }
     start_actions

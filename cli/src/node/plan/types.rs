@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use etcdsnap_engine::{ids::MemberId, jobs::node::Action};
 
 use crate::{
-    node::{DroppedDir, Journal, observation::FaultKind},
+    node::{AbandonedDir, Journal, observation::FaultKind},
     request::Request,
     suggest::Next,
 };
@@ -14,10 +14,10 @@ use crate::{
 pub struct NodePlan {
     pub actions: Vec<Action>,
     /// `None` for a plain stop or start.
-    pub journal: Option<Journal>,
+    pub data_swap: Option<Journal>,
     pub is_resumed: bool,
     /// A plain stop goes on even if the hold cannot be written.
-    pub is_plain_stop: bool,
+    pub only_stops_node: bool,
     /// The unfinished journal of an earlier command, if this plan does not resume it.
     pub abandoned_journal: Option<Journal>,
     pub notes: Vec<PlanNote>,
@@ -27,9 +27,9 @@ pub struct NodePlan {
     /// For [`Action::RemoveMember`].
     pub members_to_remove: Vec<MemberToRemove>,
     /// Why [`Action::AddLearner`] may have to wait.
-    pub join_obstacle: Option<String>,
+    pub add_learner_blocker: Option<String>,
     /// The old dirs whose writes the user gives up by agreeing to this plan.
-    pub dropped_dirs: Vec<DroppedDir>,
+    pub abandoned_dirs: Vec<AbandonedDir>,
     pub db_copy: Option<DbCopy>,
 }
 

@@ -8,7 +8,7 @@ use crate::{
     live::{Credential, outdated_file},
     node::{
         Host,
-        observation::{Fault, FaultKind, Observation, Source, host_of},
+        observation::{Fault, FaultKind, Observation, PeerDiscovery, host_of},
         requests::Verb,
     },
 };
@@ -55,24 +55,29 @@ pub(super) fn of_kubelet(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
     let mut remedy = bootstrap_command(host);
     match &mut remedy {
         // `node start` starts a kubelet that is held.
-        Some(_) if seen.is_held => {}
+        Some(_) if seen.is_kept_stopped => {}
         Some(command) => command.push_str(" && systemctl restart kubelet"),
         None => {
             cause +=
                 ". Issue a new certificate for the kubelet, and run `systemctl restart kubelet`"
         }
     }
-    Some(Fault { kind: FaultKind::Unstartable, cause, remedy })
+    Some(Fault { kind: FaultKind::UnitCannotStart, cause, remedy })
 }
 
 /// Members that run, but cannot elect a leader with this one. A recovery would not help them.
 pub(super) fn of_other_members(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
-    let has_leader = seen.local.with_leader().is_some() || seen.serving_peers().next().is_some();
+    let has_leader =
+        seen.local_etcd.status_if_serving().is_some() || seen.serving_peers().next().is_some();
     if host.request.verb != Verb::Doctor || has_leader {
         return None;
     }
     let mut problems = Vec::new();
-    for peer in seen.peers.iter().filter(|it| it.source == Source::Voter && it.is_listening) {
+    for peer in seen
+        .peers
+        .iter()
+        .filter(|it| it.discovered_via == PeerDiscovery::LocalVoterList && it.is_listening)
+    {
         if let Some(why) =
             peer.peer_urls.iter().find_map(|url| host.dialer.outdated_certificate(url))
         {

@@ -9,7 +9,7 @@ use fastrand::Rng;
 
 use crate::{
     live::ProbeError,
-    node::{DroppedDir, Journal, NodeRequest, observation::*},
+    node::{AbandonedDir, Journal, NodeRequest, observation::*},
 };
 
 pub const REQUESTS: [&str; 13] = [
@@ -37,7 +37,7 @@ const REJOIN_REQUEST: usize = 5;
 /// The node is `n1`. Member N has the peer URL `pN`, and the client URL `cN`.
 pub struct ObservationGenerator {
     random: Rng,
-    members: Vec<Listed>,
+    members: Vec<ListedMember>,
 }
 
 impl ObservationGenerator {
@@ -47,7 +47,7 @@ impl ObservationGenerator {
         let member_count = generator.pick([1, 1, 2, 3, 3, 3, 4, 5]);
         for number in 1..=member_count {
             let is_learner = generator.one_in(12);
-            generator.members.push(Listed {
+            generator.members.push(ListedMember {
                 id: MemberId(number),
                 name: format!("n{number}"),
                 peer_urls: vec![format!("p{number}")],
@@ -60,9 +60,9 @@ impl ObservationGenerator {
 
     pub fn random_observation(&mut self, requests: &[NodeRequest]) -> Observation {
         let mut node = Observation {
-            is_held: self.one_in(3),
-            has_waiting_clients: self.one_in(12),
-            local: self.random_reply(MemberId(1), 5),
+            is_kept_stopped: self.one_in(3),
+            has_components_awaiting_start: self.one_in(12),
+            local_etcd: self.random_reply(MemberId(1), 5),
             ..Observation::default()
         };
 
@@ -71,7 +71,8 @@ impl ObservationGenerator {
         self.add_data_dir(&mut node);
         self.add_old_dirs(&mut node);
         self.add_bootstrap(&mut node);
-        node.inputs.from = Probed::Known((self.random_cluster_id(), 50));
+        node.inputs.source_dir =
+            Probed::Known(ClusterRevision { cluster_id: self.random_cluster_id(), revision: 50 });
 
         self.add_peers(&mut node);
         self.add_sample_rounds(&mut node);
@@ -79,8 +80,8 @@ impl ObservationGenerator {
             self.add_journal(&mut node, requests);
         }
 
-        node.has_deleted_db = !node.local.is_closed() && self.one_in(10);
-        node.client.rescued_revision = self.pick([None, None, Some(50)]);
+        node.has_deleted_db_open = !node.local_etcd.is_port_closed() && self.one_in(10);
+        node.client.saved_snapshot_revision = self.pick([None, None, Some(50)]);
         node
     }
 
@@ -106,13 +107,13 @@ impl ObservationGenerator {
             return Reply::Silent(if self.one_in(5) { rare_error } else { ProbeError::Closed });
         }
 
-        let details = Details {
+        let details = StatusDetails {
             version: self.pick(["3.6.1", "3.6.16"]).into(),
             is_learner: self.members.iter().any(|member| member.id == id && member.is_learner),
-            has_no_space: self.one_in(20),
-            corrupt: if self.one_in(20) { vec![MemberId(1)] } else { Vec::new() },
-            hash: Some((0, self.pick([1, 1, 2]))),
-            ..Details::default()
+            has_nospace_alarm: self.one_in(20),
+            corrupt_alarm_members: if self.one_in(20) { vec![MemberId(1)] } else { Vec::new() },
+            hash: Some(HashSinceCompaction { compact_revision: 0, key_hash: self.pick([1, 1, 2]) }),
+            ..StatusDetails::default()
         };
         let is_authorized = !self.one_in(20);
 
@@ -125,7 +126,7 @@ impl ObservationGenerator {
             details: is_authorized.then_some(details),
             members: is_authorized.then(|| self.members.clone()),
             keys: None,
-            denial: None,
+            permission_error: None,
             lacks_kubeadm_config: self.one_in(10),
         }))
     }
@@ -135,23 +136,31 @@ impl ObservationGenerator {
         self.maybe_remove_or_move_local_member();
 
         let failures_in_ten = self.pick([0, 2, 2, 10]);
-        for Listed { id, name, peer_urls, .. } in other_members {
+        for ListedMember { id, name, peer_urls, .. } in other_members {
             let reply = self.random_reply(id, failures_in_ten);
-            let origin =
-                self.pick([Origin::Same, Origin::Recovered, Origin::Restored, Origin::Unmarked]);
+            let origin = self.pick([
+                ClusterOrigin::SameAsLocal,
+                ClusterOrigin::RecoveredFromLocalCluster,
+                ClusterOrigin::RestoredAfterLocalWrites,
+                ClusterOrigin::Unknown,
+            ]);
             let dirs = self.random_dir_comparisons(node);
             node.peers.push(Peer {
-                dirs,
+                old_dir_comparisons: dirs,
                 name,
-                source: if self.one_in(10) { Source::Journal } else { Source::Voter },
-                url: format!("c{id}"),
+                discovered_via: if self.one_in(10) {
+                    PeerDiscovery::SwapJournal
+                } else {
+                    PeerDiscovery::LocalVoterList
+                },
+                client_url: format!("c{id}"),
                 peer_urls,
-                is_listening: reply.is_closed() == self.one_in(12),
+                is_listening: reply.is_port_closed() == self.one_in(12),
                 reply,
-                comparison: Probed::Known(Comparison {
-                    origin,
-                    lacking: self.one_in(8).into(),
-                    ..Comparison::default()
+                local_data_comparison: Probed::Known(WriteComparison {
+                    cluster_origin: origin,
+                    local_only_key_count: self.one_in(8).into(),
+                    ..WriteComparison::default()
                 }),
             });
         }
@@ -166,14 +175,19 @@ impl ObservationGenerator {
     }
 
     pub fn random_dir_comparisons(&mut self, node: &Observation) -> Vec<DirComparison> {
-        let origins = [Origin::Same, Origin::Recovered, Origin::Restored, Origin::RestoredBefore];
+        let origins = [
+            ClusterOrigin::SameAsLocal,
+            ClusterOrigin::RecoveredFromLocalCluster,
+            ClusterOrigin::RestoredAfterLocalWrites,
+            ClusterOrigin::RestoredMaybeBeforeLocalWrites,
+        ];
 
         let mut comparisons = Vec::new();
         for dir in &node.old_dirs {
-            let comparison = Comparison {
-                origin: self.pick(origins),
-                lacking: self.one_in(2).into(),
-                ..Comparison::default()
+            let comparison = WriteComparison {
+                cluster_origin: self.pick(origins),
+                local_only_key_count: self.one_in(2).into(),
+                ..WriteComparison::default()
             };
             comparisons.push(DirComparison { path: dir.path.clone(), comparison });
         }
@@ -182,8 +196,8 @@ impl ObservationGenerator {
 
     /// Some members lag, some differ in one round, and some in both.
     fn add_sample_rounds(&mut self, node: &mut Observation) {
-        let Some(local) = node.local.with_leader() else { return };
-        let serving_peers = node.peers.iter().filter_map(|peer| peer.reply.with_leader());
+        let Some(local) = node.local_etcd.status_if_serving() else { return };
+        let serving_peers = node.peers.iter().filter_map(|peer| peer.reply.status_if_serving());
         let peers_in_cluster = serving_peers.filter(|peer| peer.cluster == local.cluster);
         let mut member_ids = vec![local.member];
         member_ids.extend(peers_in_cluster.map(|peer| peer.member));
@@ -205,10 +219,10 @@ impl ObservationGenerator {
                     "applied_index": 70 - lag,
                     "committed_index": 70 - lag,
                 });
-                round.push(Sample {
+                round.push(PolledMember {
                     name: format!("n{id}"),
                     member: id,
-                    reading: serde_json::from_value(reading).ok(),
+                    revision_at_index: serde_json::from_value(reading).ok(),
                     members: Some(vec![MemberId(u64::from(has_other_list && !self.one_in(5)))]),
                     hash: Some(KeyHash {
                         version: String::new(),
@@ -218,7 +232,7 @@ impl ObservationGenerator {
                 });
             }
         }
-        node.rounds = rounds;
+        node.poll_rounds = rounds;
     }
 
     fn add_deployment(&mut self, node: &mut Observation) {
@@ -247,9 +261,14 @@ impl ObservationGenerator {
         node.restore_after_kubelet =
             Probed::Known(self.one_in(5).then(|| serde_json::from_value(restore).unwrap()));
 
-        let kind = self.pick([TroubleKind::Ahead, TroubleKind::Down, TroubleKind::Manifest]);
+        let kind = self.pick([
+            ControlPlaneTroubleKind::ApiServerAheadOfEtcd,
+            ControlPlaneTroubleKind::ComponentDown,
+            ControlPlaneTroubleKind::BadManifest,
+        ]);
         if self.one_in(4) {
-            node.control_plane.trouble = Some(Trouble { kind, cause: String::new(), remedy: None });
+            node.control_plane.trouble =
+                Some(ControlPlaneTrouble { kind, cause: String::new(), remedy: None });
         }
     }
 
@@ -257,15 +276,15 @@ impl ObservationGenerator {
         use FaultKind::*;
 
         let kind = self.pick([
-            Busy,
+            OtherCommandRunning,
             NotMounted,
             DiskFull,
-            NoRoom,
-            Runtime,
+            NoRoomForNewData,
+            ContainerRuntime,
             Certificate,
-            Unmovable,
-            Unstartable,
-            Manifest,
+            DataDirUnmovable,
+            UnitCannotStart,
+            BrokenClientManifest,
         ]);
         self.one_in(8).then_some(Fault { kind, cause: String::new(), remedy: None })
     }
@@ -274,7 +293,7 @@ impl ObservationGenerator {
         let data = &mut node.data;
         data.has_db = !self.one_in(7);
         data.has_log = !self.one_in(7);
-        data.is_running = !node.local.is_closed();
+        data.is_running = !node.local_etcd.is_port_closed();
 
         let revision = self.pick([None, Some(1), Some(50), Some(50)]);
         if data.has_db {
@@ -292,7 +311,7 @@ impl ObservationGenerator {
             if self.one_in(3) { self.pick([None, Some(Vec::new())]) } else { Some(other_voters) };
 
         let damage = self.one_in(5).then(|| "damaged".into());
-        node.files = Probed::Known(Files { damage, ..Files::default() });
+        node.file_diagnosis = Probed::Known(FileDiagnosis { damage, ..FileDiagnosis::default() });
     }
 
     fn add_old_dirs(&mut self, node: &mut Observation) {
@@ -312,7 +331,7 @@ impl ObservationGenerator {
             dir.modified = 1_000_000;
 
             if self.one_in(8) {
-                node.dropped_dirs.push(DroppedDir::of(&dir));
+                node.abandoned_dirs.push(AbandonedDir::of(&dir));
             }
             node.old_dirs.push(dir);
         }
@@ -322,7 +341,7 @@ impl ObservationGenerator {
         let mut bootstrap = Founding::default();
         bootstrap.is_used = self.one_in(2);
         bootstrap.follows_old_dir = !node.old_dirs.is_empty();
-        node.founding = self.one_in(6).then_some(bootstrap);
+        node.fresh_bootstrap = self.one_in(6).then_some(bootstrap);
     }
 
     fn add_journal(&mut self, node: &mut Observation, requests: &[NodeRequest]) {
@@ -342,15 +361,15 @@ impl ObservationGenerator {
             Phase::Exchanged,
             Phase::Finished,
         ]);
-        journal.cluster_id = Some(ClusterId(self.pick([1, 2])));
-        journal.highest_revision = 70;
+        journal.new_cluster_id = Some(ClusterId(self.pick([1, 2])));
+        journal.highest_old_revision = 70;
 
-        node.leftovers = Leftovers {
-            staged: if self.one_in(4) { None } else { journal.cluster_id },
-            has_set_aside: !self.one_in(4),
-            has_other_input: request_index == RESTORE_REQUEST && self.one_in(3),
+        node.unfinished_swap = UnfinishedSwap {
+            staged_cluster_id: if self.one_in(4) { None } else { journal.new_cluster_id },
+            is_old_data_still_moved_away: !self.one_in(4),
+            has_input_file_changed: request_index == RESTORE_REQUEST && self.one_in(3),
         };
-        node.journal = Some(journal);
+        node.last_swap = Some(journal);
         node.now = self.pick([60, 1_000_000]);
     }
 }

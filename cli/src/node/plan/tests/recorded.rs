@@ -13,7 +13,7 @@ use crate::node::{
         run_health_checks,
         staged::{
             DataLoss, LossAssessment, LossKind, NewDataFacts, assess_losses,
-            is_deliberate_rollback, uses_own_data,
+            is_deliberate_rollback, reads_own_data_dir,
         },
     },
 };
@@ -136,13 +136,13 @@ fn a_request_gets_its_actions_or_its_refusal() {
         red-hat-unit | restore /b --apply | begins …StartDependents]…
         red-hat-unit | node start | NoData: …
         red-hat-unit /local={"Silent":{"Certificates":"refused"}} | restore /b --apply | Fault(Certificate): …
-        kubelet-cannot-start | restore /b --apply | Fault(Unstartable): …
+        kubelet-cannot-start | restore /b --apply | Fault(UnitCannotStart): …
         kubelet-cannot-start /faults/0/kind="Certificate" | restore /b --apply | Fault(Certificate): …
-        kubelet-cannot-start /faults/0/kind="Unmovable" | restore /b --apply | Fault(Unmovable): …
+        kubelet-cannot-start /faults/0/kind="Unmovable" | restore /b --apply | Fault(DataDirUnmovable): …
         kubelet-cannot-start | node stop | begins [Hold("kubelet"), StopContainers] []
         kubelet-stopped | restore /b --apply | begins …
         kubelet-stopped | node start | begins [Hold("kubelet"), Start("kubelet"), CheckEtcd…
-        copy-of-api-manifest | recover --apply | Fault(Manifest): …kube-apiserver.yaml.bak…
+        copy-of-api-manifest | recover --apply | Fault(BrokenClientManifest): …kube-apiserver.yaml.bak…
         healthy-without-pods | node start | begins [RestartClients, CheckEtcd…
         idle-unit-chosen /data/hasDb=false /files="Skipped" | node stop | DataLoss: …
         idle-unit-chosen /inputs/from={"Known":["1",5]} | node start --from /d | NotStopped: …
@@ -168,7 +168,7 @@ fn a_request_gets_its_actions_or_its_refusal() {
         dead-member-is-healthy | node rejoin | NoQuorum: …
         rejoin-takes-majority | node stop | begins [Hold("etcd")] []
         rejoin-takes-majority | node rejoin | begins [RemoveMember, Hold("etcd"), AddLearner…
-        rejoin-takes-majority /faults=[{"kind":"NoRoom","cause":""}] | node rejoin | Fault(NoRoom): …
+        rejoin-takes-majority /faults=[{"kind":"NoRoom","cause":""}] | node rejoin | Fault(NoRoomForNewData): …
         rejoin-takes-majority /settings/release="3.4.1" /peers/0/reply/Status/details/version="3.6.1" /peers/1/reply/Status/details/version="3.6.1" | node rejoin | IncompatibleVersion: …
         rejoin-takes-majority /peers/0/reply/Status/details/version="3.3.25" | node rejoin | IncompatibleVersion: …
         rejoin-takes-majority /peers/0/reply/Status/cluster="1" | node rejoin | SecondCluster: …
@@ -280,8 +280,8 @@ fn the_next_data_needs_the_users_word_for_what_it_lacks() {
     });
 
     let recover = parse_request("recover /b --apply");
-    assert!(!uses_own_data(&load_observation("moved-data"), &recover));
-    assert!(uses_own_data(&load_observation("idle-unit-chosen"), &recover));
+    assert!(!reads_own_data_dir(&load_observation("moved-data"), &recover));
+    assert!(reads_own_data_dir(&load_observation("idle-unit-chosen"), &recover));
 }
 
 #[test]
@@ -290,11 +290,14 @@ fn an_earlier_copy_counts_only_if_the_present_data_is_not_fully_recovered() {
     let request = parse_request("recover /b --apply");
     let count_dropped_dirs = |losses| {
         let new_data = NewDataFacts { losses, ..NewDataFacts::default() };
-        assess_losses(&node, &request, &new_data).unwrap().dropped_dirs.len()
+        assess_losses(&node, &request, &new_data).unwrap().abandoned_dirs.len()
     };
 
     assert_eq!(count_dropped_dirs(Vec::new()), 0);
-    assert_eq!(count_dropped_dirs(vec![loss_of_kind(LossKind::Input("WAL".into()))]), 1);
+    assert_eq!(
+        count_dropped_dirs(vec![loss_of_kind(LossKind::IncompleteRecovery("WAL".into()))]),
+        1
+    );
 }
 
 #[test]
@@ -336,11 +339,11 @@ fn a_check_that_cannot_be_made_is_named_and_fails_nothing() {
 fn what_changes_before_the_stop_is_decided_again() {
     let node = load_observation("healthy-without-pods");
     let request = parse_request("recover --apply --yes --others-stopped");
-    let mut journal = plan_request(&node, &request).unwrap().journal.unwrap();
-    assert!(Some(journal.highest_revision) >= node.control_plane.revision);
+    let mut journal = plan_request(&node, &request).unwrap().data_swap.unwrap();
+    assert!(Some(journal.highest_old_revision) >= node.control_plane.revision);
 
     assert!(recheck_after_stop(&node, &request, &mut journal).is_err());
-    journal.revision = 1_000_000_000;
+    journal.new_revision = 1_000_000_000;
     assert!(recheck_after_stop(&node, &request, &mut journal).is_ok());
 
     let node_with_running_peer = load_observation("dead-member-is-healthy");
@@ -352,7 +355,7 @@ fn what_changes_before_the_stop_is_decided_again() {
 
     let assessment =
         LossAssessment { losses: vec![loss_of_kind(LossKind::V2)], ..LossAssessment::default() };
-    let request_accepting_loss = request.line.clone().with_flag("--accept-loss").into();
+    let request_accepting_loss = request.command_line.clone().with_flag("--accept-loss").into();
     assert!(assessment.needs_new_consent(Some(&[]), &request_accepting_loss).is_err());
     assert!(!assessment.needs_new_consent(Some(&assessment.losses), &request).unwrap());
 }
@@ -374,7 +377,7 @@ fn doctor_does_not_repeat_a_command_that_was_refused() {
 #[test]
 fn a_directory_that_cannot_be_listed_does_not_pass() {
     let mut node = load_observation("no-false-alarm");
-    node.unlisted_dirs.push("/var/lib/etcd-ssd".into());
+    node.unlistable_dirs.push("/var/lib/etcd-ssd".into());
 
     let checks = run_health_checks(&node, &parse_request("doctor"));
 

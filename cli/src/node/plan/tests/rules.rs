@@ -17,10 +17,10 @@ use super::{
 use crate::{
     live::ProbeError,
     node::{
-        DroppedDir, NodeRequest,
+        AbandonedDir, NodeRequest,
         observation::{
-            DirComparison, FaultKind, MemberStatus, Observation, Origin, Probed, Reply, Sample,
-            Source,
+            ClusterOrigin, DirComparison, FaultKind, MemberStatus, Observation, PeerDiscovery,
+            PolledMember, Probed, Reply,
         },
         plan::{
             CheckResult, NextStep, NodePlan, NodeState, RefusalKind, advise, plan_request,
@@ -47,17 +47,18 @@ fn position_of_start(plan: &NodePlan) -> Option<usize> {
 
 fn never_starts_on_half_swapped_data(node: &Observation, plan: &NodePlan) -> HoldsIfApplicable {
     let interrupted =
-        node.journal.as_ref().filter(|journal| MID_SWAP_PHASES.contains(&journal.phase))?;
+        node.last_swap.as_ref().filter(|journal| MID_SWAP_PHASES.contains(&journal.phase))?;
 
-    let serves_all_old_writes = status_with_leader(&node.local).is_some_and(|local| {
-        local.revision >= interrupted.highest_revision || !node.leftovers.has_set_aside
+    let serves_all_old_writes = status_with_leader(&node.local_etcd).is_some_and(|local| {
+        local.revision >= interrupted.highest_old_revision
+            || !node.unfinished_swap.is_old_data_still_moved_away
     });
     let is_old_data_back =
-        !node.is_held && node.data.has_db && node.data.has_log && serves_all_old_writes;
+        !node.is_kept_stopped && node.data.has_db && node.data.has_log && serves_all_old_writes;
 
     let start_position = position_of_start(plan);
     let move_position = plan.actions.iter().position(|action| *action == Action::MoveIn);
-    let resumes_swap = plan.journal.iter().any(|journal| journal.phase == interrupted.phase);
+    let resumes_swap = plan.data_swap.iter().any(|journal| journal.phase == interrupted.phase);
     let finishes_swap_first =
         resumes_swap && move_position.is_some() && move_position < start_position;
     let keeps_journal = plan.abandoned_journal.is_none();
@@ -70,21 +71,23 @@ fn creates_cluster_only_if_old_members_are_stopped(
     request: &NodeRequest,
     plan: &NodePlan,
 ) -> HoldsIfApplicable {
-    let journal = plan.journal.as_ref()?;
+    let journal = plan.data_swap.as_ref()?;
     if journal.goal != Goal::NewCluster || position_of_start(plan).is_none() {
         return None;
     }
 
     let is_stop_confirmed = plan.is_resumed
-        || request.line.has("--others-stopped")
-        || node.peers.iter().all(|peer| peer.source != Source::Voter);
+        || request.command_line.has("--others-stopped")
+        || node.peers.iter().all(|peer| peer.discovered_via != PeerDiscovery::LocalVoterList);
 
     let mut running_peers = node.peers.iter().filter(|peer| {
         peer.is_listening || !matches!(peer.reply, Reply::Silent(ProbeError::Closed))
     });
     let have_all_rejoined = running_peers.all(|peer| {
-        let has_new_id =
-            peer.reply.status().is_some_and(|status| Some(status.cluster) == journal.cluster_id);
+        let has_new_id = peer
+            .reply
+            .status()
+            .is_some_and(|status| Some(status.cluster) == journal.new_cluster_id);
         let is_listed = node.data.others.iter().flatten().any(|voter| voter.name == peer.name);
         journal.phase == Phase::Exchanged && (has_new_id || is_listed)
     });
@@ -101,7 +104,7 @@ fn removes_members_only_if_quorum_remains(
         return None;
     }
 
-    let cluster_id = plan.journal.as_ref()?.cluster_id;
+    let cluster_id = plan.data_swap.as_ref()?.new_cluster_id;
     let statuses = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
     let serving_peers = Vec::from_iter(statuses.filter(|peer| Some(peer.cluster) == cluster_id));
     let members = serving_peers.iter().find_map(|peer| peer.members.as_ref()).unwrap();
@@ -126,9 +129,9 @@ fn unfinished_command_can_be_repeated(
     node: &Observation,
     doctor: &NodeRequest,
 ) -> HoldsIfApplicable {
-    let journal = node.journal.as_ref().filter(|journal| journal.phase != Phase::Finished)?;
+    let journal = node.last_swap.as_ref().filter(|journal| journal.phase != Phase::Finished)?;
 
-    let repeated_request = doctor.line.resuming(journal).into();
+    let repeated_request = doctor.command_line.command_to_resume(journal).into();
     let outcome =
         plan_request(node, &repeated_request).or_else(|refusal| match &refusal.next_step {
             Some(NextStep::Run(suggested)) if refusal.kind == RefusalKind::InterruptedSwap => {
@@ -137,13 +140,13 @@ fn unfinished_command_can_be_repeated(
             _ => Err(refusal),
         });
 
-    let must_resume = node.is_held && MID_SWAP_PHASES.contains(&journal.phase);
+    let must_resume = node.is_kept_stopped && MID_SWAP_PHASES.contains(&journal.phase);
     Some(match outcome {
         Ok(plan) => plan.is_resumed || (plan.abandoned_journal.is_some() && !must_resume),
         Err(refusal) if must_resume => {
             let must_save_first = refusal.kind == RefusalKind::DataLoss
-                && (node.has_deleted_db || !node.data.has_db)
-                && matches!(node.local, Reply::Status(_));
+                && (node.has_deleted_db_open || !node.data.has_db)
+                && matches!(node.local_etcd, Reply::Status(_));
             must_save_first
                 || matches!(refusal.kind, RefusalKind::Fault(_) | RefusalKind::SecondCluster)
         }
@@ -154,28 +157,30 @@ fn unfinished_command_can_be_repeated(
 fn planned_start_can_succeed(node: &Observation, plan: &NodePlan) -> HoldsIfApplicable {
     position_of_start(plan)?;
 
-    let fatal_faults = [FaultKind::Unstartable, FaultKind::NotMounted, FaultKind::Runtime];
+    let fatal_faults =
+        [FaultKind::UnitCannotStart, FaultKind::NotMounted, FaultKind::ContainerRuntime];
     let has_fatal_fault = node.faults.iter().any(|fault| fatal_faults.contains(&fault.kind));
     let will_have_wal = node.data.has_log || plan.actions.contains(&Action::MoveIn);
     Some(!has_fatal_fault && will_have_wal)
 }
 
 fn is_really_healthy(node: &Observation) -> bool {
-    let Some(local) = status_with_leader(&node.local) else { return false };
-    let is_voter_without_alarm = local
-        .details
-        .iter()
-        .all(|details| !details.has_no_space && details.corrupt.is_empty() && !details.is_learner);
+    let Some(local) = status_with_leader(&node.local_etcd) else { return false };
+    let is_voter_without_alarm = local.details.iter().all(|details| {
+        !details.has_nospace_alarm
+            && details.corrupt_alarm_members.is_empty()
+            && !details.is_learner
+    });
 
     let last_restore = node.restore_after_kubelet.known().and_then(Option::as_ref);
     let kubernetes_works = node.control_plane.trouble.is_none()
         && node.kubelet_runs != Probed::Known(false)
         && last_restore.is_none_or(|restore| restore.is_bumped != Some(false));
 
-    let are_files_intact = matches!(&node.files, Probed::Known(files) if files.damage.is_none())
+    let are_files_intact = matches!(&node.file_diagnosis, Probed::Known(files) if files.damage.is_none())
         && node.data.has_db
         && node.data.has_log
-        && !node.has_deleted_db;
+        && !node.has_deleted_db_open;
     let runs_in_old_dir = !node.data.is_running && node.old_dirs.iter().any(|dir| dir.is_running);
     let old_dir_has_extra_writes =
         kept_old_dirs(node).any(|dir| [Relation::Ahead, Relation::Forked].contains(&dir.relation));
@@ -183,7 +188,7 @@ fn is_really_healthy(node: &Observation) -> bool {
     is_voter_without_alarm
         && kubernetes_works
         && are_files_intact
-        && !node.is_held
+        && !node.is_kept_stopped
         && !is_divergence_proven(node)
         && !runs_in_old_dir
         && !old_dir_has_extra_writes
@@ -191,8 +196,8 @@ fn is_really_healthy(node: &Observation) -> bool {
 
 /// Whether another member differs from this one in both rounds, although it does not lag.
 fn is_divergence_proven(node: &Observation) -> bool {
-    let [first_round, second_round] = node.rounds.as_slice() else { return false };
-    let any_peer_in_both_rounds = |differs: fn(&Sample, &Sample) -> bool| {
+    let [first_round, second_round] = node.poll_rounds.as_slice() else { return false };
+    let any_peer_in_both_rounds = |differs: fn(&PolledMember, &PolledMember) -> bool| {
         (1..first_round.len()).any(|peer| {
             differs(&first_round[0], &first_round[peer])
                 && differs(&second_round[0], &second_round[peer])
@@ -205,19 +210,19 @@ fn is_divergence_proven(node: &Observation) -> bool {
 }
 
 /// Here each entry makes a revision, so members that agree have the same offset.
-fn revision_offset(sample: &Sample) -> i64 {
-    let reading = serde_json::json!(sample.reading);
+fn revision_offset(sample: &PolledMember) -> i64 {
+    let reading = serde_json::json!(sample.revision_at_index);
     reading["revision"].as_i64().unwrap() - reading["applied_index"].as_i64().unwrap()
 }
 
-fn have_conflicting_hashes(local: &Sample, peer: &Sample) -> bool {
+fn have_conflicting_hashes(local: &PolledMember, peer: &PolledMember) -> bool {
     let local = local.hash.as_ref().unwrap();
     let peer = peer.hash.as_ref().unwrap();
     local.compact_revision == peer.compact_revision && local.hash != peer.hash
 }
 
 fn kept_old_dirs(node: &Observation) -> impl Iterator<Item = &OldDir> {
-    node.old_dirs.iter().filter(|dir| !node.dropped_dirs.contains(&DroppedDir::of(dir)))
+    node.old_dirs.iter().filter(|dir| !node.abandoned_dirs.contains(&AbandonedDir::of(dir)))
 }
 
 /// Lag and a single reading never fail the checks that compare the members.
@@ -235,7 +240,8 @@ fn dirs_with_lost_writes<'o>(
 ) -> Vec<&'o OldDir> {
     let has_lost_writes = |dir: &&OldDir| {
         let entry = comparisons.iter().find(|entry| entry.path == dir.path).unwrap();
-        entry.comparison.lacking > 0 && entry.comparison.origin != Origin::Restored
+        entry.comparison.local_only_key_count > 0
+            && entry.comparison.cluster_origin != ClusterOrigin::RestoredAfterLocalWrites
     };
 
     kept_old_dirs(node)
@@ -262,10 +268,10 @@ fn plan_reports_old_dirs(
         return None;
     }
 
-    let accepts_loss = request.line.has("--accept-loss");
-    match request.line.verb() {
+    let accepts_loss = request.command_line.has("--accept-loss");
+    match request.command_line.verb() {
         "node rejoin" => rejoin_reports_old_dirs(node, plan, accepts_loss),
-        "node start" if !request.line.has("--from") => {
+        "node start" if !request.command_line.has("--from") => {
             start_reports_old_dirs(node, plan, accepts_loss)
         }
         _ => None,
@@ -277,15 +283,16 @@ fn rejoin_reports_old_dirs(
     plan: &NodePlan,
     accepts_loss: bool,
 ) -> HoldsIfApplicable {
-    let member_urls = &plan.journal.as_ref()?.others;
-    let members = Vec::from_iter(node.peers.iter().filter(|peer| member_urls.contains(&peer.url)));
+    let member_urls = &plan.data_swap.as_ref()?.other_member_urls;
+    let members =
+        Vec::from_iter(node.peers.iter().filter(|peer| member_urls.contains(&peer.client_url)));
     if members.is_empty() {
         return None;
     }
 
     // Each member has a comparison of its own here, and the plan may use any.
     Some(members.iter().any(|member| {
-        let lost_dirs = dirs_with_lost_writes(node, &member.dirs);
+        let lost_dirs = dirs_with_lost_writes(node, &member.old_dir_comparisons);
         lost_dirs.iter().all(|dir| accepts_loss && plan_mentions_dir(plan, dir))
     }))
 }
@@ -300,8 +307,8 @@ fn start_reports_old_dirs(
         return None;
     }
 
-    let starts_etcd = node.is_held
-        || !matches!(node.local, Reply::Status(_) | Reply::Silent(ProbeError::Learner));
+    let starts_etcd = node.is_kept_stopped
+        || !matches!(node.local_etcd, Reply::Status(_) | Reply::Silent(ProbeError::Learner));
     Some(dirs.iter().all(|dir| {
         let loses_writes = starts_etcd && dir.relation == Relation::Ahead;
         plan_mentions_dir(plan, dir) && (accepts_loss || !loses_writes)
@@ -313,7 +320,7 @@ fn recover_reports_old_dirs(
     request: &NodeRequest,
     seed: u64,
 ) -> HoldsIfApplicable {
-    if request.line.verb() != "recover" {
+    if request.command_line.verb() != "recover" {
         return None;
     }
 
@@ -326,7 +333,7 @@ fn recover_reports_old_dirs(
 
     // `recover` reads the deleted db of a running etcd, which has the writes of the dir it runs in.
     let mut lost_dirs = dirs_with_lost_writes(node, &new_data.old_dir_comparisons);
-    lost_dirs.retain(|dir| !(dir.is_running && node.has_deleted_db));
+    lost_dirs.retain(|dir| !(dir.is_running && node.has_deleted_db_open));
     if lost_dirs.is_empty() {
         return None;
     }
@@ -335,7 +342,10 @@ fn recover_reports_old_dirs(
     let is_reported =
         |dir: &&OldDir| assessment.losses.iter().any(|loss| text_mentions_dir(&loss.text, dir));
     let is_allowed = assessment.require_accepted(node, request).is_ok();
-    Some(lost_dirs.iter().all(is_reported) && is_allowed == request.line.has("--accept-loss"))
+    Some(
+        lost_dirs.iter().all(is_reported)
+            && is_allowed == request.command_line.has("--accept-loss"),
+    )
 }
 
 /// `node start` asks for its flag only if another dir continues the current history.
@@ -343,12 +353,12 @@ fn start_refuses_only_an_outdated_copy(
     node: &Observation,
     request: &NodeRequest,
 ) -> HoldsIfApplicable {
-    if request.line.verb() != "node start" {
+    if request.command_line.verb() != "node start" {
         return None;
     }
 
     let refusal = plan_request(node, request).err()?;
-    let may_use_deleted_db = node.has_deleted_db || !node.data.has_db;
+    let may_use_deleted_db = node.has_deleted_db_open || !node.data.has_db;
     let has_newer_dir = kept_old_dirs(node).any(|dir| dir.relation == Relation::Ahead);
     Some(refusal.kind != RefusalKind::DataLoss || may_use_deleted_db || has_newer_dir)
 }
@@ -358,7 +368,7 @@ fn stop_preserves_deleted_db(
     request: &NodeRequest,
     plan: &NodePlan,
 ) -> HoldsIfApplicable {
-    if !node.has_deleted_db {
+    if !node.has_deleted_db_open {
         return None;
     }
 
@@ -366,9 +376,9 @@ fn stop_preserves_deleted_db(
     let stop_action = plan.actions.iter().find(|action| stop_actions.contains(action))?;
 
     let is_copied = plan.db_copy.iter().any(|copy| copy.etcd_stop == *stop_action);
-    let is_loss_accepted = request.line.has("--accept-loss") && !plan.losses.is_empty();
+    let is_loss_accepted = request.command_line.has("--accept-loss") && !plan.losses.is_empty();
     let mut serving_peers = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
-    let is_on_peer = node.local.status().is_some_and(|local| {
+    let is_on_peer = node.local_etcd.status().is_some_and(|local| {
         serving_peers.any(|peer| local.cluster == peer.cluster && local.revision <= peer.revision)
     });
     Some(is_copied || is_loss_accepted || is_on_peer)
