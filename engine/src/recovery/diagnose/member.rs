@@ -71,7 +71,7 @@ pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
         DbOnDisk::Replaced(_unused_db) => findings.extend(unusable_db_finding(opened)),
-        DbOnDisk::Unchanged | DbOnDisk::Continued(_file_before_replay) => {
+        DbOnDisk::Unchanged | DbOnDisk::Continued(_) => {
             findings.extend_from_slice(opened.file_findings());
         }
     }
