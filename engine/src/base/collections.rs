@@ -9,23 +9,23 @@ use std::{
 };
 
 /// Stable sorts that all share one compiled sort. They sort the positions of the elements, and then move each element once.
-pub(crate) trait SharedSort<T> {
-    fn shared_sort_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
+pub(crate) trait StableSort<T> {
+    fn stable_sort_by(&mut self, compare: impl FnMut(&T, &T) -> Ordering);
 
-    fn shared_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
-        self.shared_sort_by(|one, other| key(one).cmp(&key(other)));
+    fn stable_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
+        self.stable_sort_by(|one, other| key(one).cmp(&key(other)));
     }
 
-    fn shared_sort(&mut self)
+    fn stable_sort(&mut self)
     where
         T: Ord,
     {
-        self.shared_sort_by(T::cmp);
+        self.stable_sort_by(T::cmp);
     }
 }
 
-impl<T> SharedSort<T> for [T] {
-    fn shared_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
+impl<T> StableSort<T> for [T] {
+    fn stable_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
         let order = sorted_positions(self.len(), &mut |a, b| compare(&self[a], &self[b]));
         move_into_order(order, &mut |a, b| self.swap(a, b));
     }
@@ -103,7 +103,7 @@ mod tests {
         #[test]
         fn the_results_are_those_of_the_standard_library(pairs: Vec<(u8, u16)>) {
             let (mut ours, mut theirs) = (pairs.clone(), pairs.clone());
-            ours.shared_sort_by_key(|(key, _)| key % 8);
+            ours.stable_sort_by_key(|(key, _)| key % 8);
             theirs.sort_by_key(|(key, _)| key % 8);
             prop_assert_eq!(ours, theirs);
             prop_assert_eq!(map_of(pairs.clone()), BTreeMap::from_iter(pairs.clone()));

@@ -57,9 +57,9 @@ impl Progress for Silent {
 }
 
 /// For work beside the stage that is shown: reports nothing, but stops with it.
-pub(crate) struct Beside<'p>(pub &'p dyn Progress);
+pub(crate) struct CancellationOnly<'p>(pub &'p dyn Progress);
 
-impl Progress for Beside<'_> {
+impl Progress for CancellationOnly<'_> {
     fn begin(&self, _stage: &'static str, _total_bytes: u64) {}
     fn advance(&self, _bytes: u64) {}
     fn interrupted(&self) -> bool {

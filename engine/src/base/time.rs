@@ -64,7 +64,7 @@ impl Time {
     }
 
     /// Returns the number of the month, counted from January of the year 0.
-    pub(crate) fn month(self) -> i64 {
+    pub(crate) fn months_since_year_zero(self) -> i64 {
         let (year, civil) = self.civil();
         year * 12 + i64::from(civil.month()) - 1
     }

@@ -81,8 +81,11 @@ pub fn serve(
         Ok((versions, shown, space.current_revision()))
     };
     // Saving needs the pages. If there is no space for them, that must show before clients write anything.
-    let unpack =
-        if options.save.is_some() { NeededContent::Pages(None) } else { NeededContent::Records };
+    let unpack = if options.save.is_some() {
+        NeededContent::UnpackedDbFile(None)
+    } else {
+        NeededContent::Records
+    };
     let reading = options.reading.at_revision(options.revision).with_needed_content(unpack);
     let (input, indexed) = require_enough_memory(|| {
         member::with(path, &reading, progress, index)
@@ -151,7 +154,7 @@ pub fn save(
         let rescue = || {
             unpacking
                 .has_plaintext()
-                .then(|| unpacking.plaintext.require_disk())
+                .then(|| unpacking.temp_file_policy.require_disk())
                 .transpose()
                 .ok()?;
             let directory = tempfile::TempDir::with_prefix("etcdsnap-saved-").ok()?;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    base::collections::{CollectTree, SharedSort, set_of},
+    base::collections::{CollectTree, StableSort, set_of},
     base::ids::MemberId,
     keyspace::schema::{MetaRecords, members::Member},
 };
@@ -17,14 +17,14 @@ const LONGEST_NAME: usize = 255;
 
 /// What the inputs say about the old cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Stored {
+pub(crate) struct OldMembership {
     pub members: Vec<Member>,
     /// The voters of raft's configuration, if a current one is known.
     pub voters: Option<Vec<u64>>,
     /// The members that have run, as their data dirs or their entries in a log show.
-    pub heard: BTreeSet<MemberId>,
+    pub members_known_to_have_run: BTreeSet<MemberId>,
     /// The members whose start a log would show, because it has all entries since they were added.
-    pub watched: BTreeSet<MemberId>,
+    pub members_whose_start_would_be_in_wal: BTreeSet<MemberId>,
 }
 
 /// The name and the peer URLs that a user gives a member.
@@ -46,7 +46,7 @@ pub(crate) struct Settings {
 
 /// The members of the new cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Decided {
+pub(crate) struct NewMembership {
     /// Each has its old id, and a name of its own.
     pub members: Vec<Member>,
     /// The stored members that it lacks, each with the reason.
@@ -56,8 +56,11 @@ pub(crate) struct Decided {
 }
 
 /// Decides the members. Only `settings` can cause an error, which says why they do not show one cluster.
-pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Decided, String> {
-    let (mut decided, mut taken) = (Decided::default(), BTreeSet::new());
+pub(crate) fn decide(
+    stored: &OldMembership,
+    settings: Option<&Settings>,
+) -> Result<NewMembership, String> {
+    let (mut decided, mut taken) = (NewMembership::default(), BTreeSet::new());
     let keeps_starts = stored.members.iter().any(|one| !one.client_urls.is_empty());
     let voters: Option<BTreeSet<u64>> =
         stored.voters.as_ref().map(|voters| voters.iter().copied().collect_set());
@@ -67,12 +70,14 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         let has_run = one.is_learner
             || !one.name.is_empty()
             || !one.client_urls.is_empty()
-            || stored.heard.contains(&one.id);
+            || stored.members_known_to_have_run.contains(&one.id);
         let reason = if !votes && one.is_learner {
             "it is a learner"
         } else if !votes {
             "raft does not count this member as a voter"
-        } else if !has_run && (keeps_starts || stored.watched.contains(&one.id)) {
+        } else if !has_run
+            && (keeps_starts || stored.members_whose_start_would_be_in_wal.contains(&one.id))
+        {
             "the member was added, but no input shows that it ever started"
         } else if one.peer_urls.iter().any(|url| taken.contains(url)) {
             "the member's address is listed twice, which can happen after a restore by etcd 3.4"
@@ -84,7 +89,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         decided.dropped.push((one.clone(), reason));
     }
     let (mut names, _) =
-        distinct(&decided.members.iter().map(|it| (it.id, it.clone())).collect_map());
+        assign_unique_names(&decided.members.iter().map(|it| (it.id, it.clone())).collect_map());
     for member in &mut decided.members {
         member.name = names.remove(&member.id).unwrap_or_default();
     }
@@ -92,7 +97,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
     Ok(decided)
 }
 
-impl Stored {
+impl OldMembership {
     /// What a db says without a log.
     pub fn of_db(members: Vec<Member>, meta: &MetaRecords) -> Self {
         let ids: BTreeSet<u64> = members.iter().map(|one| one.id.0).collect_set();
@@ -107,16 +112,16 @@ impl Stored {
     }
 
     /// The members if no settings are given.
-    pub fn decided(&self) -> Decided {
+    pub fn default_new_membership(&self) -> NewMembership {
         decide(self, None).unwrap_or_default()
     }
 }
 
-impl Decided {
+impl NewMembership {
     /// The members as `name=url,…`, sorted by name.
     pub fn initial_cluster(&self) -> String {
         let mut members: Vec<&Member> = self.members.iter().collect();
-        members.shared_sort_by_key(|one| &one.name);
+        members.stable_sort_by_key(|one| &one.name);
         let pairs = members
             .into_iter()
             .flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
@@ -226,7 +231,7 @@ fn numbered(name: &str, number: usize) -> String {
 }
 
 /// A different name for each member, and the names that several of them have. The first member with a name keeps it.
-pub(crate) fn distinct(
+pub(crate) fn assign_unique_names(
     members: &BTreeMap<MemberId, Member>,
 ) -> (BTreeMap<MemberId, String>, BTreeSet<String>) {
     let mut holders: BTreeMap<&str, usize> = BTreeMap::new();

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{Error, Served, state::State, write::Transaction};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     formats::pb::{
         leasepb::Lease,
         requestpb::{LeaseGrantRequest, LeaseRevokeRequest},
@@ -26,7 +26,7 @@ impl Served {
     pub fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
         self.read(|state| {
             let mut leases = state.all_leases()?;
-            leases.shared_sort_by_key(|lease| (state.remaining(lease), lease.id));
+            leases.stable_sort_by_key(|lease| (state.remaining(lease), lease.id));
             let leases = leases.iter().map(|lease| LeaseStatus { id: lease.id }).collect();
             Ok(LeaseLeasesResponse { header: Some(state.header()), leases })
         })

@@ -17,7 +17,7 @@ pub fn describe(bytes: &[u8]) -> Option<String> {
 }
 
 /// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark. A bare CR becomes LF.
-pub(crate) fn text(bytes: &[u8]) -> Option<String> {
+pub(crate) fn decode_utf8_or_utf16(bytes: &[u8]) -> Option<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit))).ok()
     };
@@ -37,7 +37,8 @@ fn without_bare_returns(text: &str) -> String {
 
 /// Like [`text`], for a file in which a comment in another encoding does no harm.
 pub(crate) fn lossy_text(bytes: &[u8]) -> String {
-    text(bytes).unwrap_or_else(|| without_bare_returns(&String::from_utf8_lossy(bytes)))
+    decode_utf8_or_utf16(bytes)
+        .unwrap_or_else(|| without_bare_returns(&String::from_utf8_lossy(bytes)))
 }
 
 /// Removes what nobody sees at the ends of `line`: blanks, and the characters without width that come with pasted text.

@@ -22,7 +22,7 @@ pub struct Finding {
     /// What was expected and what was found, for users. Findings about the page tree use bbolt's wording.
     pub message: String,
     /// The message for [`Finding::without_loss`], if it differs.
-    pub(crate) message_without_loss: Option<Box<str>>,
+    pub(crate) message_if_loss_is_ruled_out: Option<Box<str>>,
 }
 
 impl Finding {
@@ -34,7 +34,7 @@ impl Finding {
             place,
             code,
             message: message.into(),
-            message_without_loss: None,
+            message_if_loss_is_ruled_out: None,
         }
     }
 
@@ -63,7 +63,7 @@ impl Finding {
     #[must_use]
     pub fn without_loss(&self) -> Self {
         let mut finding = self.clone();
-        if let Some(message) = finding.message_without_loss.take() {
+        if let Some(message) = finding.message_if_loss_is_ruled_out.take() {
             finding.message = message.into();
         }
         finding

@@ -5,8 +5,8 @@ use std::io;
 use rayon::prelude::*;
 
 use super::{
-    BLOCK_BYTES, Digest, PrehashedSpans, SPAN_BYTES, Sha256Checkpoints, State, constants::INITIAL,
-    states::to_bytes, way::Ways,
+    BLOCK_BYTES, Digest, PrehashedSpans, SPAN_BYTES, Sha256IntermediateStates, State,
+    constants::INITIAL, states::to_bytes, way::Ways,
 };
 
 /// The vector code takes this many bytes at once, and is slow on fewer.
@@ -22,7 +22,7 @@ pub(crate) struct Sha256Hasher {
     /// The bytes after the last whole group.
     pending: Vec<u8>,
     len_bytes: u64,
-    states: Sha256Checkpoints,
+    states: Sha256IntermediateStates,
 }
 
 impl Default for Sha256Hasher {
@@ -31,7 +31,7 @@ impl Default for Sha256Hasher {
             state: INITIAL,
             pending: Vec::new(),
             len_bytes: 0,
-            states: Sha256Checkpoints::default(),
+            states: Sha256IntermediateStates::default(),
         }
     }
 }
@@ -85,7 +85,7 @@ impl Sha256Hasher {
     }
 
     /// Adds `bytes`, on all threads as far as the `hints` are right.
-    pub fn add_using_checkpoints(&mut self, bytes: &[u8], hints: &Sha256Checkpoints) {
+    pub fn add_using_checkpoints(&mut self, bytes: &[u8], hints: &Sha256IntermediateStates) {
         if hints.is_empty() {
             return self.add(bytes);
         }
@@ -103,7 +103,7 @@ impl Sha256Hasher {
     }
 
     /// The true state after each whole span.
-    pub fn states(&self) -> &Sha256Checkpoints {
+    pub fn states(&self) -> &Sha256IntermediateStates {
         &self.states
     }
 

@@ -1,7 +1,7 @@
 //! SHA-256 of bulk data, with the fastest instructions that the processor has.
 //!
 //! Each block needs the state after the block before it, so one stream cannot use a second core. [`Sha256Hasher`] therefore keeps the state
-//! after each *span* of 64 KiB. A reader with these [`Sha256Checkpoints`] hashes all spans at once, on all threads and vector lanes.
+//! after each *span* of 64 KiB. A reader with these [`Sha256IntermediateStates`] hashes all spans at once, on all threads and vector lanes.
 //!
 //! The crate `sha2` hashes one stream on processors with SHA instructions. For everything else on x86-64 we have our own code, because
 //! the libraries with fast code neither expose the state nor hash several spans at once.
@@ -18,7 +18,7 @@ mod x86;
 
 pub use digest::Digest;
 pub(crate) use hashed::Sha256Hasher;
-pub(crate) use states::{PrehashedSpans, Sha256Checkpoints};
+pub(crate) use states::{PrehashedSpans, Sha256IntermediateStates};
 pub use way::Instructions;
 
 const BLOCK_BYTES: usize = 64;

@@ -6,7 +6,7 @@ use super::{SPAN_BYTES, Span, State, constants::INITIAL, way::Ways};
 
 /// The state after each whole span of a file. Those from a file are only hints.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Sha256Checkpoints(pub(super) Vec<State>);
+pub(crate) struct Sha256IntermediateStates(pub(super) Vec<State>);
 
 /// Adjacent spans that were hashed: if the state at `offset` is `start`, they end in `ends`.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct PrehashedSpans {
     pub(super) ends: Vec<State>,
 }
 
-impl Sha256Checkpoints {
+impl Sha256IntermediateStates {
     /// No hints, so one thread hashes everything.
     pub const NONE: &Self = &Self(Vec::new());
 
@@ -53,7 +53,7 @@ impl Sha256Checkpoints {
     }
 }
 
-impl fmt::Debug for Sha256Checkpoints {
+impl fmt::Debug for Sha256IntermediateStates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} states", self.0.len())
     }

@@ -15,7 +15,7 @@ fn noise(rng: &mut Rng, len: usize) -> Vec<u8> {
     bytes
 }
 
-fn hashed(bytes: &[u8], hints: &Sha256Checkpoints) -> Sha256Hasher {
+fn hashed(bytes: &[u8], hints: &Sha256IntermediateStates) -> Sha256Hasher {
     let mut hashed = Sha256Hasher::default();
     hashed.add_using_checkpoints(bytes, hints);
     assert_eq!(hashed.digest().0[..], Sha256::digest(bytes)[..]);
@@ -58,14 +58,14 @@ fn the_digest_and_the_states_do_not_depend_on_the_cuts() {
     let bytes = noise(&mut rng, 4 * SPAN_BYTES);
     let random = Vec::from_iter((0..60).map(|_| rng.usize(..bytes.len())));
     for len in (0..1100).chain(SPAN_BYTES - 2..SPAN_BYTES + 2).chain(random) {
-        let whole = hashed(&bytes[..len], Sha256Checkpoints::NONE);
+        let whole = hashed(&bytes[..len], Sha256IntermediateStates::NONE);
         let (mut cut, mut rest) = (Sha256Hasher::default(), &bytes[..len]);
         while !rest.is_empty() {
             let most = rest.len().min(1 << rng.u8(..19));
             let piece = rest.split_off(..rng.usize(..=most)).unwrap();
             cut.add_using_checkpoints(
                 piece,
-                if rng.bool() { whole.states() } else { Sha256Checkpoints::NONE },
+                if rng.bool() { whole.states() } else { Sha256IntermediateStates::NONE },
             );
         }
         assert_eq!(cut, whole, "{len} bytes");
@@ -76,8 +76,9 @@ fn the_digest_and_the_states_do_not_depend_on_the_cuts() {
 #[test]
 fn right_hints_leave_only_the_last_bytes_to_the_stream() {
     let bytes = noise(&mut Rng::with_seed(3), 21 * SPAN_BYTES + 99);
-    let hints =
-        Sha256Checkpoints::from_bytes(&hashed(&bytes, Sha256Checkpoints::NONE).states().to_bytes());
+    let hints = Sha256IntermediateStates::from_bytes(
+        &hashed(&bytes, Sha256IntermediateStates::NONE).states().to_bytes(),
+    );
     let (first, second) = bytes.split_at(3 * SPAN_BYTES);
     let (first, second) = (hints.chain(0, first), hints.chain(first.len() as u64, second));
     let mut stream = Sha256Hasher::default();
@@ -92,7 +93,7 @@ fn right_hints_leave_only_the_last_bytes_to_the_stream() {
 fn no_hint_changes_a_digest() {
     let mut rng = Rng::with_seed(4);
     let bytes = noise(&mut rng, 19 * SPAN_BYTES + 4096);
-    let right = hashed(&bytes, Sha256Checkpoints::NONE);
+    let right = hashed(&bytes, Sha256IntermediateStates::NONE);
     for span in sampled(9, 0..19) {
         let mut wrong = right.states().clone();
         wrong.0[span][rng.usize(..8)] ^= 1;

@@ -10,7 +10,7 @@ use std::{
 use rustix::fs::{FlockOperation, RenameFlags};
 
 use super::{IoError, Refusal, Target, TargetError, final_name, names::MARK, parent};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// How many bytes a temporary name is longer than its target's name: the mark and a number, which starts at the process
 /// id.
@@ -205,7 +205,7 @@ pub fn remains(target: &Path) -> Vec<PathBuf> {
         .map(|entry| entry.path())
         .filter(|path| !in_use(path))
         .collect();
-    found.shared_sort();
+    found.stable_sort();
     found
 }
 

@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::escape::{self, Part};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// A peer URL. Compared and sorted by its text, as etcd does.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl PeerUrl {
     /// If etcd refuses one of the URLs. It also refuses an empty item.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, UrlError> {
         let mut urls = text.split(',').map(Self::parse).collect::<Result<Vec<_>, _>>()?;
-        urls.shared_sort();
+        urls.stable_sort();
         Ok(urls)
     }
 

@@ -12,7 +12,7 @@ use super::{
     survey::{Segment, Survey, View},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
@@ -144,7 +144,7 @@ pub fn redact_file(
     let missing = |from: &[Finding], among: &[Finding]| -> Vec<Finding> {
         let order = |a: &Finding, b: &Finding| (&a.place, a.code).cmp(&(&b.place, b.code));
         let mut sorted: Vec<&Finding> = among.iter().collect();
-        sorted.shared_sort_by(|a, b| order(a, b));
+        sorted.stable_sort_by(|a, b| order(a, b));
         let is_among = |finding: &&Finding| {
             let start = sorted.partition_point(|other| order(other, finding).is_lt());
             let near = sorted.iter().skip(start);

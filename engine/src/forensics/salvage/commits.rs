@@ -25,12 +25,16 @@ pub(crate) struct CompactionBounds {
     /// One to this revision had begun.
     pub min_scheduled_revision: i64,
     /// None had gone further; `None` if that is unknown.
-    pub max_scheduled_revision: Option<i64>,
+    pub scheduled_revision_upper_bound: Option<i64>,
 }
 
 impl CompactionBounds {
     pub(super) fn at_most(scheduled: Option<i64>) -> Self {
-        Self { finished_revision: 0, min_scheduled_revision: 0, max_scheduled_revision: scheduled }
+        Self {
+            finished_revision: 0,
+            min_scheduled_revision: 0,
+            scheduled_revision_upper_bound: scheduled,
+        }
     }
 }
 
@@ -50,7 +54,7 @@ pub(crate) struct SalvagedCommit {
     /// `None` if the end of its tree is lost.
     pub revision: Option<i64>,
     pub compaction: CompactionBounds,
-    pub small_buckets: BTreeMap<Vec<u8>, SalvagedBucket>,
+    pub non_key_buckets: BTreeMap<Vec<u8>, SalvagedBucket>,
     /// Whether its root is a free page, which may be from before a restore.
     pub has_freed_root: bool,
 }
@@ -91,9 +95,9 @@ impl SalvagedCommit {
             compaction: CompactionBounds {
                 finished_revision: finished,
                 min_scheduled_revision: least,
-                max_scheduled_revision: Some(least),
+                scheduled_revision_upper_bound: Some(least),
             },
-            small_buckets: small.iter().filter_map(table).collect_map(),
+            non_key_buckets: small.iter().filter_map(table).collect_map(),
             has_freed_root: false,
         })
     }
@@ -113,7 +117,7 @@ impl SalvagedCommit {
         Ok(Self::of(root, &small).map(|commit| Self { has_freed_root: true, ..commit }))
     }
 
-    pub fn small_bucket(&self, name: &str) -> Option<&SalvagedBucket> {
-        self.small_buckets.get(name.as_bytes())
+    pub fn non_key_bucket(&self, name: &str) -> Option<&SalvagedBucket> {
+        self.non_key_buckets.get(name.as_bytes())
     }
 }

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::json;
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Place, Severity},
     formats::bolt::{self, Db},
     keyspace::mvcc::{KeyName, Record},
@@ -49,7 +49,7 @@ pub fn damaged_records(
         let (code, message) = (finding.code, finding.message.clone());
         damaged.push(DamagedRecord { revision, code, message, key });
     }
-    damaged.shared_sort_by(|one, other| {
+    damaged.stable_sort_by(|one, other| {
         (one.revision, one.code, &one.message).cmp(&(other.revision, other.code, &other.message))
     });
     Ok(damaged)

@@ -17,7 +17,7 @@ use super::{
     unknown::census,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::limits::Limits,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -145,7 +145,7 @@ impl<'a> Plan<'a> {
     }
 
     /// The same plan for a db that no server starts on: all saved revisions stay readable, even if others are missing.
-    pub(crate) fn keeping_history(self) -> Self {
+    pub(crate) fn keeping_all_revisions_readable(self) -> Self {
         Self { keeps_history: true, ..self }
     }
 
@@ -255,7 +255,7 @@ fn page_losses(
             .misnamed
             .extend(misnamed.map(|(page, names)| MisnamedPage { page: *page, names: *names }));
     }
-    losses.lost.shared_sort_by_key(|lost| (lost.first, lost.count));
+    losses.lost.stable_sort_by_key(|lost| (lost.first, lost.count));
     losses.lost.dedup();
     losses.misnamed.sort_unstable();
     losses

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{record::revision, report::Tree};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::progress::{Interrupted, Progress},
     base::raw::Raw,
     formats::bolt::{
@@ -137,7 +137,7 @@ pub(super) fn recognised<'a>(pages: &Pages<'a>, candidates: &[Candidate]) -> Vec
 type Ranked<'a> = (std::cmp::Reverse<(u64, i64)>, PageId, Root<'a>);
 
 fn keep_best(roots: &mut Vec<Ranked<'_>>) {
-    roots.shared_sort_by_key(|(rank, page, _)| (*rank, *page));
+    roots.stable_sort_by_key(|(rank, page, _)| (*rank, *page));
     roots.truncate(ROOTS);
 }
 

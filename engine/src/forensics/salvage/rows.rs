@@ -74,9 +74,9 @@ pub(crate) struct SalvagedContents<'a> {
     /// The leaves of the newest tree, in order.
     pub newest_tree_leaves: Vec<PageId>,
     /// The puts on pages without an element table. They prove nothing.
-    pub fragments: Vec<SalvagedRecord<'a>>,
+    pub puts_carved_from_broken_pages: Vec<SalvagedRecord<'a>>,
     /// The newest comes first.
-    pub commits: Vec<SalvagedCommit>,
+    pub bolt_commits: Vec<SalvagedCommit>,
     /// The row that is being read.
     open: Option<GaplessRange>,
 }
@@ -91,8 +91,8 @@ impl<'a> SalvagedContents<'a> {
             records,
             gapless_ranges: rows,
             newest_tree_leaves: leaves,
-            fragments,
-            commits,
+            puts_carved_from_broken_pages: fragments,
+            bolt_commits: commits,
             open: None,
         };
         let all = scan(&pages, &PageSet::new(pages.count()), progress)?;
@@ -123,13 +123,13 @@ impl<'a> SalvagedContents<'a> {
             let mut marks = commit
                 .as_ref()
                 .map_or(CompactionBounds::at_most(ceiling), |commit| commit.compaction);
-            marks.max_scheduled_revision.take_if(|_| !standing.is_exact);
-            ceiling = if is_newest { marks.max_scheduled_revision } else { ceiling };
+            marks.scheduled_revision_upper_bound.take_if(|_| !standing.is_exact);
+            ceiling = if is_newest { marks.scheduled_revision_upper_bound } else { ceiling };
             if standing.has_start {
                 file.begin(start_of_revision(2), marks);
             }
             let revision = file.tree(tree, marks, &read, progress)?.filter(|_| standing.is_exact);
-            file.commits.extend(commit.map(|commit| SalvagedCommit {
+            file.bolt_commits.extend(commit.map(|commit| SalvagedCommit {
                 revision,
                 has_freed_root: !standing.is_exact,
                 ..commit
@@ -144,7 +144,8 @@ impl<'a> SalvagedContents<'a> {
         }
         for root in recognised(&pages, &loose) {
             let commit = SalvagedCommit::of_free_root(&pages, &root)?;
-            file.commits.extend(commit.filter(|it| ceiling.is_none() || Some(it.index) < newest));
+            file.bolt_commits
+                .extend(commit.filter(|it| ceiling.is_none() || Some(it.index) < newest));
         }
         SectorDamageSign::excuse(file.records.iter_mut().map(|record| &mut record.damage_sign));
         Ok(file)
@@ -166,7 +167,7 @@ impl<'a> SalvagedContents<'a> {
         if self.gapless_ranges.is_empty() {
             self.newest_tree_leaves.clone_from(&walked.leaves);
             let found = headless(&self.pages, keys, progress)?.into_iter();
-            self.fragments.extend(
+            self.puts_carved_from_broken_pages.extend(
                 found.map(|it| SalvagedRecord::new(it.key, it.item.value, SectorDamageSign::Torn)),
             );
         }
@@ -185,7 +186,11 @@ impl<'a> SalvagedContents<'a> {
                 // It may be an older version of the leaf that belongs here.
                 Some(leaf) if !leaf.own_id => {
                     self.close(None);
-                    self.leaf(leaf, CompactionBounds::at_most(marks.max_scheduled_revision), true);
+                    self.leaf(
+                        leaf,
+                        CompactionBounds::at_most(marks.scheduled_revision_upper_bound),
+                        true,
+                    );
                     self.close(None);
                 }
                 Some(leaf) if is_new => self.leaf(leaf, marks, true),

@@ -10,7 +10,7 @@ use super::{
     tree_records::Stored,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     formats::bolt::salvage::{Gap, Pages},
     keyspace::schema::{RecordKey, Revision},
 };
@@ -123,7 +123,7 @@ impl<'a> Sources<'a> {
             gap.from <= leaf.last && gap.to.is_none_or(|to| leaf.first < to)
         };
         loose.retain(|leaf| trust.include_freed || gaps.iter().any(|gap| may_fill(leaf, gap)));
-        loose.shared_sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
+        loose.stable_sort_by_key(|leaf| (leaf.first, leaf.candidate.page));
         let last = loose.iter().filter(|leaf| leaf.whole).map(|leaf| leaf.last).max();
         let finished = last.zip(trust.most_unfinished).map(|(last, most)| {
             let main = last.revision.main.saturating_sub_unsigned(most);

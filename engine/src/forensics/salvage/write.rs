@@ -8,7 +8,7 @@ use super::{
     report::{BucketFrom, BucketReport, RecordCounts, Report},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::progress::Progress,
     formats::bolt::write::{BucketOptions, Fill, Options, PageSize, Unsealed, Writer},
     keyspace::rewrite::Records,
@@ -82,7 +82,7 @@ impl Plan<'_> {
             records: tree + found,
         };
         self.buckets.push(keys);
-        self.buckets.shared_sort_by(|one, other| one.name.cmp(&other.name));
+        self.buckets.stable_sort_by(|one, other| one.name.cmp(&other.name));
         let compact_revision = self.compact_revision();
         let planned = self.report_so_far();
         Report {

@@ -48,7 +48,10 @@ impl Log<'_> {
 
     /// The position in [`Log::entries`] at which a forced start last overrode entries. The db keeps those that it had applied, so
     /// the log before this position need not give that db. Source: etcd `bootstrap.go`, `CommitedEntries`.
-    pub(crate) fn position_of_last_forced_override(&self, is_only_voter: bool) -> Option<usize> {
+    pub(crate) fn position_of_last_overwrite_by_force_new_cluster(
+        &self,
+        is_only_voter: bool,
+    ) -> Option<usize> {
         let mut is_alone = is_only_voter;
         let pairs = self.entries.iter().zip(self.entries.iter().enumerate().skip(1));
         for (before, (at, LoggedEntry { entry, .. })) in pairs.rev() {
@@ -63,8 +66,12 @@ impl Log<'_> {
     }
 
     /// The highest index that this forced start overrode. A server skips the new entries up to there that its db seems to have.
-    pub(crate) fn last_index_overridden_by_force(&self, is_only_voter: bool) -> Option<u64> {
-        let before = self.position_of_last_forced_override(is_only_voter)?.checked_sub(1)?;
+    pub(crate) fn last_index_discarded_by_force_new_cluster(
+        &self,
+        is_only_voter: bool,
+    ) -> Option<u64> {
+        let before =
+            self.position_of_last_overwrite_by_force_new_cluster(is_only_voter)?.checked_sub(1)?;
         Some(self.entries.get(before)?.entry.index)
     }
 

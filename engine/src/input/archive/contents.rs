@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Error, Plaintext, Spool, UnappliedSource, Unpacking,
+    Error, Spool, TempFilePolicy, UnappliedSource, Unpacking,
     bounds::db_bytes,
     extract::{extract, is_worth_keeping, keep},
     names::{self, SeriesFile},
@@ -110,7 +110,7 @@ struct Search<'s> {
     walk: &'s Walk<'s>,
     wanted: Option<&'s str>,
     directory: Option<&'s Path>,
-    plaintext: &'s Plaintext,
+    plaintext: &'s TempFilePolicy,
     /// By the name of the file or the folder, and whether it is a series.
     candidates: BTreeMap<(String, bool), Candidate>,
     /// The number of other files, and what the first of them are.
@@ -139,7 +139,7 @@ pub(super) fn unpack(
         walk,
         wanted,
         directory,
-        plaintext: &unpacking.plaintext,
+        plaintext: &unpacking.temp_file_policy,
         candidates,
         others: (0, Vec::new()),
         unapplied: Vec::new(),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{Error, Stored, Unpacking, series};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// What lies directly in a folder, each kind sorted by name.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Unpacking {
     ) -> Result<FolderListing, Error> {
         if let Some(folder) = self.series_folder(dir) {
             return Ok(folder);
-        } else if let Some(tree) = self.tree(dir) {
+        } else if let Some(tree) = self.unpacked_tree_containing(dir) {
             return tree.folder(dir);
         }
         let mut folder = match self.stores_for(dir)? {
@@ -36,9 +36,9 @@ impl Unpacking {
             }
             None => local(dir)?,
         };
-        folder.files.shared_sort_by(|one, other| one.path.cmp(&other.path));
-        folder.folders.shared_sort();
-        folder.others.shared_sort();
+        folder.files.stable_sort_by(|one, other| one.path.cmp(&other.path));
+        folder.folders.stable_sort();
+        folder.others.stable_sort();
         Ok(folder)
     }
 
@@ -46,7 +46,9 @@ impl Unpacking {
     pub(crate) fn file_metadata(&self, path: &Path) -> Result<Option<Stored>, Error> {
         if let Some(file) = self.series_file(path) {
             return Ok(Some(series::stored(path.to_owned(), file.size())));
-        } else if let Some(file) = self.tree(path).and_then(|tree| tree.stored(path)) {
+        } else if let Some(file) =
+            self.unpacked_tree_containing(path).and_then(|tree| tree.stored(path))
+        {
             return file.map(Some);
         }
         Ok(self.stores_for(path)?.map_or_else(|| local_file(path), |stores| stores.find(path))?)

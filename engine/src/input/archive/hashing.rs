@@ -9,7 +9,7 @@ use std::{
 
 use crate::base::{
     os::FileExt as _,
-    sha256::{PrehashedSpans, Sha256Checkpoints, Sha256Hasher},
+    sha256::{PrehashedSpans, Sha256Hasher, Sha256IntermediateStates},
 };
 
 /// Hashes the beginning of a file whose pieces are written in any order.
@@ -17,7 +17,7 @@ pub(super) struct Hashing<'f> {
     file: &'f File,
     /// How many bytes to hash.
     len_bytes: u64,
-    hints: &'f Sha256Checkpoints,
+    hints: &'f Sha256IntermediateStates,
     state: Mutex<(Sha256Hasher, Early)>,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Hashing<'f> {
 type Early = BTreeMap<u64, (usize, PrehashedSpans)>;
 
 impl<'f> Hashing<'f> {
-    pub fn new(file: &'f File, len_bytes: u64, hints: &'f Sha256Checkpoints) -> Self {
+    pub fn new(file: &'f File, len_bytes: u64, hints: &'f Sha256IntermediateStates) -> Self {
         Self { file, len_bytes, hints, state: Mutex::default() }
     }
 
@@ -62,9 +62,11 @@ mod tests {
         let bytes = Vec::from_iter((0..5 * PIECE).map(|at| (at % 251) as u8));
         let mut right = Sha256Hasher::default();
         right.add(&bytes[..4 * PIECE - 5]);
-        for hints in
-            [Sha256Checkpoints::NONE, right.states(), &Sha256Checkpoints::from_bytes(&bytes[..320])]
-        {
+        for hints in [
+            Sha256IntermediateStates::NONE,
+            right.states(),
+            &Sha256IntermediateStates::from_bytes(&bytes[..320]),
+        ] {
             let file = tempfile::tempfile().unwrap();
             let hashing = Hashing::new(&file, right.len_bytes(), hints);
             for start in [4, 1, 0, 3, 2].map(|piece| piece * PIECE) {

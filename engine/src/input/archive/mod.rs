@@ -45,7 +45,7 @@ pub use names::has_packed_extension;
 pub(crate) use names::{has_backup_extension, inner_extension};
 pub(crate) use open::decompress;
 pub use open::{Archive, Unpacked, is_archive};
-pub(crate) use plaintext::Plaintext;
+pub(crate) use plaintext::TempFilePolicy;
 pub(crate) use series::PackedMultiFileBackup;
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    Error, FORMAT_DETECTION_BYTES, PackedMember, PackedMultiFileBackup, Plaintext, Spool,
+    Error, FORMAT_DETECTION_BYTES, PackedMember, PackedMultiFileBackup, Spool, TempFilePolicy,
     UnappliedSource, Unpacking,
     bounds::{Bounds, db_bytes},
     contents::{self, Contents, Kept},
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     base::finding::Finding,
     base::progress::Progress,
-    base::sha256::{Sha256Checkpoints, Sha256Hasher},
+    base::sha256::{Sha256Hasher, Sha256IntermediateStates},
     base::source::{Access, Pieces, Source},
     input::container::{Checked, Container, Manifest, ReadAt},
     input::datadir::Kind,
@@ -56,7 +56,7 @@ pub struct Archive {
     bounds: Bounds,
     /// Its content, if it is encrypted.
     decrypted: Option<Arc<dyn ReadAt>>,
-    pub(crate) plaintext: Plaintext,
+    pub(crate) temp_file_policy: TempFilePolicy,
 }
 
 impl fmt::Debug for Archive {
@@ -82,7 +82,7 @@ pub struct Unpacked {
     /// The part of the temporary file that was hashed on the way.
     pub(crate) hashed_prefix: Sha256Hasher,
     /// The states of SHA-256 in its manifest. An outline has no use for them.
-    pub(crate) sha256_checkpoints: Sha256Checkpoints,
+    pub(crate) sha256_intermediate_states: Sha256IntermediateStates,
     /// Which entry was read, and what was undone.
     pub(crate) unpack_findings: Vec<Finding>,
     /// All files, if the archive holds a member.
@@ -103,7 +103,7 @@ impl Unpacked {
             checked,
             linkable_temp_file: None,
             hashed_prefix: hashed,
-            sha256_checkpoints: hints,
+            sha256_intermediate_states: hints,
             unpack_findings: remarks,
             member: None,
             series: None,
@@ -147,7 +147,7 @@ impl Archive {
             bounds: unpacking.bounds(file.size()),
             file,
             decrypted,
-            plaintext: unpacking.plaintext.clone(),
+            temp_file_policy: unpacking.temp_file_policy.clone(),
         })
     }
 
@@ -227,7 +227,7 @@ impl Archive {
         container.take_if(|_| Transit::of(&head).is_some());
         let hints = container
             .as_ref()
-            .map(Container::sha256_checkpoints)
+            .map(Container::sha256_intermediate_states)
             .transpose()?
             .flatten()
             .unwrap_or_default();
@@ -237,7 +237,7 @@ impl Archive {
         {
             let (spool, checked);
             (spool, checked, hashed) =
-                decompress(container, &hints, &self.plaintext, directory, progress)?;
+                decompress(container, &hints, &self.temp_file_policy, directory, progress)?;
             plain(spool, checked)
         } else if let Some(contents) =
             self.contents(&head, unpacking, (directory, access), progress)?
@@ -253,7 +253,7 @@ impl Archive {
                 plain(unpacking.standard_input(progress)?.try_clone()?, Checked::default())
             } else {
                 progress.begin("unpack", content.size());
-                let mut spool = self.plaintext.spool(directory)?;
+                let mut spool = self.temp_file_policy.spool(directory)?;
                 spool.reserve(content.size())?;
                 plain(copy(Cursor::new(content, progress), spool, progress)?, Checked::default())
             }
@@ -277,7 +277,7 @@ impl Archive {
                         checked,
                         linkable_temp_file: linkable,
                         hashed_prefix: hashed,
-                        sha256_checkpoints: hints,
+                        sha256_intermediate_states: hints,
                         unpack_findings: remarks,
                         unapplied_sources: unapplied,
                         ..Unpacked::of(self, kind)
@@ -326,7 +326,7 @@ impl Archive {
             !head.is_empty() && db_bytes(head).is_none_or(|bytes| bytes >= content.size());
         let parts = (is_part && is_local(&self.path)).then(|| transit::parts(&self.path)).flatten();
         parts.map_or(Ok(None), |parts| {
-            contents::join(parts, self.plaintext.spool(to.0)?, to.1, progress)
+            contents::join(parts, self.temp_file_policy.spool(to.0)?, to.1, progress)
         })
     }
 }
@@ -342,8 +342,8 @@ fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
 /// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
 pub(crate) fn decompress(
     container: &Container,
-    hints: &Sha256Checkpoints,
-    plaintext: &Plaintext,
+    hints: &Sha256IntermediateStates,
+    plaintext: &TempFilePolicy,
     directory: Option<&Path>,
     progress: &dyn Progress,
 ) -> io::Result<(Spool, Checked, Sha256Hasher)> {

@@ -13,14 +13,14 @@ use super::{Error, Spool};
 
 /// Decides where temporary files go. Clones share the flag that keeps the files in memory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Plaintext {
+pub(crate) struct TempFilePolicy {
     is_secret: Arc<AtomicBool>,
     pub(super) ask: Option<fn(&Path) -> bool>,
 }
 
-impl Plaintext {
+impl TempFilePolicy {
     /// From now on, temporary files are in memory.
-    pub fn keep_secret(&self) {
+    pub fn keep_in_memory(&self) {
         self.is_secret.store(true, Relaxed);
     }
 

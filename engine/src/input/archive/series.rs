@@ -115,7 +115,7 @@ impl Unpacking {
     }
 
     /// The series in the archive at `path`, if it is still unpacked and the archive has not changed.
-    pub(crate) fn cached_multi_file_backup(
+    pub(crate) fn multi_file_backup_unpacked_from(
         &self,
         path: &Path,
     ) -> Option<Arc<PackedMultiFileBackup>> {

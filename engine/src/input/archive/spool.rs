@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Error, Plaintext};
+use super::{Error, TempFilePolicy};
 use crate::{
     base::os::{self, FileExt as _, FlattenedError, SystemFault},
     base::source::{Access, Source},
@@ -22,7 +22,7 @@ pub struct Spool {
     /// The directory, if the caller chose it because the file will become its output.
     chosen: Option<PathBuf>,
     /// For plaintext in memory: the length that is known to fit, and the policy for a move to a disk.
-    memory: Option<(u64, Plaintext)>,
+    memory: Option<(u64, TempFilePolicy)>,
 }
 
 impl Spool {
@@ -43,7 +43,7 @@ impl Spool {
     }
 
     /// Creates a file that stays in memory as long as it fits.
-    pub(super) fn in_memory(plaintext: Plaintext) -> io::Result<Self> {
+    pub(super) fn in_memory(plaintext: TempFilePolicy) -> io::Result<Self> {
         match os::memory_file() {
             Ok(file) => Ok(Self { file, chosen: None, memory: Some((0, plaintext)) }),
             Err(_) => plaintext.require_disk().map_err(io::Error::from).and_then(|()| Self::new()),

@@ -10,7 +10,7 @@ use memchr::{memchr, memchr_iter, memmem, memrchr};
 
 use super::{FORMAT_DETECTION_BYTES, bounds::db_bytes, compression::Compression, stream::is_zip};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{raw::Raw, source::Pieces},
     formats::bolt::{layout::MAGIC, meta::RawMeta},
     input::{container::ReadAt as _, datadir::is_tar},
@@ -108,7 +108,7 @@ pub(super) fn parts(path: &Path) -> Option<Vec<PathBuf>> {
     let names = names.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut names: Vec<String> =
         names.filter(|name| name.len() == own.len() && name.starts_with(stem)).collect();
-    names.shared_sort();
+    names.stable_sort();
     let place = names.iter().position(|name| name == own)?;
     let open = |at: usize| Pieces::open(&path.with_file_name(names.get(at)?)).ok();
     let begins =

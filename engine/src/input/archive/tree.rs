@@ -109,7 +109,7 @@ impl Tree for PackedTree {
 
 impl Unpacking {
     /// The unpacked tree that `path` names or lies in.
-    pub(crate) fn tree(&self, path: &Path) -> Option<Arc<PackedTree>> {
+    pub(crate) fn unpacked_tree_containing(&self, path: &Path) -> Option<Arc<PackedTree>> {
         let trees = self.trees.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let around = trees.iter().filter_map(Weak::upgrade).filter(|it| path.starts_with(&it.root));
         // An archive in an archive is a file of the outer tree, and the root of the inner one.
@@ -122,7 +122,7 @@ impl Unpacking {
         path: &Path,
         progress: &dyn Progress,
     ) -> Result<Option<Arc<PackedTree>>, Error> {
-        if let Some(tree) = self.tree(path) {
+        if let Some(tree) = self.unpacked_tree_containing(path) {
             return Ok(Some(tree));
         }
         let is_below_file = self.series_around(path).is_none()
@@ -153,19 +153,21 @@ impl Unpacking {
 
     /// Opens a file, which may be in an archive.
     pub(crate) fn source(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
-        let packed = self.tree(path).and_then(|tree| tree.source(path, access));
+        let packed = self.unpacked_tree_containing(path).and_then(|tree| tree.source(path, access));
         packed.unwrap_or_else(|| Source::open(path, access))
     }
 
     /// Whether a file exists, which may be in an archive.
     pub(crate) fn file_exists(&self, path: &Path) -> Result<bool, datadir::Error> {
-        let is_packed = self.tree(path).is_some_and(|tree| tree.files.contains_key(path));
+        let is_packed =
+            self.unpacked_tree_containing(path).is_some_and(|tree| tree.files.contains_key(path));
         Ok(is_packed || datadir::is_there(path)?)
     }
 
     /// Whether `dir` is a member dir, which may be in an archive.
-    pub(crate) fn is_member(&self, dir: &Path) -> bool {
-        self.tree(dir).map_or_else(|| datadir::is_member(dir), |tree| tree.is_member(dir))
+    pub(crate) fn is_member_dir(&self, dir: &Path) -> bool {
+        self.unpacked_tree_containing(dir)
+            .map_or_else(|| datadir::is_member(dir), |tree| tree.is_member(dir))
     }
 
     /// Like [`MemberFiles::list`], also in an archive.
@@ -175,12 +177,13 @@ impl Unpacking {
         wal_dir: Option<&Path>,
     ) -> Result<MemberFiles, datadir::Error> {
         MemberFiles::list_with(member, wal_dir, &|dir| {
-            Some(self.tree(dir)?.children(dir)).filter(|paths| !paths.is_empty())
+            Some(self.unpacked_tree_containing(dir)?.children(dir))
+                .filter(|paths| !paths.is_empty())
         })
     }
 
     /// Like [`MemberFiles::of_file`], also in an archive.
-    pub(crate) fn log_files(
+    pub(crate) fn member_files_for_db_and_wal(
         &self,
         db: &Path,
         wal_dir: &Path,

@@ -18,7 +18,7 @@ pub(crate) struct UnappliedSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnappliedSourceKind {
     /// The caller has chosen another entry instead.
-    Declined,
+    NotSelectedByUser,
     /// It should be a backup, but has no meta page.
     Ruined,
     Other,
@@ -28,7 +28,10 @@ impl UnappliedSource {
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
         let why = "another, possibly newer backup in the same tar or zip file";
-        Self { kind: UnappliedSourceKind::Declined, ..Self::with_unknown_revisions(path, why) }
+        Self {
+            kind: UnappliedSourceKind::NotSelectedByUser,
+            ..Self::with_unknown_revisions(path, why)
+        }
     }
 
     /// An entry of an archive that should be a backup, but is none.

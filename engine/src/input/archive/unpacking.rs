@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Error, Identities, Plaintext, Spool, Stores,
+    Error, Identities, Spool, Stores, TempFilePolicy,
     bounds::Bounds,
     is_url,
     member::Members,
@@ -37,7 +37,7 @@ pub struct Unpacking {
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
     bad_block: BadBlock,
-    pub(crate) plaintext: Plaintext,
+    pub(crate) temp_file_policy: TempFilePolicy,
 }
 
 /// What happens to an encrypted block that fails authentication.
@@ -70,12 +70,12 @@ impl Unpacking {
     /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. The job calls `ask` if
     /// a file does not fit, and before it stages a plain output for an object store. Without a callback, the job goes on.
     pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
-        self.plaintext.ask = Some(ask);
+        self.temp_file_policy.ask = Some(ask);
     }
 
     /// Whether a job with these options, or with a clone of them, has decrypted a file or encrypted its output.
     pub fn has_plaintext(&self) -> bool {
-        self.plaintext.is_secret()
+        self.temp_file_policy.is_secret()
     }
 
     /// Creates a temporary file for what a job has read. It is in memory if [`Unpacking::has_plaintext`].
@@ -83,7 +83,7 @@ impl Unpacking {
     /// # Errors
     /// If no file can be created.
     pub fn spool(&self) -> io::Result<Spool> {
-        self.plaintext.spool(None)
+        self.temp_file_policy.spool(None)
     }
 
     /// The same for a caller that takes what is left of a damaged file.
@@ -112,7 +112,7 @@ impl Unpacking {
         stream: &mut dyn io::Read,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let spool = copy(BlockingStream(stream), self.plaintext.spool(None)?, progress)?;
+        let spool = copy(BlockingStream(stream), self.temp_file_policy.spool(None)?, progress)?;
 
         // These are found by their paths, and every stream has the same path.
         let (members, trees, series) = Default::default();
@@ -127,7 +127,7 @@ impl Unpacking {
         let file =
             &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
-        self.plaintext.keep_secret();
+        self.temp_file_policy.keep_in_memory();
         // Only the checksums of a compressed snapshot tell the zeros from data.
         if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
             return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);
@@ -153,7 +153,7 @@ impl Unpacking {
                 "standard input is a terminal, not a snapshot",
             )));
         }
-        copy(StandardInput, self.plaintext.spool(directory)?, progress)
+        copy(StandardInput, self.temp_file_policy.spool(directory)?, progress)
     }
 
     /// Returns the stores if `path` is a URL.
@@ -171,7 +171,9 @@ impl Unpacking {
     pub fn bytes(&self, path: &Path, progress: &dyn Progress) -> Result<Arc<dyn ReadAt>, Error> {
         if let Some(file) = self.series_file(path) {
             return Ok(file);
-        } else if let Some(file) = self.tree(path).and_then(|tree| tree.pieces(path)) {
+        } else if let Some(file) =
+            self.unpacked_tree_containing(path).and_then(|tree| tree.pieces(path))
+        {
             return Ok(Arc::new(file?));
         }
         Ok(match self.stores_for(path)? {

@@ -25,4 +25,4 @@ pub(crate) use log::{LogClock, LogTimes, PutTimes};
 pub(crate) use noted::note;
 pub use read::Clock;
 pub use requests::Start;
-pub(crate) use requests::{Processes, Sender, Signed};
+pub(crate) use requests::{Processes, RequestOrigin, Signed};

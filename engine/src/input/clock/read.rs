@@ -92,12 +92,12 @@ impl Clock {
     }
 
     /// Whether a Kubernetes object has given a time.
-    pub(crate) fn has_objects(&self) -> bool {
-        self.first_object().is_some()
+    pub(crate) fn has_kubernetes_timestamps(&self) -> bool {
+        self.first_kubernetes_timestamp().is_some()
     }
 
     /// The first time that a Kubernetes object has given.
-    pub(crate) fn first_object(&self) -> Option<Time> {
+    pub(crate) fn first_kubernetes_timestamp(&self) -> Option<Time> {
         let mut bounds = self.bounds.not_before.iter().map(|step| step.bound);
         bounds.find(|bound| bound.source == Source::Object).map(|bound| bound.time)
     }
@@ -138,7 +138,7 @@ impl Clock {
     }
 
     /// Returns the log entry that created `revision`, if the log still contains it and no other entry is possible.
-    pub(crate) fn made_by(&self, revision: i64) -> Option<MadeBy> {
+    pub(crate) fn entry_that_created_revision(&self, revision: i64) -> Option<MadeBy> {
         let place = usize::try_from(self.newest.checked_sub(revision)?).ok()?;
         self.made.get(place).copied().flatten()
     }

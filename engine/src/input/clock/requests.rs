@@ -56,7 +56,10 @@ impl Signed {
         if logged.may_concern_cluster() {
             return Self::of(&Decoded::new(kind, data));
         }
-        Self { id: Sender::of(kind, data).map(|sender| RequestId(sender.id)), ..Self::default() }
+        Self {
+            id: RequestOrigin::of(kind, data).map(|sender| RequestId(sender.request_id)),
+            ..Self::default()
+        }
     }
 
     /// Reads an entry.
@@ -83,16 +86,16 @@ impl Signed {
 
 /// The sender of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sender {
+pub(crate) struct RequestOrigin {
     /// The last 16 bits of the member's id.
-    pub member: u16,
+    pub member_id_low_bits: u16,
     /// The id of the request. Later requests of a member have higher ids.
-    pub id: u64,
+    pub request_id: u64,
     /// Whether the member publishes its own attributes. A server does that when it starts, before it accepts clients.
     pub publishes: bool,
 }
 
-impl Sender {
+impl RequestOrigin {
     /// Reads only the id of a request, because logs are long. Old requests are decoded, because they have no header.
     pub(crate) fn of(kind: i32, data: &[u8]) -> Option<Self> {
         const ID: u32 = 1;
@@ -109,11 +112,11 @@ impl Sender {
         let Some(header) = header else {
             let Signed { id, publishes, .. } = Signed::of(&Decoded::new(kind, data));
             let id = id?;
-            return Some(Self { member: id.member(), id: id.0, publishes });
+            return Some(Self { member_id_low_bits: id.member(), request_id: id.0, publishes });
         };
         let id = spans(header).map_while(Result::ok).find(|span| span.field == ID)?;
         let id = decode_varint(&mut header.get(id.value)?).ok().filter(|id| *id != 0)?;
-        Some(Self { member: RequestId(id).member(), id, publishes })
+        Some(Self { member_id_low_bits: RequestId(id).member(), request_id: id, publishes })
     }
 }
 

@@ -6,7 +6,7 @@ use rayon::prelude::*;
 
 use super::{Container, Manifest, frames::Chunk, layout::Section, read::overlaps};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
     base::text::visible,
@@ -72,7 +72,7 @@ impl Container {
         };
         let damaged = numbers.par_bridge().map(check).filter_map(Result::transpose);
         let mut damaged: Vec<_> = damaged.collect::<io::Result<_>>()?;
-        damaged.shared_sort_by_key(|one| one.number);
+        damaged.stable_sort_by_key(|one| one.number);
         let has_loss = damaged.iter().any(|one| !one.lost.is_empty());
         let knows_keys = has_loss && self.name_keys(&mut damaged)?;
         let mut findings: Vec<_> =

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::{CHUNK_BYTES, FORMAT};
 use crate::{
     base::ids::{ClusterId, MemberId},
-    base::sha256::Sha256Checkpoints,
+    base::sha256::Sha256IntermediateStates,
     base::time::Time,
 };
 
@@ -36,7 +36,7 @@ const HEAD_SUM: &str = r#","headCrc32":"#;
 
 impl Manifest {
     /// The JSON with the `states` of SHA-256. A snapshot of one chunk gets none, because it would gain nothing.
-    pub(super) fn encode(&self, states: &Sha256Checkpoints) -> io::Result<String> {
+    pub(super) fn encode(&self, states: &Sha256IntermediateStates) -> io::Result<String> {
         let json = serde_json::to_string(self)?;
         let Some(head) = json.strip_suffix('}').filter(|_| self.size > CHUNK_BYTES as u64) else {
             return Ok(json);
@@ -68,7 +68,7 @@ pub(super) fn head(beginning: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The states in the `json` of a manifest. They are empty if the field is there but unusable.
-pub(super) fn states(json: &[u8]) -> Option<Sha256Checkpoints> {
+pub(super) fn states(json: &[u8]) -> Option<Sha256IntermediateStates> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Field {
@@ -78,7 +78,7 @@ pub(super) fn states(json: &[u8]) -> Option<Sha256Checkpoints> {
         Ok(field) => field.sha256_states?,
         Err(_) => String::new(),
     };
-    Some(Sha256Checkpoints::from_bytes(&STANDARD.decode(text).unwrap_or_default()))
+    Some(Sha256IntermediateStates::from_bytes(&STANDARD.decode(text).unwrap_or_default()))
 }
 
 /// The origin and the content of a snapshot.

@@ -18,7 +18,7 @@ use super::{
     window::Recent,
     zstd::Decompressor,
 };
-use crate::base::{raw::Raw, sha256::Sha256Checkpoints};
+use crate::base::{raw::Raw, sha256::Sha256IntermediateStates};
 
 /// Bytes that several threads can read at any offset.
 pub trait ReadAt: Send + Sync {
@@ -142,7 +142,9 @@ impl Container {
     }
 
     /// The states of SHA-256 that the manifest lists, or `None` if it lists none or is damaged. They are only hints.
-    pub(crate) fn sha256_checkpoints(&self) -> io::Result<Option<Sha256Checkpoints>> {
+    pub(crate) fn sha256_intermediate_states(
+        &self,
+    ) -> io::Result<Option<Sha256IntermediateStates>> {
         Ok(section(&*self.file, &self.frames, Section::Manifest)?
             .and_then(|json| manifest::states(&json)))
     }

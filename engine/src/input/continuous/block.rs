@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc};
 
-use super::{ArchiveRun, ArchivedLogEnd, millis};
+use super::{ArchivedLogEnd, GaplessArchiveSection, millis};
 use crate::{
     base::{crc32c, raw::Raw, time::Time},
     input::archive::{Error, Recipients, Unpacking, is_encrypted},
@@ -75,13 +75,14 @@ impl<'b> TimedRaftEntry<'b> {
 
 /// Makes the frame for the encoded `entries`, which follow the entry `after`.
 pub fn seal(
-    run: &ArchiveRun,
+    run: &GaplessArchiveSection,
     (after, end): (u64, &ArchivedLogEnd),
     entries: &[u8],
     recipients: Option<&Recipients>,
 ) -> io::Result<Vec<u8>> {
-    let head = [millis(run.started), after, millis(end.complete_until), minor(end.line)]
-        .map(u64::to_le_bytes);
+    let head =
+        [millis(run.started), after, millis(end.earliest_time_of_next_commit), minor(end.line)]
+            .map(u64::to_le_bytes);
     let plain = [head.as_flattened(), entries].concat();
     if plain.len() > MOST_BYTES {
         return Err(io::Error::other(format!(
@@ -123,7 +124,7 @@ pub struct EntryBlock {
     pub(super) after: u64,
     pub(super) last: u64,
     /// No later entry was committed before this time.
-    pub complete_until: Time,
+    pub earliest_time_of_next_commit: Time,
     pub line: Line,
 }
 
@@ -131,7 +132,7 @@ impl EntryBlock {
     /// Returns `None` unless `body` is a block of `run`.
     pub(super) fn open(
         body: &[u8],
-        run: &ArchiveRun,
+        run: &GaplessArchiveSection,
         unpacking: &Unpacking,
     ) -> Result<Option<Self>, Error> {
         if !is_encrypted(body) {
@@ -145,13 +146,13 @@ impl EntryBlock {
         }
     }
 
-    fn decompress(compressed: &[u8], run: &ArchiveRun) -> Result<Option<Self>, Error> {
+    fn decompress(compressed: &[u8], run: &GaplessArchiveSection) -> Result<Option<Self>, Error> {
         let len = zstd::content_bytes(compressed).filter(|len| *len <= MOST_BYTES as u64);
         let Some(len) = len else { return Ok(None) };
         Ok(zstd::decompress(compressed, len as usize)?.and_then(|plain| Self::decode(plain, run)))
     }
 
-    fn decode(plain: Vec<u8>, run: &ArchiveRun) -> Option<Self> {
+    fn decode(plain: Vec<u8>, run: &GaplessArchiveSection) -> Option<Self> {
         let raw = Raw::new(&plain);
         raw.u64_le(0).filter(|started| *started == millis(run.started))?;
         let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));
@@ -161,7 +162,7 @@ impl EntryBlock {
             last = last.checked_add(1)?;
             TimedRaftEntry::take(&mut rest).filter(|entry| entry.index == last)?;
         }
-        Some(Self { plain, after, last, complete_until: current, line })
+        Some(Self { plain, after, last, earliest_time_of_next_commit: current, line })
     }
 
     pub fn entries(&self) -> impl Iterator<Item = TimedRaftEntry<'_>> {

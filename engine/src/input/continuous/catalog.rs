@@ -7,9 +7,10 @@ use std::{
 };
 
 use super::{
-    ArchiveRun, ArchivedLogFile, BaseSnapshot, ClockChangeNote, FORMAT, names::noted_index, order,
+    ArchivedLogFile, BaseSnapshot, ClockChangeNote, FORMAT, GaplessArchiveSection,
+    names::noted_index, order,
 };
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::input::archive::{Error, FolderListing, Unpacking};
 
 /// Whether `path` is a continuous archive, or one run of it.
@@ -19,24 +20,27 @@ pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
 
 fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error> {
     let mut folders = match unpacking.stores_for(path)? {
-        _ if unpacking.cached_multi_file_backup(path).is_some() => {
+        _ if unpacking.multi_file_backup_unpacked_from(path).is_some() => {
             unpacking.list_folder(path, true)?.folders
         }
         None if !path.is_dir() => Vec::new(),
-        _ if ArchiveRun::format_of(path).is_some() => vec![path.to_owned()],
+        _ if GaplessArchiveSection::format_of(path).is_some() => vec![path.to_owned()],
         Some(stores) => stores.folders(path)?,
         None => unpacking.list_folder(path, true)?.folders,
     };
-    folders.retain(|folder| ArchiveRun::format_of(folder).is_some());
+    folders.retain(|folder| GaplessArchiveSection::format_of(folder).is_some());
     Ok(folders)
 }
 
 /// The runs at `path`, the oldest first.
-pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<ArchiveRun>, Error> {
+pub fn list_archive_runs(
+    path: &Path,
+    unpacking: &Unpacking,
+) -> Result<Vec<GaplessArchiveSection>, Error> {
     let folders = run_folders(path, unpacking)?;
     if let Some(format) = folders
         .iter()
-        .filter_map(|folder| ArchiveRun::format_of(folder))
+        .filter_map(|folder| GaplessArchiveSection::format_of(folder))
         .find(|format| *format != FORMAT)
     {
         let message = format!(
@@ -44,7 +48,8 @@ pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<Archi
         );
         return Err(Error::Io(io::Error::other(message)));
     }
-    let mut runs = Vec::from_iter(folders.iter().filter_map(|folder| ArchiveRun::parse(folder)));
+    let mut runs =
+        Vec::from_iter(folders.iter().filter_map(|folder| GaplessArchiveSection::parse(folder)));
     order::sort(&mut runs, unpacking)?;
     Ok(runs)
 }
@@ -62,19 +67,19 @@ pub struct ArchiveRunListing {
     pub bytes: u64,
 }
 
-impl ArchiveRun {
+impl GaplessArchiveSection {
     pub fn contents(&self, unpacking: &Unpacking) -> Result<ArchiveRunListing, Error> {
         let listed = list(&self.path, true, unpacking)?;
         let mut bases =
             Vec::from_iter(listed.files.iter().filter_map(|file| BaseSnapshot::parse(&file.path)));
-        bases.shared_sort_by_key(|base| (base.index, base.time));
+        bases.stable_sort_by_key(|base| (base.index, base.time));
         let mut folders =
             Vec::from_iter(listed.folders.iter().filter_map(|folder| Self::parse_folder(folder)));
         folders.sort_unstable();
         let paths = || listed.files.iter().map(|file| &file.path);
         let mut steps = Vec::from_iter(paths().filter_map(|path| ClockChangeNote::parse(path)));
         // The late note of a deposed writer has the number of its successor's start.
-        steps.shared_sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
+        steps.stable_sort_by_key(|step| (step.number, step.is_measured, Reverse(step.to)));
         steps.dedup_by_key(|step| step.number);
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
         Ok(ArchiveRunListing {
@@ -101,7 +106,7 @@ impl ArchiveRun {
         unpacking: &Unpacking,
     ) -> Result<Option<ArchivedLogFile>, Error> {
         for &after in contents.log_folder_indexes.iter().rev() {
-            let last = list_archived_log_files(&self.log_folder_after(after), unpacking)?
+            let last = list_archived_log_files(&self.folder_for_entries_after(after), unpacking)?
                 .into_iter()
                 .max_by_key(|piece| piece.end.reach());
             if last.is_some() {
@@ -120,7 +125,7 @@ pub fn list_archived_log_files(
     let mut pieces = Vec::from_iter(
         list(folder, false, unpacking)?.files.iter().filter_map(ArchivedLogFile::parse),
     );
-    pieces.shared_sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
+    pieces.stable_sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
     Ok(pieces)
 }
 

@@ -5,7 +5,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use super::{ArchiveRun, ArchiveRunListing, ClockChangeNote, list_archived_log_files};
+use super::{ArchiveRunListing, ClockChangeNote, GaplessArchiveSection, list_archived_log_files};
 use crate::{
     base::time::Time,
     input::archive::{Error, Unpacking},
@@ -145,7 +145,7 @@ impl ClockCorrections {
     /// Reads the writers' notes. Where there are none, the names of the pieces stand in for them. Listing those costs a request for
     /// each folder, so it is only done `thoroughly`, or if the bases are out of order.
     pub fn read(
-        runs: &[ArchiveRun],
+        runs: &[GaplessArchiveSection],
         thoroughly: bool,
         unpacking: &Unpacking,
     ) -> Result<Self, Error> {
@@ -187,20 +187,25 @@ impl ClockCorrections {
             .map(Doubt::text)
     }
 
-    fn spot(&self, run: &ArchiveRun, index: u64) -> Option<Spot> {
+    fn spot(&self, run: &GaplessArchiveSection, index: u64) -> Option<Spot> {
         self.doubts.first()?;
         Some(Spot { run: self.runs.iter().position(|path| *path == run.path)?, index })
     }
 
     /// Whether a step back is known after the entry `index`.
-    pub fn has_backward_jump_after(&self, run: &ArchiveRun, index: u64) -> bool {
+    pub fn has_backward_jump_after(&self, run: &GaplessArchiveSection, index: u64) -> bool {
         self.spot(run, index).is_some_and(|spot| {
             self.changes.iter().any(|it| it.is_back() && (it.after..=it.until).contains(&spot))
         })
     }
 
     /// Corrects a `time` by which the entry `index` was committed.
-    pub fn corrected_upper_bound(&self, run: &ArchiveRun, index: u64, time: Time) -> Time {
+    pub fn corrected_upper_bound(
+        &self,
+        run: &GaplessArchiveSection,
+        index: u64,
+        time: Time,
+    ) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -219,7 +224,12 @@ impl ClockCorrections {
     }
 
     /// Corrects a `time` before which the entry `index`, or the next one, was not committed.
-    pub fn corrected_lower_bound(&self, run: &ArchiveRun, index: u64, time: Time) -> Time {
+    pub fn corrected_lower_bound(
+        &self,
+        run: &GaplessArchiveSection,
+        index: u64,
+        time: Time,
+    ) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -255,21 +265,24 @@ fn paired(changes: &[Change]) -> Vec<Doubt> {
 }
 
 fn is_out_of_order(
-    runs: &[ArchiveRun],
+    runs: &[GaplessArchiveSection],
     all: &[ArchiveRunListing],
     unpacking: &Unpacking,
 ) -> Result<bool, Error> {
     let mut times = Vec::new();
     for (run, contents) in runs.iter().zip(all) {
         times.extend(contents.bases.iter().map(|base| base.time));
-        times.extend(run.last_log_file(contents, unpacking)?.map(|piece| piece.end.complete_until));
+        times.extend(
+            run.last_log_file(contents, unpacking)?
+                .map(|piece| piece.end.earliest_time_of_next_commit),
+        );
     }
     Ok(!times.is_sorted_by(|one, next| one.since(*next) < MINUTE))
 }
 
 /// The steps that the names of the pieces show, up to the first note.
 fn by_names(
-    runs: &[ArchiveRun],
+    runs: &[GaplessArchiveSection],
     all: &[ArchiveRunListing],
     noted: Option<Spot>,
     unpacking: &Unpacking,
@@ -280,9 +293,13 @@ fn by_names(
         for after in
             contents.log_folder_indexes.iter().filter(|it| noted.is_none_or(|end| spot(**it) < end))
         {
-            let pieces = list_archived_log_files(&run.log_folder_after(*after), unpacking)?;
+            let pieces = list_archived_log_files(&run.folder_for_entries_after(*after), unpacking)?;
             ends.extend(pieces.iter().map(|it| {
-                (spot(it.end.index), it.preceding_index == it.end.index, it.end.complete_until)
+                (
+                    spot(it.end.index),
+                    it.preceding_index == it.end.index,
+                    it.end.earliest_time_of_next_commit,
+                )
             }));
         }
     }

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, path::PathBuf};
 
 use super::{
-    ArchiveRun, ArchivedLogFile,
+    ArchivedLogFile, GaplessArchiveSection,
     block::{EntryBlock, next_body},
     list_archived_log_files, missing_entries_message,
 };
@@ -27,7 +27,7 @@ pub enum ArchivedLogError {
 
 /// The blocks that follow an entry.
 pub struct ArchivedLogReader<'l> {
-    run: &'l ArchiveRun,
+    run: &'l GaplessArchiveSection,
     folders: &'l [u64],
     unpacking: &'l Unpacking,
     reached: (u64, Time),
@@ -45,7 +45,7 @@ pub struct ArchivedLogReader<'l> {
 impl<'l> ArchivedLogReader<'l> {
     pub fn after(
         index: u64,
-        run: &'l ArchiveRun,
+        run: &'l GaplessArchiveSection,
         folders: &'l [u64],
         unpacking: &'l Unpacking,
     ) -> Self {
@@ -100,11 +100,12 @@ impl<'l> ArchivedLogReader<'l> {
                     .map_err(|error| ArchivedLogError::ReadFailed(piece.path.clone(), error))?,
             };
             let goes_on = |block: &EntryBlock| {
-                block.after <= self.reached.0 && (block.last, block.complete_until) > self.reached
+                block.after <= self.reached.0
+                    && (block.last, block.earliest_time_of_next_commit) > self.reached
             };
             if let Some(block) = block.filter(goes_on) {
                 (self.reached, self.listings, self.damage) =
-                    ((block.last, block.complete_until), 0, None);
+                    ((block.last, block.earliest_time_of_next_commit), 0, None);
                 return Ok(Some(block));
             }
         }
@@ -125,7 +126,7 @@ impl<'l> ArchivedLogReader<'l> {
                     Err(error) => return Err(ArchivedLogError::ReadFailed(piece.path, error)),
                 },
                 (None, Some((after, later))) => {
-                    let folder = self.run.log_folder_after(*after);
+                    let folder = self.run.folder_for_entries_after(*after);
                     self.listed = list_archived_log_files(&folder, self.unpacking)
                         .map_err(|error| ArchivedLogError::ReadFailed(folder, error))?
                         .into();

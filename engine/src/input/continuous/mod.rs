@@ -1,6 +1,6 @@
 //! The continuous archive: base snapshots, and the committed entries of the log with their times.
 //!
-//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`ArchiveRun`] and [`ArchivedLogFile`] need no key.
+//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`GaplessArchiveSection`] and [`ArchivedLogFile`] need no key.
 //! [`ArchivedLogReader`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
 //!
 //! Start at [`runs`].
@@ -22,8 +22,8 @@ pub use clocks::{ClockCorrections, MIN_CLOCK_JUMP};
 pub use files::{crc_of, missing_entries_message};
 pub use log::{ArchivedLogError, ArchivedLogReader};
 pub use names::{
-    ArchiveRun, ArchivedLogEnd, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockChangeNote,
-    FORMAT, millis,
+    ArchivedLogEnd, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockChangeNote, FORMAT,
+    GaplessArchiveSection, millis,
 };
 pub use order::describe_misordered_runs;
 pub use tail::{Committed, Tail};

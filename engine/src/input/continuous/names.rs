@@ -13,16 +13,16 @@ pub const FORMAT: u64 = 1;
 
 /// A stretch of one history without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ArchiveRun {
+pub struct GaplessArchiveSection {
     pub path: PathBuf,
     pub number: u64,
-    pub history_number: u64,
+    pub timeline_number: u64,
     pub cluster: ClusterId,
     /// Each block repeats this, so that one of another run is recognised.
     pub started: Time,
 }
 
-impl ArchiveRun {
+impl GaplessArchiveSection {
     pub fn new(
         dest: &Path,
         (number, history): (u64, u64),
@@ -36,7 +36,7 @@ impl ArchiveRun {
         Self {
             path: dest.join(name),
             number,
-            history_number: history,
+            timeline_number: history,
             cluster,
             started: Time::from_millis(millis(started)),
         }
@@ -52,14 +52,14 @@ impl ArchiveRun {
         Some(Self {
             path: path.to_owned(),
             number: number.strip_prefix("run")?.parse().ok()?,
-            history_number: history.strip_prefix("history")?.parse().ok()?,
+            timeline_number: history.strip_prefix("history")?.parse().ok()?,
             cluster: cluster.parse().ok()?,
             started: time(started)?,
         })
     }
 
     /// The folder for the pieces that follow the entry `after`.
-    pub fn log_folder_after(&self, after: u64) -> PathBuf {
+    pub fn folder_for_entries_after(&self, after: u64) -> PathBuf {
         self.path.join(format!("log-{after:012}"))
     }
 
@@ -104,7 +104,7 @@ pub struct BaseSnapshot {
 }
 
 impl BaseSnapshot {
-    pub fn path(&self, run: &ArchiveRun) -> PathBuf {
+    pub fn path(&self, run: &GaplessArchiveSection) -> PathBuf {
         let Self { index, revision, crc, .. } = self;
         let (time, made, age) =
             (millis(self.time), self.origin.word(), if self.is_encrypted { ".age" } else { "" });
@@ -112,7 +112,7 @@ impl BaseSnapshot {
     }
 
     /// The path of the writer's note about this base.
-    pub fn note_path(&self, run: &ArchiveRun) -> PathBuf {
+    pub fn note_path(&self, run: &GaplessArchiveSection) -> PathBuf {
         run.path.join(format!("about-{:012}-{:08x}.json", self.index, self.crc))
     }
 
@@ -158,7 +158,7 @@ impl ClockChangeNote {
         self.from.since(self.to) > MIN_CLOCK_JUMP
     }
 
-    pub fn path(&self, run: &ArchiveRun) -> PathBuf {
+    pub fn path(&self, run: &GaplessArchiveSection) -> PathBuf {
         let Self { number, index, .. } = self;
         let (from, to) = (millis(self.from), millis(self.to));
         let kind = if self.is_measured { "step" } else { "start" };
@@ -189,7 +189,7 @@ pub struct ArchivedLogEnd {
     /// Raft index of the last entry.
     pub index: u64,
     /// No later entry was committed before this time.
-    pub complete_until: Time,
+    pub earliest_time_of_next_commit: Time,
     pub term: u64,
     /// Id of the last request, or 0 if it is unknown. A restored cluster repeats indexes and terms, but not these ids.
     pub request: u64,
@@ -200,7 +200,7 @@ pub struct ArchivedLogEnd {
 impl ArchivedLogEnd {
     /// Orders ends by how much they know.
     pub fn reach(&self) -> (u64, Time) {
-        (self.index, self.complete_until)
+        (self.index, self.earliest_time_of_next_commit)
     }
 }
 
@@ -217,7 +217,8 @@ pub struct ArchivedLogFile {
 
 impl ArchivedLogFile {
     pub fn new(folder: &Path, after: u64, end: ArchivedLogEnd, bytes: u64) -> Self {
-        let ArchivedLogEnd { index, complete_until: current, term, request, line } = end;
+        let ArchivedLogEnd { index, earliest_time_of_next_commit: current, term, request, line } =
+            end;
         let name = format!(
             "{after:012}-{index:012}-{}-{term}-{request:x}-{line}-{bytes}.piece",
             millis(current)
@@ -235,7 +236,7 @@ impl ArchivedLogFile {
         let [after, index, current, term, request, line, bytes] = fields(&file.path, ".piece")?;
         let end = ArchivedLogEnd {
             index: index.parse().ok()?,
-            complete_until: time(current)?,
+            earliest_time_of_next_commit: time(current)?,
             term: term.parse().ok()?,
             request: u64::from_str_radix(request, 16).ok()?,
             line: Line::of(&format!("{line}.0"))?,

@@ -2,13 +2,13 @@
 //!
 //! Their numbers give the order, unless a writer has counted anew: one that started before its file system was mounted saw no run.
 
-use super::ArchiveRun;
-use crate::base::collections::SharedSort;
+use super::GaplessArchiveSection;
+use crate::base::collections::StableSort;
 use crate::input::archive::{Error, Unpacking};
 
 /// Sorts `runs`, the oldest first, and lets their histories rise.
-pub(super) fn sort(runs: &mut [ArchiveRun], unpacking: &Unpacking) -> Result<(), Error> {
-    runs.shared_sort_by_key(|run| (run.number, run.started));
+pub(super) fn sort(runs: &mut [GaplessArchiveSection], unpacking: &Unpacking) -> Result<(), Error> {
+    runs.stable_sort_by_key(|run| (run.number, run.started));
     let mut is_counted_anew = false;
     for (one, next) in runs.iter().zip(runs.iter().skip(1)) {
         // A later start alone may come from a wrong clock.
@@ -19,26 +19,27 @@ pub(super) fn sort(runs: &mut [ArchiveRun], unpacking: &Unpacking) -> Result<(),
     if !is_counted_anew {
         return Ok(());
     }
-    runs.shared_sort_by_key(|run| run.started);
+    runs.stable_sort_by_key(|run| run.started);
     let named = runs.to_vec();
-    let mut history = named.first().map_or(0, |run| run.history_number);
+    let mut history = named.first().map_or(0, |run| run.timeline_number);
     for (before, run) in named.iter().zip(runs.iter_mut().skip(1)) {
         let is_same = run.cluster == before.cluster
-            && (run.history_number == before.history_number
+            && (run.timeline_number == before.timeline_number
                 || match run.number > before.number {
-                    true => run.history_number == history,
+                    true => run.timeline_number == history,
                     false => may_follow(run, before, unpacking)?,
                 });
-        history = if is_same { history } else { run.history_number.max(history.saturating_add(1)) };
-        run.history_number = history;
+        history =
+            if is_same { history } else { run.timeline_number.max(history.saturating_add(1)) };
+        run.timeline_number = history;
     }
     Ok(())
 }
 
 /// Whether the log of `run` begins where that of `earlier` ends, or after it.
 fn may_follow(
-    run: &ArchiveRun,
-    earlier: &ArchiveRun,
+    run: &GaplessArchiveSection,
+    earlier: &GaplessArchiveSection,
     unpacking: &Unpacking,
 ) -> Result<bool, Error> {
     let (own, other) = (run.contents(unpacking)?, earlier.contents(unpacking)?);
@@ -51,7 +52,7 @@ fn may_follow(
 }
 
 /// Names two sorted runs whose numbers and times contradict each other.
-pub fn describe_misordered_runs(runs: &[ArchiveRun]) -> Option<String> {
+pub fn describe_misordered_runs(runs: &[GaplessArchiveSection]) -> Option<String> {
     let mut pairs = runs.iter().zip(runs.iter().skip(1));
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{os, raw::Raw},
     formats::wal::{self, Payload, Records, SegmentName, frame},
 };
@@ -210,7 +210,7 @@ fn segments(dir: &Path) -> io::Result<Vec<SegmentName>> {
     for entry in fs::read_dir(dir)? {
         names.extend(entry?.file_name().to_str().and_then(SegmentName::parse));
     }
-    names.shared_sort();
+    names.stable_sort();
     Ok(names)
 }
 

@@ -71,7 +71,7 @@ impl Foreign {
     }
 
     /// Whether the engine opens files of this kind, if it has all its features.
-    pub(crate) fn is_opened(&self) -> bool {
+    pub(crate) fn is_supported_format(&self) -> bool {
         self.class == Class::Supported
     }
 

@@ -3,7 +3,7 @@
 use std::{fs, io::Read as _, path::Path};
 
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::{ClusterId, MemberId},
     base::os,
     formats::wal::{self, SegmentName},
@@ -29,7 +29,7 @@ pub fn raft_identity(wal_dir: &Path) -> Option<RaftIdentity> {
         .filter_map(|entry| Some((SegmentName::parse(entry.file_name().to_str()?)?, entry.path())))
         .collect();
     // Every segment contains it. Use the newest one, as the member itself does last.
-    segments.shared_sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
+    segments.stable_sort_by_key(|(name, _)| std::cmp::Reverse(name.sequence));
     segments.iter().find_map(|(_, path)| {
         let mut head = Vec::new();
         os::open_input(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;

@@ -7,7 +7,7 @@ use std::{
 
 use super::Error;
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::staging::IoError,
     formats::{snapfile::SnapfileName, wal::SegmentName},
 };
@@ -93,11 +93,11 @@ impl MemberFiles {
                 files.leftovers.push(path);
             }
         }
-        files.segments.shared_sort();
-        files.snapfiles.shared_sort();
+        files.segments.stable_sort();
+        files.snapfiles.stable_sort();
         files.snapfiles.reverse();
-        files.received.shared_sort();
-        files.leftovers.shared_sort();
+        files.received.stable_sort();
+        files.leftovers.stable_sort();
         Ok(files)
     }
 

@@ -13,7 +13,7 @@ use super::{
     tree::{Disk, ENTRIES, Tree as _},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{finding::comma_list_up_to, os, raw::Raw},
     formats::bolt,
 };
@@ -52,7 +52,7 @@ pub struct Nearby {
     /// Whether the search stopped early because there were too many files.
     pub cut_short: bool,
     /// If the path is a folder of backups that were judged: the one to use, if any, and a phrase about them.
-    pub(crate) judged: Option<(Option<PathBuf>, String)>,
+    pub(crate) backup_recommendation: Option<(Option<PathBuf>, String)>,
 }
 
 impl Nearby {
@@ -70,7 +70,7 @@ impl Nearby {
     /// The path that the user probably meant: the member that contains the path, or the only member in it. If there is
     /// no member, the newest database.
     pub fn meant(&self) -> Option<&Path> {
-        if let Some((meant, _)) = &self.judged {
+        if let Some((meant, _)) = &self.backup_recommendation {
             return meant.as_deref();
         }
         if let Some((path, _)) = &self.within {
@@ -113,7 +113,7 @@ impl Nearby {
 impl fmt::Display for Nearby {
     /// Writes phrases such as "it contains the data dir /a", or nothing if nothing was found.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((_, phrase)) = &self.judged {
+        if let Some((_, phrase)) = &self.backup_recommendation {
             return f.write_str(phrase);
         }
         let mut parts = Vec::new();
@@ -148,7 +148,7 @@ impl fmt::Display for Nearby {
                 0 => String::new(),
                 more => format!(" (and {more} more of that kind)"),
             };
-            parts.push(match newest.is_opened() {
+            parts.push(match newest.is_supported_format() {
                 true => format!(
                     "the directory contains {}, which is {}{more}: pass that file if it is the backup",
                     path.display(),
@@ -259,12 +259,18 @@ impl Search {
             Near::Database => 1,
             Near::Foreign(_) => 2,
         };
-        self.found.shared_sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
+        self.found.stable_sort_by(|(a, near_a, modified_a), (b, near_b, modified_b)| {
             (rank(near_a), modified_b, a).cmp(&(rank(near_b), modified_a, b))
         });
-        self.denied.shared_sort();
+        self.denied.stable_sort();
         let found = self.found.into_iter().map(|(path, near, _)| (path, near)).collect();
-        Nearby { within: None, found, denied: self.denied, cut_short: self.cut_short, judged: None }
+        Nearby {
+            within: None,
+            found,
+            denied: self.denied,
+            cut_short: self.cut_short,
+            backup_recommendation: None,
+        }
     }
 }
 

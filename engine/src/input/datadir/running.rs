@@ -23,7 +23,7 @@ pub(crate) fn is_in_use(path: &Path) -> bool {
 }
 
 /// Names the process that has locked the db, if that is no server. A server locks its log too, except while it starts.
-pub(crate) fn foreign_lock(files: &MemberFiles) -> Option<String> {
+pub(crate) fn non_etcd_process_locking_db(files: &MemberFiles) -> Option<String> {
     let locks = fs::read_to_string("/proc/locks").ok()?;
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let process = holder(&locks, &mounts, &files.db)?;

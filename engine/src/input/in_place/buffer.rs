@@ -8,17 +8,17 @@ use std::{
 
 use crate::{
     base::source::{Access, Source},
-    input::archive::{Error, Plaintext, Spool},
+    input::archive::{Error, Spool, TempFilePolicy},
 };
 
 pub(super) enum Buffer {
     /// With the most bytes that stay here.
-    Memory(Cursor<Vec<u8>>, Plaintext, usize),
+    Memory(Cursor<Vec<u8>>, TempFilePolicy, usize),
     File(BufWriter<Spool>),
 }
 
 impl Buffer {
-    pub fn new(plaintext: &Plaintext, memory_bytes: usize) -> Self {
+    pub fn new(plaintext: &TempFilePolicy, memory_bytes: usize) -> Self {
         Self::Memory(Cursor::default(), plaintext.clone(), memory_bytes)
     }
 
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn moving_to_a_file_keeps_the_bytes_and_the_position() {
         let (mut buffer, mut wanted) =
-            (Buffer::new(&Plaintext::default(), 1000), Cursor::new(Vec::new()));
+            (Buffer::new(&TempFilePolicy::default(), 1000), Cursor::new(Vec::new()));
         for (byte, offset, len) in [(1, 100, 800), (2, 10, 200), (3, 900, 50), (4, 0, 5)] {
             buffer.seek(SeekFrom::Start(offset)).unwrap();
             buffer.write_all(&vec![byte; len]).unwrap();

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    CompressedScanNeeds,
+    StreamingScanNeeds,
     buffer::Buffer,
     fill::PrewrittenLeaves,
     scan::{Scan, Scanned},
@@ -35,7 +35,7 @@ const IN_MEMORY: (u64, usize) = (750_000, 96 << 20);
 #[derive(Debug)]
 pub(crate) struct StillCompressedDb {
     pub container: Container,
-    pub scan_needs: CompressedScanNeeds,
+    pub scan_needs: StreamingScanNeeds,
     /// The meta page of the snapshot.
     pub meta: Meta,
     pub tree_summary: PageTreeSummary,
@@ -48,9 +48,9 @@ pub(crate) struct StillCompressedDb {
     /// How to read the snapshot if it must be unpacked after all.
     pub access: Access,
     /// Where the pages go if they are unpacked later.
-    pub plaintext: archive::Plaintext,
+    pub temp_file_policy: archive::TempFilePolicy,
     /// The beginning of a restored db.
-    pub prewritten_leaves: Option<PrewrittenLeaves>,
+    pub leaf_pages_written_during_scan: Option<PrewrittenLeaves>,
 }
 
 impl StillCompressedDb {
@@ -62,7 +62,7 @@ impl StillCompressedDb {
     pub fn read(
         archive: &Archive,
         access: Access,
-        wanted: CompressedScanNeeds,
+        wanted: StreamingScanNeeds,
         directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
@@ -74,11 +74,11 @@ impl StillCompressedDb {
         container: Container,
         archive: &Archive,
         access: Access,
-        wanted: CompressedScanNeeds,
+        wanted: StreamingScanNeeds,
         directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
-        let (label, plaintext) = (archive.path(), archive.plaintext.clone());
+        let (label, plaintext) = (archive.path(), archive.temp_file_policy.clone());
         let facts = plausible_facts(&container)?;
         let memory_bytes = if facts.entries <= IN_MEMORY.0 { IN_MEMORY.1 } else { 0 };
         let buffer = || Buffer::new(&plaintext, memory_bytes);
@@ -109,8 +109,8 @@ impl StillCompressedDb {
                 digest,
                 file_hasher: hashed,
                 access,
-                plaintext,
-                prewritten_leaves: ahead,
+                temp_file_policy: plaintext,
+                leaf_pages_written_during_scan: ahead,
             },
         ))
     }
@@ -182,7 +182,7 @@ fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Sha256Hasher>), S
 fn write(
     summaries: Summaries,
     meta: Meta,
-    wanted: CompressedScanNeeds,
+    wanted: StreamingScanNeeds,
     buffer: Buffer,
     progress: &dyn Progress,
 ) -> Result<(Buffer, PageTreeSummary), Stop> {

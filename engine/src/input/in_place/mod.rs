@@ -23,4 +23,4 @@ mod wanted;
 
 pub(crate) use build::StillCompressedDb;
 pub(crate) use values::ValueReader;
-pub(crate) use wanted::{CompressedScanNeeds, IntegrityLevel, ValueAnnotator};
+pub(crate) use wanted::{IntegrityLevel, StreamingScanNeeds, ValueAnnotator};

@@ -4,14 +4,14 @@
 //! have been reused since. So a page with another header inside is left out, and no byte is summarised twice.
 
 use super::{
-    CompressedScanNeeds, IntegrityLevel,
+    IntegrityLevel, StreamingScanNeeds,
     stop::Stop,
     summaries::{Collecting, Run},
     summary::Summariser,
 };
 use crate::{
     base::progress::Progress,
-    base::sha256::{PrehashedSpans, Sha256Checkpoints, Sha256Hasher},
+    base::sha256::{PrehashedSpans, Sha256Hasher, Sha256IntermediateStates},
     formats::bolt::{PageId, page::Page},
     input::container::Container,
     keyspace::rewrite::LeafPageFiller,
@@ -25,7 +25,7 @@ pub(super) struct Scan<'s> {
     pub container: &'s Container,
     pub page_size: usize,
     pub size_bytes: u64,
-    pub wanted: CompressedScanNeeds,
+    pub wanted: StreamingScanNeeds,
     pub progress: &'s dyn Progress,
 }
 
@@ -65,8 +65,9 @@ impl Scan<'_> {
         self.progress.begin("read", self.container.plain_bytes());
         let hashed = (self.wanted.integrity_level >= IntegrityLevel::TreeAndDigest)
             .then(Sha256Hasher::default);
-        let hints = if hashed.is_some() { self.container.sha256_checkpoints()? } else { None };
-        let hints = hints.as_ref().unwrap_or(Sha256Checkpoints::NONE);
+        let hints =
+            if hashed.is_some() { self.container.sha256_intermediate_states()? } else { None };
+        let hints = hints.as_ref().unwrap_or(Sha256IntermediateStates::NONE);
         let (mut scanned, mut cut) = (Scanned { hashed, ..Scanned::default() }, None);
         let in_order = |start, bytes: &[u8], (mut pages, chain): (Pages, PrehashedSpans)| {
             let (database, trailer) = self.split(start, bytes);

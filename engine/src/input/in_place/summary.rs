@@ -5,7 +5,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::{CompressedScanNeeds, stop::Stop};
+use super::{StreamingScanNeeds, stop::Stop};
 use crate::{
     base::crc32c::{Crc32c, crc32c},
     formats::bolt::{
@@ -26,13 +26,13 @@ pub(super) const UNRANKED: i64 = i64::MAX;
 
 /// Writes summaries.
 pub(super) struct Summariser {
-    wanted: CompressedScanNeeds,
+    wanted: StreamingScanNeeds,
     record: Vec<u8>,
     note: Vec<u8>,
 }
 
 impl Summariser {
-    pub fn new(wanted: CompressedScanNeeds) -> Self {
+    pub fn new(wanted: StreamingScanNeeds) -> Self {
         Self { wanted, record: Vec::new(), note: Vec::new() }
     }
 

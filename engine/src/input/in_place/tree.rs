@@ -4,7 +4,7 @@
 //! keys that are out of order, and so the keys of the branches are in order too.
 
 use super::{
-    CompressedScanNeeds,
+    StreamingScanNeeds,
     buffer::Buffer,
     stop::Stop,
     summaries::Summaries,
@@ -40,7 +40,7 @@ pub(crate) struct PageTreeSummary {
 pub(super) struct Trees<'s> {
     summaries: &'s Summaries,
     meta: Meta,
-    wanted: CompressedScanNeeds,
+    wanted: StreamingScanNeeds,
     /// The pages that something refers to. Each is read only once, so a hostile tree ends.
     used: PageSet,
     shape: PageTreeSummary,
@@ -71,7 +71,7 @@ impl<'s> Trees<'s> {
     pub fn new(
         summaries: &'s Summaries,
         meta: Meta,
-        wanted: CompressedScanNeeds,
+        wanted: StreamingScanNeeds,
         progress: &'s dyn Progress,
     ) -> Self {
         let used = PageSet::new(meta.high_water_mark.0);

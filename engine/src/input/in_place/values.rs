@@ -9,7 +9,7 @@ use crate::{
     formats::pb::wire::KeyValueRef,
     input::{archive, container::Container},
     keyspace::mvcc::{
-        Error, ValueForm,
+        Error, ValueEncoding,
         abridged::{self, Value},
     },
 };
@@ -42,7 +42,7 @@ impl<'o> ValueReader<'o> {
     fn value(self, field: &[u8]) -> Value<'_> {
         match self.outlined {
             Some((_, database)) if database.as_ptr_range().contains(&field.as_ptr()) => {
-                ValueForm::Locator.value(field)
+                ValueEncoding::Locator.decode(field)
             }
             _ => Value::Bytes(field),
         }

@@ -13,7 +13,7 @@ pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
 
 /// The default is only the keys and revisions, and the lengths of the values.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CompressedScanNeeds {
+pub(crate) struct StreamingScanNeeds {
     /// Whether the job reads values later. An object in a store is then downloaded first.
     pub reads_values: bool,
     /// Whether each locator has the checksums of its value.
@@ -35,7 +35,7 @@ pub(crate) enum IntegrityLevel {
     TreeDigestAndPageChecksums,
 }
 
-impl CompressedScanNeeds {
+impl StreamingScanNeeds {
     /// What this job and the `other` want together.
     pub fn combined_with(self, other: Self) -> Self {
         Self {

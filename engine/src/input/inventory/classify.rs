@@ -7,13 +7,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::entry::{Entry, EntryKind, Needs, is_server_copy, is_standalone};
+use super::entry::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db, is_standalone};
 use crate::base::os::FlattenedError;
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
-        NameHint, has_non_backup_extension, is_named_like_credentials, is_node_files,
-        is_unfinished, mask_varying_parts, may_name_failed_backup,
+        NameHint, has_non_backup_extension, is_certs_and_config_bundle,
+        is_named_like_backup_not_status_marker, is_named_like_credentials, is_unfinished,
+        mask_varying_parts,
     },
 };
 
@@ -48,7 +49,7 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
     let entry_of = |file: ReadFile| {
         let is_in_series = series_of(&file).is_some_and(|own| backup_series.contains(&own));
         let kind = match is_sidecar_of_other_program(&file, &sqlite_paths) {
-            true => EntryKind::Companion,
+            true => EntryKind::FileWithoutEtcdData,
             false => kind_of_file(&file, is_in_series),
         };
         let Stored { path, bytes, modified } = file.stored;
@@ -77,7 +78,7 @@ fn is_sidecar_of_other_program(file: &ReadFile, sqlite_paths: &[PathBuf]) -> boo
 pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> EntryKind {
     // Only root may list `lost+found`.
     if path.ends_with("lost+found") {
-        return EntryKind::UnreadCompanion { error, may_hold_data: false };
+        return EntryKind::UnreadableWithoutBackupName { error, may_hold_data: false };
     }
     EntryKind::Unread(error)
 }
@@ -87,19 +88,19 @@ pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> Entry
 /// certificates ("node files"). A `Ruined` file should be a backup, but contains something else.
 fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let Stored { path, bytes, .. } = &file.stored;
-    if is_node_files(path) {
-        return EntryKind::Companion;
+    if is_certs_and_config_bundle(path) {
+        return EntryKind::FileWithoutEtcdData;
     }
     let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };
     let kind = match &file.content {
         _ if *bytes == 0 && should_have_bytes(path, hint) => EntryKind::Empty,
-        _ if *bytes == 0 => EntryKind::Companion,
+        _ if *bytes == 0 => EntryKind::FileWithoutEtcdData,
         Ok(content) => kind_by_content(*content, &file.stored, hint),
         Err(error) if hint >= NameHint::Possible || is_named_as_data(path) => {
             EntryKind::Unread(error.clone())
         }
         // Only their owner may read private keys, which are small.
-        Err(error) => EntryKind::UnreadCompanion {
+        Err(error) => EntryKind::UnreadableWithoutBackupName {
             error: error.clone(),
             may_hold_data: *bytes >= SMALLEST_DB,
         },
@@ -109,9 +110,9 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     }
     match kind {
         // A file that is still being written may be empty.
-        EntryKind::Empty => EntryKind::Companion,
+        EntryKind::Empty => EntryKind::FileWithoutEtcdData,
         EntryKind::Backup | EntryKind::Locked(_) | EntryKind::Ruined | EntryKind::Ambiguous(_) => {
-            EntryKind::Unfinished
+            EntryKind::UnfinishedBackup
         }
         other => other,
     }
@@ -135,13 +136,13 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
         ),
         // SQLite under a name such as `grafana.db` is another program's database. In a series of our backups, it is a ruined one.
         Holds::Sqlite if NameHint::of(path) == NameHint::Backup => EntryKind::Foreign,
-        Holds::Sqlite if !is_promised => EntryKind::Companion,
+        Holds::Sqlite if !is_promised => EntryKind::FileWithoutEtcdData,
         Holds::Sqlite | Holds::Other if is_promised => EntryKind::Ruined,
-        Holds::Ruin if hint > NameHint::Other => EntryKind::Ruined,
+        Holds::Ruin if hint > NameHint::NotBackup => EntryKind::Ruined,
         Holds::Blank if should_have_bytes(path, hint) => EntryKind::Ruined,
         Holds::Unknown if hint >= NameHint::Likely => EntryKind::Ruined,
         _ if is_named_as_data(path) => EntryKind::Ambiguous(None),
-        _ => EntryKind::Companion,
+        _ => EntryKind::FileWithoutEtcdData,
     }
 }
 
@@ -153,13 +154,13 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
 fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
     let may_have_only_keys = is_named_like_credentials(path) && file.bytes <= LARGEST_KEYS;
-    if hint == NameHint::Backup || (hint > NameHint::Other && !may_have_only_keys) {
+    if hint == NameHint::Backup || (hint > NameHint::NotBackup && !may_have_only_keys) {
         EntryKind::Locked(needs)
     } else if hint >= NameHint::Possible || is_named_as_data(path) {
         // An archive of the certificates may have the db in it too.
         EntryKind::Ambiguous(Some(needs))
     } else {
-        EntryKind::Companion
+        EntryKind::FileWithoutEtcdData
     }
 }
 
@@ -167,7 +168,9 @@ fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind
 /// etcd. `hint` says how strongly its name suggests a backup. The lowest, `Other`, is for names of logs, checksums and the like.
 fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
     hint >= NameHint::Likely
-        || (hint > NameHint::Other && may_name_failed_backup(path) && !is_server_copy(path))
+        || (hint > NameHint::NotBackup
+            && is_named_like_backup_not_status_marker(path)
+            && !is_named_like_etcd_temporary_db(path))
 }
 
 /// Whether the name of `path` is one under which people put a db or a WAL segment aside, such as `db.bak`. Hidden files and names such
@@ -176,7 +179,9 @@ fn is_named_as_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
     let is_about_data = name.starts_with('.') || has_non_backup_extension(path);
-    (has_word || NameHint::of(path) == NameHint::Backup) && !is_about_data && !is_server_copy(path)
+    (has_word || NameHint::of(path) == NameHint::Backup)
+        && !is_about_data
+        && !is_named_like_etcd_temporary_db(path)
 }
 
 /// Whether the folder at `path` has a name that etcdsnap, or the steps that it printed, gave to data that is not in use: `etcdsnap-new*`
@@ -230,34 +235,34 @@ mod tests {
     fn the_content_decides_first_then_the_series_and_the_name_last() {
         for (name, content, bytes, expected) in [
             ("notes.txt", Holds::Backup, 1 << 20, Backup),
-            ("snapshot.db.part", Holds::Backup, 1 << 20, Unfinished),
-            ("snapshot.db.part", Holds::Other, 0, Companion),
+            ("snapshot.db.part", Holds::Backup, 1 << 20, UnfinishedBackup),
+            ("snapshot.db.part", Holds::Other, 0, FileWithoutEtcdData),
             ("etcd-20261230.age", Holds::Secret, 9000, KEY),
             ("backup-20261230.age", Holds::Secret, 9000, KEY),
             ("cluster", Holds::Secret, 9000, KEY),
             ("etcd-pki.tar.age", Holds::Secret, 9000, Ambiguous(Some(Needs::Key))),
-            ("notes.txt.age", Holds::Secret, 9000, Companion),
-            ("a.db.zst.age.node.tar.zst.age", Holds::Secret, 40_000, Companion),
+            ("notes.txt.age", Holds::Secret, 9000, FileWithoutEtcdData),
+            ("a.db.zst.age.node.tar.zst.age", Holds::Secret, 40_000, FileWithoutEtcdData),
             ("night-20261230", Holds::Other, 9000, Ruined),
             ("night-20261230", Holds::Blank, 0, Empty),
-            ("other-20261230", Holds::Unknown, 9000, Companion),
+            ("other-20261230", Holds::Unknown, 9000, FileWithoutEtcdData),
             ("backup-20261230", Holds::Unknown, 9000, Ruined),
             ("monday.tar.gz", Holds::Unknown, 9000, Ruined),
             ("grafana.db", Holds::Sqlite, 9000, Foreign),
-            ("db.sqlite3", Holds::Sqlite, 9000, Companion),
+            ("db.sqlite3", Holds::Sqlite, 9000, FileWithoutEtcdData),
             ("db.bak", Holds::Unknown, 1 << 20, Ambiguous(None)),
             ("pre-upgrade.snap", Holds::Blank, 0, Empty),
             ("prod-cp1.bak", Holds::Blank, 9000, Ruined),
             ("etcd-snapshot-cp1-1798000000", Holds::Unknown, 9000, Ruined),
             ("etcd-with-certs.tar.age", Holds::Secret, 9000, KEY),
             ("etcd-pki.tar.age", Holds::Secret, 9 << 20, KEY),
-            ("postgres-2026-12-25.sql.gz.age", Holds::Secret, 9000, Companion),
-            ("etcd-backup-ok", Holds::Blank, 0, Companion),
-            ("backup.done", Holds::Blank, 0, Companion),
-            ("ballast-1", Holds::Blank, 1 << 30, Companion),
-            ("snapshot.db.sha256", Holds::Unknown, 77, Companion),
-            ("pki.tar.gz", Holds::Other, 9000, Companion),
-            ("0.tmp", Holds::Blank, 64_000_000, Companion),
+            ("postgres-2026-12-25.sql.gz.age", Holds::Secret, 9000, FileWithoutEtcdData),
+            ("etcd-backup-ok", Holds::Blank, 0, FileWithoutEtcdData),
+            ("backup.done", Holds::Blank, 0, FileWithoutEtcdData),
+            ("ballast-1", Holds::Blank, 1 << 30, FileWithoutEtcdData),
+            ("snapshot.db.sha256", Holds::Unknown, 77, FileWithoutEtcdData),
+            ("pki.tar.gz", Holds::Other, 9000, FileWithoutEtcdData),
+            ("0.tmp", Holds::Blank, 64_000_000, FileWithoutEtcdData),
         ] {
             assert_eq!(kind(name, bytes, Ok(content)), expected, "{name}");
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     base::os::{FlattenedError, SystemFault},
     base::time::Time,
-    input::shelf::ChainFileName,
+    input::shelf::FullOrDeltaSnapshotName,
 };
 
 /// What a file or folder is. `classify` decides that once, and no later step looks at its content or its name again.
@@ -14,9 +14,9 @@ pub(crate) enum EntryKind {
     /// A member dir. Its db, WAL and snapfiles have no entries of their own, but its other files have.
     Member,
     /// A run of a continuous archive, with all its files.
-    Run,
+    ContinuousArchiveDir,
     /// A folder that our own commands have set aside on request, with all its files.
-    SetAside,
+    DirSetAsideOnRequest,
     /// A device, a FIFO, or a link to something that is listed under another path.
     Special,
     /// A file that contains a db or a member. It may be packed or damaged.
@@ -32,17 +32,17 @@ pub(crate) enum EntryKind {
     /// A file that should be a backup, and has no bytes.
     Empty,
     /// A backup that still has the name under which it was being written.
-    Unfinished,
+    UnfinishedBackup,
     /// A database of another program under the name of a backup.
     Foreign,
     /// A file that may hold data, although nothing shows that it is a backup. `db.notes` and `pki.tar.age` are examples.
     Ambiguous(Option<Needs>),
     /// A file without etcd's data, such as a checksum or the log of a job.
-    Companion,
+    FileWithoutEtcdData,
     /// A file or folder that may hold backups and could not be read, with the error.
     Unread(FlattenedError),
     /// A file or folder that could not be read, and whose name suggests no backup.
-    UnreadCompanion { error: FlattenedError, may_hold_data: bool },
+    UnreadableWithoutBackupName { error: FlattenedError, may_hold_data: bool },
 }
 
 /// What it takes to open a file.
@@ -78,17 +78,17 @@ impl Entry {
     /// Whether this entry has keys or WAL entries, or may have some.
     pub fn may_hold_data(&self) -> bool {
         match self.kind {
-            EntryKind::Special | EntryKind::Empty | EntryKind::Companion => false,
-            EntryKind::UnreadCompanion { may_hold_data, .. } => may_hold_data,
+            EntryKind::Special | EntryKind::Empty | EntryKind::FileWithoutEtcdData => false,
+            EntryKind::UnreadableWithoutBackupName { may_hold_data, .. } => may_hold_data,
             EntryKind::Member
-            | EntryKind::Run
-            | EntryKind::SetAside
+            | EntryKind::ContinuousArchiveDir
+            | EntryKind::DirSetAsideOnRequest
             | EntryKind::Backup
             | EntryKind::Segment
             | EntryKind::Delta
             | EntryKind::Locked(_)
             | EntryKind::Ruined
-            | EntryKind::Unfinished
+            | EntryKind::UnfinishedBackup
             | EntryKind::Foreign
             | EntryKind::Ambiguous(_)
             | EntryKind::Unread(_) => true,
@@ -127,7 +127,7 @@ impl Entry {
     /// The error with which reading this entry failed.
     pub fn read_error(&self) -> Option<&str> {
         match &self.kind {
-            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => {
+            EntryKind::Unread(error) | EntryKind::UnreadableWithoutBackupName { error, .. } => {
                 Some(&error.message)
             }
             _ => None,
@@ -137,7 +137,9 @@ impl Entry {
     /// The problem of the machine, such as a missing permission, because of which reading this entry failed.
     pub fn read_fault(&self) -> Option<SystemFault> {
         match &self.kind {
-            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => error.fault,
+            EntryKind::Unread(error) | EntryKind::UnreadableWithoutBackupName { error, .. } => {
+                error.fault
+            }
             _ => None,
         }
     }
@@ -157,7 +159,8 @@ impl Entry {
 
     /// Whether this entry belongs to a continuous archive, or to a chain of a full snapshot and its deltas.
     pub fn is_part_of_archive(&self) -> bool {
-        self.kind == EntryKind::Run || ChainFileName::parse(&self.path).is_some()
+        self.kind == EntryKind::ContinuousArchiveDir
+            || FullOrDeltaSnapshotName::parse(&self.path).is_some()
     }
 
     /// Whether this entry is a file that belongs to no member and no chain of deltas.
@@ -170,7 +173,7 @@ impl Entry {
 pub(super) fn is_standalone(path: &Path) -> bool {
     let is_in = |folder: &str| path.parent().is_some_and(|parent| parent.ends_with(folder));
     let is_of_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");
-    !is_of_member && ChainFileName::parse(path).is_none()
+    !is_of_member && FullOrDeltaSnapshotName::parse(path).is_none()
 }
 
 /// Whether `path` names a file that etcd has renamed because of damage, or a copy of its db in `snap`.
@@ -179,11 +182,11 @@ fn is_left_by_server(path: &Path) -> bool {
     let is_in_snap = path.parent().is_some_and(|parent| parent.ends_with("snap"));
     name.ends_with(".wal.broken")
         || name.ends_with(".snap.broken")
-        || (is_in_snap && is_server_copy(path))
+        || (is_in_snap && is_named_like_etcd_temporary_db(path))
 }
 
 /// Whether etcd gives the name of `path` to a copy of its db, or to a db that a leader sent.
-pub(crate) fn is_server_copy(path: &Path) -> bool {
+pub(crate) fn is_named_like_etcd_temporary_db(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("db.tmp") || name.starts_with("tmp") || name.ends_with(".snap.db")
 }

@@ -7,5 +7,5 @@ mod classify;
 mod entry;
 mod walk;
 
-pub(crate) use entry::{Entry, EntryKind, Needs, is_server_copy};
+pub(crate) use entry::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db};
 pub(crate) use walk::Inventory;

@@ -11,14 +11,14 @@ use super::{
     entry::{Entry, EntryKind},
 };
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::os::FlattenedError,
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
     input::archive::{Error, FolderListing, Holds, Stored, Unpacking, is_local, real_path},
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::datadir::MemberFiles,
-    input::shelf::{NameHint, is_node_files},
+    input::shelf::{NameHint, is_certs_and_config_bundle},
 };
 
 /// Maximum number of folders to list. Further ones are unread.
@@ -88,7 +88,11 @@ impl<'i> Inventory<'i> {
 
     /// Lists the extra files of a member: everything below `top`, its data dir, and in its WAL dir, except the db, the snapfiles and the
     /// WAL segments that etcd itself reads. `files` says where those are.
-    pub fn around(mut self, files: &MemberFiles, top: &Path) -> Result<Vec<Entry>, Interrupted> {
+    pub fn list_files_unused_by_etcd(
+        mut self,
+        files: &MemberFiles,
+        top: &Path,
+    ) -> Result<Vec<Entry>, Interrupted> {
         let snap = files.member.join("snap");
         for dir in [&files.wal_dir, &snap, &files.member, top] {
             if self.visited.insert(real_path(dir)) {
@@ -124,7 +128,7 @@ impl<'i> Inventory<'i> {
             }
         }
         self.entries.extend(classify_files(self.files, top));
-        self.entries.shared_sort_by(|one, other| one.path.cmp(&other.path));
+        self.entries.stable_sort_by(|one, other| one.path.cmp(&other.path));
         Ok(self.entries)
     }
 
@@ -175,14 +179,14 @@ impl<'i> Inventory<'i> {
             return;
         }
         let kind = if is_set_aside(&dir) {
-            EntryKind::SetAside
-        } else if ArchiveRun::format_of(&dir).is_some() {
+            EntryKind::DirSetAsideOnRequest
+        } else if GaplessArchiveSection::format_of(&dir).is_some() {
             // One stretch of history without a gap: snapshots, and the WAL entries that were archived with them.
-            EntryKind::Run
+            EntryKind::ContinuousArchiveDir
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
             let message = format!("the search stops after {FOLDERS} directories");
             kind_of_unread_folder(&dir, FlattenedError::new(message, None))
-        } else if self.unpacking.is_member(&dir) {
+        } else if self.unpacking.is_member_dir(&dir) {
             self.snap_dirs.insert(dir.join("snap"));
             self.wal_dirs.insert(dir.join("wal"));
             self.pending_folders.push_back(dir.clone());
@@ -197,7 +201,7 @@ impl<'i> Inventory<'i> {
     /// Reads the beginning of a file, and keeps the result. A file that has gone since it was listed is left out.
     fn read_file(&mut self, stored: Stored) {
         // `save` can put a node's certificates and manifests beside a backup. That file is known by its suffix, and has no keys of etcd.
-        let content = if is_node_files(&stored.path) {
+        let content = if is_certs_and_config_bundle(&stored.path) {
             Ok(Holds::Other)
         } else {
             self.unpacking.holds(&stored.path, self.progress)

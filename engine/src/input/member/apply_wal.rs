@@ -12,7 +12,7 @@ use super::{
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
     foreign_files::find_leftovers_of_other_raft_log,
     new_wal::was_wal_recreated_for_existing_db,
-    on_disk::BaseFile,
+    on_disk::FileBeforeReplay,
     origin::StateOrigin,
     wal_state::{ReplayOutcome, WalState},
 };
@@ -56,8 +56,9 @@ pub(super) fn apply_wal(
     let raft_files = raft_files.map_err(Error::Wal)?;
     let page_findings =
         page_findings.map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
-    let file_before_replay =
-        db_file.as_ref().and_then(|file| BaseFile::describe(&Image::of_member(file.bytes())));
+    let file_before_replay = db_file
+        .as_ref()
+        .and_then(|file| FileBeforeReplay::describe(&Image::of_member(file.bytes())));
 
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
@@ -71,7 +72,7 @@ pub(super) fn apply_wal(
         // A server ignores the raft snapshots of the lost WAL.
         let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
         facts.foreign_files.retain(|path| !is_raft_snapshot(path));
-        let belongs_to_lost_wal = |snapshot: &ReadSnapfile| snapshot.shows_lost_end(wal);
+        let belongs_to_lost_wal = |snapshot: &ReadSnapfile| snapshot.proves_wal_is_truncated(wal);
         raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
     }
 
@@ -209,7 +210,7 @@ impl SelectedDb {
     fn into_opened(
         self,
         located: Located,
-        file_before_replay: Option<BaseFile>,
+        file_before_replay: Option<FileBeforeReplay>,
         still_compressed_db: Option<Arc<StillCompressedDb>>,
     ) -> Opened {
         let mut opened =
@@ -219,7 +220,8 @@ impl SelectedDb {
             return opened;
         }
 
-        opened.file_before_replay = file_before_replay.map(BaseFile::without_snapshot_checksum);
+        opened.file_before_replay =
+            file_before_replay.map(FileBeforeReplay::without_snapshot_checksum);
         let is_based_on_given_db = opened.origin.bypassed_db_file().is_none();
         if is_based_on_given_db {
             opened.still_compressed_db = still_compressed_db;

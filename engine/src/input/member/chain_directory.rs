@@ -7,7 +7,7 @@ use std::{
 
 use crate::input::{
     archive::{self, Stored, UnappliedSource, Unpacking},
-    shelf::{ChainFileName, DeltaChain, GroupedChainFiles, group_into_chains},
+    shelf::{DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, group_into_chains},
 };
 
 /// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
@@ -41,14 +41,14 @@ impl ChainDirectory {
             let Ok(listing) = unpacking.list_folder(&dir.path, with_subdirs) else { continue };
             files.extend(listing.files);
             let linked_snapshots =
-                listing.others.iter().filter(|path| ChainFileName::parse(path).is_some());
+                listing.others.iter().filter(|path| FullOrDeltaSnapshotName::parse(path).is_some());
             files.extend(linked_snapshots.filter_map(|path| unpacking.file_metadata(path).ok()?));
 
             for subdir in listing.folders {
                 let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
                 if dir.may_have_v1_layout && name.starts_with(b"Backup-") {
                     pending_dirs.push(PendingDir { path: subdir, may_have_v1_layout: false });
-                } else if ChainFileName::parse_chunk_dir(&subdir).is_some() {
+                } else if FullOrDeltaSnapshotName::parse_chunk_dir(&subdir).is_some() {
                     upload_chunk_dirs.push(subdir);
                 }
             }
@@ -87,11 +87,11 @@ impl ChainDirectory {
         }
 
         // Deltas outlive their full snapshot when old files are removed.
-        let is_superseded = |delta: ChainFileName| {
+        let is_superseded = |delta: FullOrDeltaSnapshotName| {
             delta.last_revision <= reached_revision && delta.created <= opened_chain.time.seconds()
         };
         for delta in &self.orphaned_deltas {
-            if !ChainFileName::parse(&delta.path).is_some_and(is_superseded) {
+            if !FullOrDeltaSnapshotName::parse(&delta.path).is_some_and(is_superseded) {
                 let reason = "a delta whose full snapshot is missing";
                 unapplied.push(UnappliedSource::with_unknown_revisions(&delta.path, reason));
             }
@@ -99,7 +99,8 @@ impl ChainDirectory {
 
         let covered_revision = reached_revision.max(*opened_chain.revisions().end());
         for dir in &self.upload_chunk_dirs {
-            let last_revision = ChainFileName::parse_chunk_dir(dir).map(|name| name.last_revision);
+            let last_revision =
+                FullOrDeltaSnapshotName::parse_chunk_dir(dir).map(|name| name.last_revision);
             if last_revision > Some(covered_revision) {
                 let reason = "the chunks of an upload that was not finished";
                 unapplied.push(UnappliedSource {
@@ -124,7 +125,7 @@ pub(super) fn chain_ending_with_delta(
     delta_path: &Path,
     unpacking: &Unpacking,
 ) -> Option<DeltaChain> {
-    if ChainFileName::parse(delta_path)?.is_full {
+    if FullOrDeltaSnapshotName::parse(delta_path)?.is_full {
         return None;
     }
 

@@ -57,7 +57,7 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(with_later_revisions) = self.copied_from() {
+        if let Some(with_later_revisions) = self.original_with_later_revisions() {
             let commit_state_of_full_input = with_later_revisions.committed();
             let includes_uncommitted = revision.is_some_and(|revision| {
                 commit_state_of_full_input.is_uncommitted_revision(revision)

@@ -170,7 +170,7 @@ impl Opened {
                     Base::Received(_unchecked_leader_db_index) => None,
                 }
             }
-            ReplayOutcome::Failed(_) if self.replaced_db().is_none() => intact_db_findings,
+            ReplayOutcome::Failed(_) if self.bypassed_db_file().is_none() => intact_db_findings,
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
         }
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{Error, Options};
 use crate::{
     base::limits::Limits,
-    base::sha256::Sha256Checkpoints,
+    base::sha256::Sha256IntermediateStates,
     base::source::{self, Source},
     formats::bolt::patch::Patched,
     input::{archive::Unpacked, datadir::is_tar},
@@ -51,8 +51,8 @@ pub(super) fn split_into_db_and_checksum<'a>(
     bytes: &'a [u8],
     unpacked: Option<&'a Unpacked>,
 ) -> Image<'a> {
-    let midstates_for_parallel_hashing =
-        unpacked.map_or(Sha256Checkpoints::NONE, |unpacked| &unpacked.sha256_checkpoints);
+    let midstates_for_parallel_hashing = unpacked
+        .map_or(Sha256IntermediateStates::NONE, |unpacked| &unpacked.sha256_intermediate_states);
     Image::split(bytes).with_sha256_checkpoints(midstates_for_parallel_hashing)
 }
 

@@ -17,7 +17,7 @@ use crate::{
     input::archive::{Stored, UnappliedSource, Unpacked, Unpacking, is_url},
     input::datadir::Located,
     input::replay::DeltaApplier,
-    input::shelf::{ChainFileName, DeltaChain, last_revision_by_name},
+    input::shelf::{DeltaChain, FullOrDeltaSnapshotName, last_revision_by_name},
     keyspace::snapshot::Image,
 };
 
@@ -93,9 +93,9 @@ fn open_full_snapshot(
     let no_output_dir = None;
     let needed_content = match options.needed_content.needs_if_db_can_stay_compressed() {
         Some(scan_needs) if !will_patch_pages => {
-            NeededContent::CompressedScan(scan_needs, no_output_dir)
+            NeededContent::ScanWithoutUnpacking(scan_needs, no_output_dir)
         }
-        _ => NeededContent::Pages(no_output_dir),
+        _ => NeededContent::UnpackedDbFile(no_output_dir),
     };
 
     let no_target_revision = None;
@@ -216,7 +216,7 @@ pub(crate) struct RevisionTime {
 
 /// The last revision of each file, and the end of the second in which the file was named.
 fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
-    let names = chain.files().filter_map(|file| ChainFileName::parse(&file.path));
+    let names = chain.files().filter_map(|file| FullOrDeltaSnapshotName::parse(&file.path));
     let end_of_second = |unix_time: i64| Time::from_seconds(unix_time.saturating_add(1));
     names.map(move |name| RevisionTime {
         revision: name.last_revision,
@@ -230,7 +230,7 @@ fn warn_of_unread_object_store_tags(
     chain: &DeltaChain,
     unpacking: &Unpacking,
 ) -> Option<Finding> {
-    let is_in_tar_or_zip = || unpacking.cached_multi_file_backup(path).is_some();
+    let is_in_tar_or_zip = || unpacking.multi_file_backup_unpacked_from(path).is_some();
     let is_in_object_store =
         is_url(&chain.full_snapshot.path) && !path.starts_with("file://") && !is_in_tar_or_zip();
     let message =
@@ -247,7 +247,7 @@ fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Optio
         let reason = "a delta snapshot that cannot be applied because of damage or a gap";
         for delta in &chain.deltas {
             if Some(last_revision_by_name(delta)) > reached_revision {
-                opened.unapplied.push(unapplied_delta(delta, reason));
+                opened.unapplied_files.push(unapplied_delta(delta, reason));
             }
         }
     }
@@ -268,8 +268,8 @@ fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied
 
     let mut overlapping = Vec::new();
     for (previous, delta) in chain.deltas.iter().zip(chain.deltas.iter().skip(1)) {
-        if let Some(previous_name) = ChainFileName::parse(&previous.path)
-            && let Some(name) = ChainFileName::parse(&delta.path)
+        if let Some(previous_name) = FullOrDeltaSnapshotName::parse(&previous.path)
+            && let Some(name) = FullOrDeltaSnapshotName::parse(&delta.path)
             && name != previous_name
             && name.first_revision <= previous_name.last_revision.min(target_revision)
         {
@@ -281,7 +281,7 @@ fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied
 
 /// If the caller has named one file of a chain, records the deltas after it.
 pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &Unpacking) {
-    let Some(opened_name) = ChainFileName::parse(path) else { return };
+    let Some(opened_name) = FullOrDeltaSnapshotName::parse(path) else { return };
     let Some(dir) = path.parent() else { return };
     let chains = match list_chains(dir, unpacking) {
         Ok(chains) => chains,
@@ -317,7 +317,9 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
     opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
 
     let reason = "a delta snapshot that is newer than the specified file";
-    opened.unapplied.extend(later_deltas.into_iter().map(|delta| unapplied_delta(delta, reason)));
+    opened
+        .unapplied_files
+        .extend(later_deltas.into_iter().map(|delta| unapplied_delta(delta, reason)));
 }
 
 fn unapplied_delta(delta: &Stored, reason: &str) -> UnappliedSource {

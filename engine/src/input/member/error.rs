@@ -248,7 +248,7 @@ impl Lacking {
             let message_if_recovered_elsewhere = format!(
                 "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {how_etcd_servers_react}"
             );
-            finding.message_without_loss = Some(message_if_recovered_elsewhere.into());
+            finding.message_if_loss_is_ruled_out = Some(message_if_recovered_elsewhere.into());
         }
         finding
     }

@@ -75,7 +75,8 @@ fn raft_snapshots_of_other_raft_log(
         // A raft snapshot is only written after its entry is committed, so the WAL must contain the
         // entry.
         let explains_missing_entry = |snapshot: &ReadSnapfile| {
-            snapshot.name == *name && (snapshot.is_received || snapshot.shows_lost_end(wal))
+            snapshot.name == *name
+                && (snapshot.is_received || snapshot.proves_wal_is_truncated(wal))
         };
         let is_unknown_to_wal = name.index > last_wal_index
             && !may_wal_have_lost_entries

@@ -8,7 +8,7 @@ use std::{
 use super::{Error, Opened, Options, open};
 use crate::{
     base::{memory_watch::MemoryWatch, progress::Progress},
-    input::{archive, in_place::CompressedScanNeeds},
+    input::{archive, in_place::StreamingScanNeeds},
     keyspace::snapshot::Depth,
 };
 
@@ -43,7 +43,7 @@ impl InputKey {
             ignores_wal: options.no_wal && may_have_wal,
             wal_dir: options.wal_dir.clone(),
             salvages: options.salvage,
-            salvages_key_history: options.salvage && options.changes.is_some(),
+            salvages_key_history: options.salvage && options.wanted_key_history.is_some(),
         }
     }
 }
@@ -64,21 +64,21 @@ impl KeptInputs {
 
 /// Like [`open()`]. If `options` keep inputs open, an unchanged one that suits the job serves
 /// again.
-pub(crate) fn open_shared(
+pub(crate) fn open_cached(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Arc<Opened>, Error> {
-    open_shared_by(path, options, &|options| open(path, options, progress))
+    get_cached_or_open_with(path, options, &|options| open(path, options, progress))
 }
 
 /// Like [`open_shared`], for an input that `open` gives.
-pub(crate) fn open_shared_by<E>(
+pub(crate) fn get_cached_or_open_with<E>(
     path: &Path,
     options: &Options,
     open: &dyn Fn(&Options) -> Result<Opened, E>,
 ) -> Result<Arc<Opened>, E> {
-    let Some(kept_inputs) = &options.kept_inputs else { return open(options).map(Arc::new) };
+    let Some(kept_inputs) = &options.open_input_cache else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
     let needs_if_left_compressed = options.needed_content.needs_if_db_can_stay_compressed();
 
@@ -114,7 +114,7 @@ pub(crate) fn open_shared_by<E>(
 
 fn has_needed_content(
     opened: &Opened,
-    needs_if_left_compressed: Option<CompressedScanNeeds>,
+    needs_if_left_compressed: Option<StreamingScanNeeds>,
 ) -> bool {
     let Some(partly_read_snapshot) = opened.still_compressed_db() else { return true };
     needs_if_left_compressed.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
@@ -132,7 +132,7 @@ fn is_up_to_date(opened: &Opened) -> bool {
 impl Options {
     /// Whether an earlier job has left the intact compressed snapshot at `path` open.
     pub(crate) fn is_open_and_still_compressed(&self, path: &Path) -> bool {
-        let Some(kept_inputs) = &self.kept_inputs else { return false };
+        let Some(kept_inputs) = &self.open_input_cache else { return false };
         let inputs = kept_inputs.lock();
         inputs.iter().any(|input| {
             input.opened.located.path == path && input.opened.still_compressed_db.is_some()

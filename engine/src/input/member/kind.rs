@@ -22,11 +22,11 @@ pub(crate) enum InputKind {
     Member(Located),
     PackedMember(Arc<PackedMember>),
     /// A chain of etcd-backup-restore, named by one of its files.
-    Chain(Arc<DeltaChain>),
+    SnapshotWithDeltas(Arc<DeltaChain>),
     /// A folder of such chains.
-    Chains(ChainDirectory),
+    DirOfSnapshotsAndDeltas(ChainDirectory),
     /// A continuous archive, or one of its runs.
-    Continuous,
+    ContinuousArchive,
 }
 
 impl InputKind {
@@ -57,21 +57,22 @@ impl InputKind {
         options: &Options,
     ) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
-        if let Some(chain) = &options.chain {
-            return Ok(Self::Chain(Arc::clone(chain)));
+        if let Some(chain) = &options.preselected_delta_chain {
+            return Ok(Self::SnapshotWithDeltas(Arc::clone(chain)));
         }
         if let Some(chain) = chain_ending_with_delta(path, unpacking) {
-            return Ok(Self::Chain(Arc::new(chain)));
+            return Ok(Self::SnapshotWithDeltas(Arc::new(chain)));
         }
 
         if let Some(member) = unpacking.cached_packed_member(path) {
             return Ok(Self::PackedMember(member));
         }
-        let is_multi_file_backup_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
+        let is_multi_file_backup_in_tar_or_zip =
+            unpacking.multi_file_backup_unpacked_from(path).is_some();
         if is_multi_file_backup_in_tar_or_zip {
             return Self::detect_packed_multi_file_backup(path, unpacking);
         }
-        let enclosing_tar_or_zip_dir = unpacking.tree(path);
+        let enclosing_tar_or_zip_dir = unpacking.unpacked_tree_containing(path);
         if let Some(located) = enclosing_tar_or_zip_dir.and_then(|dir| dir.locate(path))
             && !path.is_file()
         {
@@ -84,14 +85,14 @@ impl InputKind {
         }
         // The search for a member would visit every directory of the archive.
         if is_continuous(path, unpacking) {
-            return Ok(Self::Continuous);
+            return Ok(Self::ContinuousArchive);
         }
 
         match locate(path) {
             Ok(located) => Ok(Self::member_or_file(located)),
-            Err(error @ datadir::Error::NoDatabase { .. }) => {
-                ChainDirectory::scan(path, unpacking).map(Self::Chains).ok_or(error.into())
-            }
+            Err(error @ datadir::Error::NoDatabase { .. }) => ChainDirectory::scan(path, unpacking)
+                .map(Self::DirOfSnapshotsAndDeltas)
+                .ok_or(error.into()),
             Err(error) => Err(error.into()),
         }
     }
@@ -102,9 +103,9 @@ impl InputKind {
 
     pub(super) fn detect_multi_file_backup(dir: &Path, unpacking: &Unpacking) -> Option<Self> {
         if is_continuous(dir, unpacking) {
-            return Some(Self::Continuous);
+            return Some(Self::ContinuousArchive);
         }
-        ChainDirectory::scan(dir, unpacking).map(Self::Chains)
+        ChainDirectory::scan(dir, unpacking).map(Self::DirOfSnapshotsAndDeltas)
     }
 
     /// The kind of the series that was unpacked from `path`.
@@ -125,14 +126,14 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
 
 /// How strong the claim of an input to the options about a log is, among several inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum WalOptionsPriority {
+pub(crate) enum LikelihoodOfHavingWal {
     File,
     Folder,
     /// A data dir, or a directory that may have been one.
     Member,
 }
 
-impl WalOptionsPriority {
+impl LikelihoodOfHavingWal {
     pub fn of(path: &Path, options: &Options) -> Self {
         let is_file_url_or_stdin = archive::is_file(path);
         if is_file_url_or_stdin {
@@ -140,7 +141,9 @@ impl WalOptionsPriority {
         }
 
         match InputKind::of(path, options) {
-            Ok(InputKind::Continuous | InputKind::Chains(_)) => Self::Folder,
+            Ok(InputKind::ContinuousArchive | InputKind::DirOfSnapshotsAndDeltas(_)) => {
+                Self::Folder
+            }
             Err(Error::Locate(datadir::Error::NoDatabase { nearby, .. }))
                 if nearby.may_have_backups(path) =>
             {

@@ -54,7 +54,7 @@ fn is_db_unswapped_since_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     }
 
     let last_write_before_restart = writes.take_while(|logged| logged.entry.term == term).last();
-    kin::has_put_of(db, last_write_before_restart.unwrap_or(first_write))
+    kin::db_contains_put_from_entry(db, last_write_before_restart.unwrap_or(first_write))
 }
 
 /// Whether `wal` begins with the first start of a cluster of one member.

@@ -24,22 +24,22 @@ pub(crate) enum DbOnDisk<'a> {
     Unchanged,
     /// The data is the file with WAL entries or deltas applied in memory. The pages of the file
     /// were found intact before.
-    Continued(&'a BaseFile),
+    BaseOfReplay(&'a FileBeforeReplay),
     /// The data does not come from this file, which has these bytes. There are none if it is
     /// missing.
-    Replaced(&'a [u8]),
+    BypassedByRebuildOrSalvage(&'a [u8]),
 }
 
 /// A db or snapshot file before anything was applied to it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BaseFile {
+pub(crate) struct FileBeforeReplay {
     /// Its active meta page.
     pub meta: Meta,
     /// Its SHA-256 checksum, if it has one. Nothing is applied to a file whose checksum is wrong.
     pub sha256: Option<Digest>,
 }
 
-impl BaseFile {
+impl FileBeforeReplay {
     /// Describes `image`, or returns `None` if it is no database.
     pub(super) fn describe(image: &Image<'_>) -> Option<Self> {
         let meta = *image.db(Limits::default()).ok()?.meta();
@@ -59,11 +59,11 @@ impl BaseFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WalComparison {
     /// All records.
-    Whole,
+    AllRecords,
     /// Only the records that the remaining entries wrote.
-    Newest,
+    RecordsOfRetainedEntries,
     /// Only the records that the entries before the damage of the WAL wrote.
-    Oldest,
+    RecordsBeforeWalDamage,
 }
 
 /// Says that a member's db file could not be used, and which files the data comes from instead.
@@ -84,14 +84,16 @@ impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
         if self.is_db_file_bypassed() {
-            return DbOnDisk::Replaced(self.replaced_db().unwrap_or_default());
+            return DbOnDisk::BypassedByRebuildOrSalvage(
+                self.bypassed_db_file().unwrap_or_default(),
+            );
         }
-        self.file_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)
+        self.file_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::BaseOfReplay)
     }
 
     /// The file that this data begins with, for data that continues it.
-    pub(super) fn file_before_replay(&self) -> Option<BaseFile> {
-        self.file_before_replay.or_else(|| BaseFile::describe(&self.image()))
+    pub(super) fn file_before_replay(&self) -> Option<FileBeforeReplay> {
+        self.file_before_replay.or_else(|| FileBeforeReplay::describe(&self.image()))
     }
 
     /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.

@@ -31,7 +31,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
 
     // The kind of a packed series only lasts as long as something holds it.
-    let _keeps_series_unpacked = unpacking.cached_multi_file_backup(path);
+    let _keeps_series_unpacked = unpacking.multi_file_backup_unpacked_from(path);
     let enclosing_packed_dir = unpacking
         .unpack_tree_containing(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
@@ -43,7 +43,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
     opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
     opened.unpacking = unpacking.clone();
-    opened.time_warnings.clone_from(&options.time_warnings);
+    opened.time_to_revision_warnings.clone_from(&options.time_to_revision_warnings);
     Ok(opened)
 }
 
@@ -56,9 +56,11 @@ pub(super) fn open_by_kind(
     match kind {
         InputKind::Member(located) => open_member(located, options, progress),
         InputKind::PackedMember(member) => open_packed_member(member, options, progress),
-        InputKind::Continuous => open_continuous_archive(path, options, progress),
-        InputKind::Chains(directory) => open_chain_directory(path, &directory, options, progress),
-        InputKind::Chain(chain) => {
+        InputKind::ContinuousArchive => open_continuous_archive(path, options, progress),
+        InputKind::DirOfSnapshotsAndDeltas(directory) => {
+            open_chain_directory(path, &directory, options, progress)
+        }
+        InputKind::SnapshotWithDeltas(chain) => {
             let mut opened = delta_chain::open_chain(path, &chain, options, progress)?;
             warn_of_later_deltas_or_wal_chunks(&mut opened, path, options);
             Ok(opened)
@@ -116,8 +118,8 @@ fn open_file_or_else_object_store_prefix(
 
 fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options: &Options) {
     // In a backup directory, the later files have their own turn.
-    let has_caller_chosen_last_file =
-        options.chain.is_some() || options.last_index_or_delta_revision().is_some();
+    let has_caller_chosen_last_file = options.preselected_delta_chain.is_some()
+        || options.last_index_or_delta_revision().is_some();
     if has_caller_chosen_last_file {
         return;
     }
@@ -136,7 +138,7 @@ fn warn_of_other_backups_in_directory(
     let mut unapplied_files =
         unapplied::find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
 
-    opened.backup_files_in_tar_or_zip = unpacking.cached_multi_file_backup(directory);
+    opened.backup_files_in_tar_or_zip = unpacking.multi_file_backup_unpacked_from(directory);
     if let Some(packed_backup) = &opened.backup_files_in_tar_or_zip {
         let at_front = 0..0;
         opened.remarks.splice(at_front, packed_backup.unpack_findings.iter().cloned());

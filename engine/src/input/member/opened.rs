@@ -8,8 +8,8 @@ use std::{
 
 use super::{
     Error, RevisionBounds, WalComparison, db_file::split_into_db_and_checksum,
-    delta_chain::RevisionTime, on_disk::BaseFile, origin::StateOrigin, read_cache::ReadCache,
-    wal_state::WalState,
+    delta_chain::RevisionTime, on_disk::FileBeforeReplay, origin::StateOrigin,
+    read_cache::ReadCache, wal_state::WalState,
 };
 use crate::{
     base::finding::Finding,
@@ -33,7 +33,7 @@ pub struct Opened {
     pub(super) source: Source,
     pub(super) origin: StateOrigin,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
-    pub(super) file_before_replay: Option<BaseFile>,
+    pub(super) file_before_replay: Option<FileBeforeReplay>,
     /// Set once the db has been compared with its WAL.
     pub(crate) wal_comparison: OnceLock<WalComparison>,
     pub(super) wal_state: Option<WalState>,
@@ -52,7 +52,7 @@ pub struct Opened {
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
-    pub(crate) unapplied: Vec<UnappliedSource>,
+    pub(crate) unapplied_files: Vec<UnappliedSource>,
     /// Keeps the files of a series in a tar or zip archive readable.
     pub(super) backup_files_in_tar_or_zip: Option<Arc<PackedMultiFileBackup>>,
     /// The folder in a tar or zip archive that has its files.
@@ -60,7 +60,7 @@ pub struct Opened {
     /// Opens the files around it.
     pub(crate) unpacking: Unpacking,
     /// What was uncertain when the caller's time became a revision.
-    pub(crate) time_warnings: Vec<Finding>,
+    pub(crate) time_to_revision_warnings: Vec<Finding>,
 }
 
 impl AsRef<Opened> for Opened {
@@ -86,11 +86,11 @@ impl Opened {
             remarks: Vec::new(),
             last_lost_revision: None,
             revision_times_from_names: Vec::new(),
-            unapplied: Vec::new(),
+            unapplied_files: Vec::new(),
             backup_files_in_tar_or_zip: None,
             dir_in_tar_or_zip: None,
             unpacking: Unpacking::default(),
-            time_warnings: Vec::new(),
+            time_to_revision_warnings: Vec::new(),
         }
     }
 
@@ -250,7 +250,7 @@ impl Opened {
     }
 
     /// A copy of this state without its log, as if it were a backup at `path`.
-    pub(crate) fn copy_as_backup(&self, path: &Path) -> Result<Self, Error> {
+    pub(crate) fn clone_in_memory_as_backup_at(&self, path: &Path) -> Result<Self, Error> {
         let copy = self.clone_db_bytes()?;
         Ok(Self {
             still_compressed_db: self.still_compressed_db.clone(),

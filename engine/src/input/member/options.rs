@@ -11,7 +11,7 @@ use crate::{
     base::source::{self, Access},
     input::archive::Unpacking,
     input::datadir::MemberFiles,
-    input::in_place::CompressedScanNeeds,
+    input::in_place::StreamingScanNeeds,
     input::replay::{Commit, RaftFiles},
     input::shelf::DeltaChain,
     keyspace::snapshot::Depth,
@@ -53,19 +53,19 @@ pub struct Options {
     /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
     /// What was uncertain when a time became the revision of `moment`.
-    pub(crate) time_warnings: Vec<Finding>,
+    pub(crate) time_to_revision_warnings: Vec<Finding>,
     /// For a continuous archive: the changes that the job lists.
-    pub(crate) changes: Option<WantedChanges>,
+    pub(crate) wanted_key_history: Option<WantedChanges>,
     /// Whether the job searches the WAL for changes that the db no longer has.
     pub(crate) searches_wal_history: bool,
     /// What the job needs of a compressed or packed backup.
     pub(crate) needed_content: NeededContent,
     /// The records of a member's db that get another value.
-    pub(crate) replaced_values: RecordCorrections,
+    pub(crate) record_corrections_from_wal: RecordCorrections,
     /// The chain to read instead of the path, which is its full snapshot.
-    pub(crate) chain: Option<Arc<DeltaChain>>,
+    pub(crate) preselected_delta_chain: Option<Arc<DeltaChain>>,
     /// The inputs that stay open between jobs.
-    pub(crate) kept_inputs: Option<Arc<KeptInputs>>,
+    pub(crate) open_input_cache: Option<Arc<KeptInputs>>,
     /// Whether the first query about keys builds the index for all later ones.
     pub(crate) builds_key_index_eagerly: bool,
 }
@@ -74,37 +74,39 @@ pub struct Options {
 #[derive(Clone, Debug)]
 pub(crate) enum NeededContent {
     /// Its pages. If the job names a directory, it can make the unpacked file its output there.
-    Pages(Option<PathBuf>),
+    UnpackedDbFile(Option<PathBuf>),
     /// Only its records. The job must read every value of the key space through
     /// [`Opened::values`](super::Opened::values).
     Records,
     /// This outline of a sound compressed snapshot, and the pages of any other archive. The pages,
     /// or the live records, go to this directory.
-    CompressedScan(CompressedScanNeeds, Option<PathBuf>),
+    ScanWithoutUnpacking(StreamingScanNeeds, Option<PathBuf>),
 }
 
 impl NeededContent {
-    const PAGES_IN_TEMP_DIR: Self = Self::Pages(None);
+    const PAGES_IN_TEMP_DIR: Self = Self::UnpackedDbFile(None);
 
-    pub(super) fn needs_if_db_can_stay_compressed(&self) -> Option<CompressedScanNeeds> {
+    pub(super) fn needs_if_db_can_stay_compressed(&self) -> Option<StreamingScanNeeds> {
         match self {
-            Self::Pages(_) => None,
+            Self::UnpackedDbFile(_) => None,
             Self::Records => {
-                Some(CompressedScanNeeds { reads_values: true, ..CompressedScanNeeds::default() })
+                Some(StreamingScanNeeds { reads_values: true, ..StreamingScanNeeds::default() })
             }
-            Self::CompressedScan(wanted_parts, _) => Some(*wanted_parts),
+            Self::ScanWithoutUnpacking(wanted_parts, _) => Some(*wanted_parts),
         }
     }
 
     fn forbid_using_unpacked_file_as_output(&mut self) {
-        if let Self::Pages(output_dir) | Self::CompressedScan(_, output_dir) = self {
+        if let Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) = self {
             *output_dir = None;
         }
     }
 
     pub(super) fn dir_to_unpack_into(&self) -> Option<&Path> {
         match self {
-            Self::Pages(output_dir) | Self::CompressedScan(_, output_dir) => output_dir.as_deref(),
+            Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) => {
+                output_dir.as_deref()
+            }
             Self::Records => None,
         }
     }
@@ -132,13 +134,13 @@ impl Options {
             any_program: false,
             salvage: false,
             moment: None,
-            time_warnings: Vec::new(),
-            changes: None,
+            time_to_revision_warnings: Vec::new(),
+            wanted_key_history: None,
             searches_wal_history: false,
             needed_content: NeededContent::PAGES_IN_TEMP_DIR,
-            replaced_values: RecordCorrections::new(),
-            chain: None,
-            kept_inputs: None,
+            record_corrections_from_wal: RecordCorrections::new(),
+            preselected_delta_chain: None,
+            open_input_cache: None,
             builds_key_index_eagerly: false,
         }
     }
@@ -148,7 +150,7 @@ impl Options {
     /// the options about the log afterwards.
     #[must_use]
     pub fn keeping_open(&self) -> Self {
-        Self { kept_inputs: Some(Arc::default()), ..self.clone() }
+        Self { open_input_cache: Some(Arc::default()), ..self.clone() }
     }
 
     /// The same for a job that must see the damage of an input, and never its salvaged data.
@@ -157,9 +159,9 @@ impl Options {
     }
 
     /// The same for a job that writes. It must not turn a file that stays open into its output.
-    pub(crate) fn for_writing_job(&self) -> Self {
+    pub(crate) fn without_salvage_or_consuming_cached_input(&self) -> Self {
         let mut options = self.without_salvage();
-        let will_input_be_reused = self.kept_inputs.is_some();
+        let will_input_be_reused = self.open_input_cache.is_some();
         if will_input_be_reused {
             options.needed_content.forbid_using_unpacked_file_as_output();
         }
@@ -181,9 +183,9 @@ impl Options {
     }
 
     /// The same for a job that needs only this outline of a compressed snapshot.
-    pub(crate) fn leaving_db_compressed(&self, wanted_parts: CompressedScanNeeds) -> Self {
+    pub(crate) fn leaving_db_compressed(&self, wanted_parts: StreamingScanNeeds) -> Self {
         let no_output_dir = None;
-        self.with_needed_content(NeededContent::CompressedScan(wanted_parts, no_output_dir))
+        self.with_needed_content(NeededContent::ScanWithoutUnpacking(wanted_parts, no_output_dir))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
@@ -200,7 +202,7 @@ impl Options {
     /// The same for a job that lists changes, also those that a compaction has removed from the
     /// member.
     pub(crate) fn with_changes(&self, changes: WantedChanges) -> Self {
-        Self { changes: Some(changes), ..self.clone() }
+        Self { wanted_key_history: Some(changes), ..self.clone() }
     }
 
     /// Opens the raft files among `files`, which may be in an archive.

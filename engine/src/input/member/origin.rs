@@ -109,7 +109,7 @@ impl Opened {
     }
 
     /// The member's own db file, if the WAL, a db from the leader or a salvage has taken its place.
-    pub(crate) fn replaced_db(&self) -> Option<&[u8]> {
+    pub(crate) fn bypassed_db_file(&self) -> Option<&[u8]> {
         self.origin.bypassed_db_file().map(Source::bytes)
     }
 
@@ -139,7 +139,7 @@ impl Opened {
     }
 
     /// The input that this one was copied from, if the copy leaves out its later revisions.
-    pub(crate) fn copied_from(&self) -> Option<&Arc<Self>> {
+    pub(crate) fn original_with_later_revisions(&self) -> Option<&Arc<Self>> {
         match &self.origin {
             EarlierRevision { original } => Some(original),
             File | Deltas(_) | Archive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
@@ -147,8 +147,8 @@ impl Opened {
     }
 
     /// This input as it was opened, before an earlier revision was selected.
-    pub(crate) fn with_all_revisions(&self) -> &Self {
-        self.copied_from().map_or(self, Arc::as_ref)
+    pub(crate) fn as_originally_opened(&self) -> &Self {
+        self.original_with_later_revisions().map_or(self, Arc::as_ref)
     }
 
     /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage)

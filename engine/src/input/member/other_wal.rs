@@ -26,7 +26,7 @@ pub(super) fn apply_wal_from_other_dir(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let member_files = options.unpacking.log_files(&located.db, wal_dir)?;
+    let member_files = options.unpacking.member_files_for_db_and_wal(&located.db, wal_dir)?;
     let input = DbAndWal {
         located,
         db_file: Some(db_file),
@@ -59,7 +59,7 @@ pub(super) fn retry_failed_replay_as_after_restore(
         restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
-            let does_wal_show_bump = restore.bump.is_some();
+            let does_wal_show_bump = restore.bump_if_known.is_some();
             let would_operator_choose_bump = restore.is_bump_zero_or_round;
             if !does_wal_show_bump || !would_operator_choose_bump {
                 return Ok(backup);
@@ -102,10 +102,10 @@ impl Opened {
             file_before_replay,
             unpacked: self.unpacked,
             remarks: self.remarks,
-            unapplied: self.unapplied,
+            unapplied_files: self.unapplied_files,
             backup_files_in_tar_or_zip: self.backup_files_in_tar_or_zip,
             dir_in_tar_or_zip: self.dir_in_tar_or_zip,
-            time_warnings: self.time_warnings,
+            time_to_revision_warnings: self.time_to_revision_warnings,
             ..replayed
         })
     }
@@ -118,7 +118,9 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let input = DbAndWal {
-            member_files: options.unpacking.log_files(&self.located.db, wal_dir)?,
+            member_files: options
+                .unpacking
+                .member_files_for_db_and_wal(&self.located.db, wal_dir)?,
             located: without_member_dir(self.located.clone()),
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
@@ -138,7 +140,8 @@ impl Opened {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let member_files = options.unpacking.log_files(&self.located.db, wal_dir)?;
+        let member_files =
+            options.unpacking.member_files_for_db_and_wal(&self.located.db, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let Ok(restore_patch) = restored::patch_as_restored(
             &self.database()?,

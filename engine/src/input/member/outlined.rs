@@ -2,7 +2,7 @@
 
 use super::{Error, Opened, read_cache::ReadCache};
 use crate::{
-    base::{progress::Progress, sha256::Sha256Checkpoints},
+    base::{progress::Progress, sha256::Sha256IntermediateStates},
     input::archive,
     input::in_place::{StillCompressedDb, ValueReader},
 };
@@ -51,12 +51,12 @@ impl Opened {
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let no_saved_hash_midstates = Sha256Checkpoints::NONE;
+        let no_saved_hash_midstates = Sha256IntermediateStates::NONE;
         let no_output_dir = None;
         let (temp_file, verification, _sha256) = archive::decompress(
             &compressed_snapshot.container,
             no_saved_hash_midstates,
-            &compressed_snapshot.plaintext,
+            &compressed_snapshot.temp_file_policy,
             no_output_dir,
             progress,
         )?;
@@ -81,9 +81,10 @@ impl Opened {
         if let Some(unpacked) = &mut self.unpacked {
             let midstates_for_parallel_hashing = compressed_snapshot
                 .container
-                .sha256_checkpoints()
+                .sha256_intermediate_states()
                 .map_err(|error| archive_error(error.into()))?;
-            unpacked.sha256_checkpoints = midstates_for_parallel_hashing.unwrap_or_default();
+            unpacked.sha256_intermediate_states =
+                midstates_for_parallel_hashing.unwrap_or_default();
         }
 
         // What was verified must be what was decompressed.

@@ -33,7 +33,7 @@ impl Opened {
 
         let WalScan { requests: startup_requirements, membership_obstacles, .. } =
             self.cached_wal_scan(wal);
-        let startup_raft_snapshot_index = startup_requirements.start(server);
+        let startup_raft_snapshot_index = startup_requirements.startup_snapshot_index(server);
         if let Some((first_segment, _)) = wal.member_files.segments.first()
             && first_segment.index > startup_raft_snapshot_index
         {
@@ -50,9 +50,9 @@ impl Opened {
     /// Index of the raft snapshot from which `server` starts, or 0 for none.
     pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
-        self.wal_state
-            .as_ref()
-            .map_or(NO_RAFT_SNAPSHOT, |wal| self.cached_wal_scan(wal).requests.start(server))
+        self.wal_state.as_ref().map_or(NO_RAFT_SNAPSHOT, |wal| {
+            self.cached_wal_scan(wal).requests.startup_snapshot_index(server)
+        })
     }
 
     /// The release that wrote the data, such as `3.8`, if that is newer than all tested ones.

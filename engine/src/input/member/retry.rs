@@ -34,11 +34,11 @@ pub fn with<Input: From<Opened> + AsRef<Opened>, T>(
     progress: &dyn Progress,
     query: impl Fn(&Input) -> T,
 ) -> Result<(Input, T), Error> {
-    ask_until_unchanged(|| open(path, options, progress).map(Input::from), query)
+    query_with_retry_if_files_change(|| open(path, options, progress).map(Input::from), query)
 }
 
 /// Like [`with`], for an input that `open` gives.
-pub(crate) fn ask_until_unchanged<Input: AsRef<Opened>, T>(
+pub(crate) fn query_with_retry_if_files_change<Input: AsRef<Opened>, T>(
     open: impl Fn() -> Result<Input, Error>,
     mut query: impl FnMut(&Input) -> T,
 ) -> Result<(Input, T), Error> {

@@ -60,7 +60,7 @@ pub(crate) struct GuessedVersions {
     pub records: BTreeSet<Revision>,
     /// Their replayed records continue a guess.
     pub keys: BTreeSet<Vec<u8>>,
-    pub replayed_after: i64,
+    pub replay_start_revision: i64,
 }
 
 fn serialize_path_lossily<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
@@ -124,8 +124,9 @@ impl Opened {
 
         let guessed = &losses.guessed_versions;
         let revision = record.key.revision;
-        let continues_guessed_version =
-            || revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key);
+        let continues_guessed_version = || {
+            revision.main > guessed.replay_start_revision && guessed.keys.contains(record.kv.key)
+        };
         let was_replayed_on_incomplete_db = losses
             .replayed_after
             .is_some_and(|revision_of_incomplete_db| revision.main > revision_of_incomplete_db);

@@ -62,12 +62,12 @@ fn apply_wal_to_backup(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let file_before_replay = backup.file_before_replay();
-    let Opened { located, source, unpacked, remarks, unapplied, .. } = backup;
+    let Opened { located, source, unpacked, remarks, unapplied_files: unapplied, .. } = backup;
     let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
 
     let first_attempt = apply_wal_from_other_dir(located, db_file, wal_dir, options, progress)?;
     let replayed = retry_failed_replay_as_after_restore(first_attempt, options, progress)?;
-    Ok(Opened { file_before_replay, unpacked, remarks, unapplied, ..replayed })
+    Ok(Opened { file_before_replay, unpacked, remarks, unapplied_files: unapplied, ..replayed })
 }
 
 fn unpack_if_packed(

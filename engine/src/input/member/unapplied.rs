@@ -7,14 +7,14 @@ use std::{
 
 use super::{Error, Opened};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Place, comma_list_up_to},
     base::progress::Progress,
     input::archive::{self, UnappliedSource, Unpacking},
-    input::continuous::{ArchiveRun, BaseSnapshot, list_archived_log_files},
+    input::continuous::{BaseSnapshot, GaplessArchiveSection, list_archived_log_files},
     input::datadir::{self, Near},
     input::inventory::{Entry, EntryKind, Inventory},
-    input::shelf::ChainFileName,
+    input::shelf::FullOrDeltaSnapshotName,
 };
 
 const MAX_PATHS_IN_MESSAGE: usize = 3;
@@ -22,13 +22,13 @@ const MAX_PATHS_IN_MESSAGE: usize = 3;
 impl Opened {
     pub(super) fn warn_of_unapplied_files(&mut self, files: Vec<UnappliedSource>) {
         self.remarks.extend(one_warning_per_reason(&files));
-        self.unapplied.extend(files);
+        self.unapplied_files.extend(files);
     }
 }
 
 fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
     let mut sorted_files = Vec::from_iter(unapplied_files);
-    sorted_files.shared_sort_by_key(|file| &file.reason);
+    sorted_files.stable_sort_by_key(|file| &file.reason);
 
     let mut warnings = Vec::new();
     for group in sorted_files.chunk_by(|file, next| file.reason == next.reason) {
@@ -56,7 +56,7 @@ pub(super) fn find_other_backups(
     }
 
     let is_upload_chunk =
-        |path: &Path| path.parent().and_then(ChainFileName::parse_chunk_dir).is_some();
+        |path: &Path| path.parent().and_then(FullOrDeltaSnapshotName::parse_chunk_dir).is_some();
     let is_outside_opened_backup =
         |path: &Path| !paths_of_opened_backup.contains(path) && !is_upload_chunk(path);
     let listing = Inventory::new(unpacking, progress).only(&is_outside_opened_backup).below(dir);
@@ -66,16 +66,17 @@ pub(super) fn find_other_backups(
         Err(error) => return Ok(vec![unlistable_directory(dir, &error)]),
     };
 
-    let may_hold_data =
-        |entry: &Entry| entry.may_hold_data() || ChainFileName::parse(&entry.path).is_some();
+    let may_hold_data = |entry: &Entry| {
+        entry.may_hold_data() || FullOrDeltaSnapshotName::parse(&entry.path).is_some()
+    };
     Ok(entries.into_iter().filter(may_hold_data).map(describe_other_backup).collect())
 }
 
 fn describe_other_backup(entry: Entry) -> UnappliedSource {
     let description = match entry.kind {
-        EntryKind::Run => "an archiver run from a continuous archive".to_owned(),
-        EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
-        EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => {
+        EntryKind::ContinuousArchiveDir => "an archiver run from a continuous archive".to_owned(),
+        EntryKind::Member | EntryKind::DirSetAsideOnRequest => "a member".to_owned(),
+        EntryKind::Unread(error) | EntryKind::UnreadableWithoutBackupName { error, .. } => {
             format!("something that cannot be read ({error})")
         }
         _ => "another backup".to_owned(),
@@ -107,8 +108,10 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
     let with_subdirs = true;
     let later_dirs = match unpacking.list_folder(run_dir, with_subdirs) {
         Ok(listing) => {
-            let chunk_dirs =
-                listing.folders.into_iter().filter(|dir| ArchiveRun::parse_folder(dir).is_some());
+            let chunk_dirs = listing
+                .folders
+                .into_iter()
+                .filter(|dir| GaplessArchiveSection::parse_folder(dir).is_some());
             chunk_dirs.filter(may_have_later_entries).collect()
         }
         Err(_) => vec![run_dir.to_owned()],
@@ -121,7 +124,7 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
 pub(crate) fn may_have_deltas_or_wal_chunks(path: &Path) -> bool {
     let is_base_of_continuous_archive = BaseSnapshot::parse(path).is_some();
-    is_base_of_continuous_archive || ChainFileName::parse(path).is_some()
+    is_base_of_continuous_archive || FullOrDeltaSnapshotName::parse(path).is_some()
 }
 
 /// Otherwise the error for a directory would recommend a base snapshot, or an older backup.
@@ -130,7 +133,7 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
 
     let mut archives =
         Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| enclosing_archive(path)));
-    archives.shared_sort();
+    archives.stable_sort();
     archives.dedup();
     if archives.is_empty() {
         return error;
@@ -144,16 +147,16 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
         format!("the directory contains a continuous archive in {archive_list}{other_files}");
 
     let has_other_supported_input = nearby.found.iter().any(|(_, kind)| match kind {
-        Near::Foreign(non_db_format) => non_db_format.is_opened(),
+        Near::Foreign(non_db_format) => non_db_format.is_supported_format(),
         _ => true,
     });
     let suggested_path =
         if archives.len() == 1 && !has_other_supported_input { archives.pop() } else { None };
-    nearby.judged = Some((suggested_path, message));
+    nearby.backup_recommendation = Some((suggested_path, message));
     error
 }
 
 fn enclosing_archive(path: &Path) -> Option<PathBuf> {
-    let run_dir = path.ancestors().find(|dir| ArchiveRun::format_of(dir).is_some())?;
+    let run_dir = path.ancestors().find(|dir| GaplessArchiveSection::format_of(dir).is_some())?;
     run_dir.parent().map(Path::to_owned)
 }

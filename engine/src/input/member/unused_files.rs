@@ -16,7 +16,7 @@ use crate::{
     formats::wal::{Log, LoggedEntry, Segment, SegmentName},
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory},
-    input::replay::matching::differences::against_rest,
+    input::replay::matching::differences::find_wal_writes_missing_from_db,
     keyspace::mvcc::{self, KeySpace},
     keyspace::schema::{MetaRecords, Store},
     keyspace::snapshot::Image,
@@ -64,7 +64,10 @@ impl StrayKind {
 
 impl Opened {
     /// Lists all that lies in this member's data dir and WAL dir, and is no part of its state.
-    pub(crate) fn inventory(&self, progress: &dyn Progress) -> Result<Vec<Entry>, Interrupted> {
+    pub(crate) fn list_extra_files_in_data_dir(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Entry>, Interrupted> {
         let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         if !self.has_member_dir() {
             return Ok(Vec::new());
@@ -74,7 +77,7 @@ impl Opened {
         let is_not_opened_db = |path: &Path| path != self.located.db;
         Inventory::new(&self.unpacking, progress)
             .only(&is_not_opened_db)
-            .around(files, self.root_dir())
+            .list_files_unused_by_etcd(files, self.root_dir())
     }
 
     /// The directory that the caller means by the path of this member.
@@ -104,7 +107,7 @@ impl Opened {
         }
 
         let mut unused_files = Vec::new();
-        for entry in self.inventory(&Silent)? {
+        for entry in self.list_extra_files_in_data_dir(&Silent)? {
             let path = &entry.path;
             let is_db_from_leader = files.received.iter().any(|(_, received)| received == path);
             if is_db_from_leader || skipped_dirs.iter().any(|dir| path.starts_with(dir)) {
@@ -117,7 +120,7 @@ impl Opened {
                     Some(StrayKind::DataDir(data_dir_revision(path, options)))
                 }
                 EntryKind::Segment => inspect_unused_segment(path, &member_entries, options)?,
-                EntryKind::Backup | EntryKind::Unfinished => {
+                EntryKind::Backup | EntryKind::UnfinishedBackup => {
                     backup_revision(&entry, options).map(StrayKind::Db)
                 }
                 _ => None,
@@ -159,8 +162,11 @@ pub(crate) fn db_lacks_writes_of_wal(
     }
 
     let are_leases_exact_at_db_index = false;
-    let missing_write_findings =
-        against_rest(&Store::new(db), set_aside_wal, (db_index, are_leases_exact_at_db_index))?;
+    let missing_write_findings = find_wal_writes_missing_from_db(
+        &Store::new(db),
+        set_aside_wal,
+        (db_index, are_leases_exact_at_db_index),
+    )?;
     Ok(missing_write_findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
 

@@ -32,7 +32,7 @@ impl Opened {
     }
 
     /// The highest committed index, if a server stops reading the WAL before that entry.
-    pub(crate) fn committed_index_after_wal(&self) -> Option<u64> {
+    pub(crate) fn committed_index_beyond_end_of_wal(&self) -> Option<u64> {
         let wal = self.raft_files()?.as_log();
         let last_snapshot_index = wal.snapshots.iter().map(|record| record.index()).max();
         let last_readable_index = wal.last_index().max(last_snapshot_index).unwrap_or_default();

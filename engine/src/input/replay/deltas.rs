@@ -15,7 +15,7 @@ use super::{
     kv::Written,
 };
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::sha256::Digest,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{leasepb::Lease, mvccpb::KeyValue},
@@ -141,7 +141,7 @@ impl<'a> DeltaApplier<'a> {
             .iter()
             .map(|(id, lease)| (id.to_be_bytes().to_vec(), lease.encode_to_vec()))
             .collect();
-        leases.shared_sort();
+        leases.stable_sort();
         let added = (leases.len() - known) as u64;
         let buckets = Vec::from_iter((added > 0).then_some((bucket::LEASE, leases)));
         Ok((

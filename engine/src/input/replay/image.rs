@@ -9,7 +9,7 @@ use crate::{
         patch::{Patch, Patched},
         write::BucketOptions,
     },
-    keyspace::mvcc::ValueForm,
+    keyspace::mvcc::ValueEncoding,
     keyspace::schema::{Revision, Store, bucket, meta},
 };
 
@@ -65,7 +65,7 @@ pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patch
         }
     }
     for written in content.new_key_records {
-        let record = ValueForm::of(db).stored(written.value);
+        let record = ValueEncoding::of(db).stored(written.value);
         patch.append(bucket::KEY.as_bytes(), &written.key.encode(), &record)?;
     }
     Ok(patch.finish()?)

@@ -3,7 +3,7 @@
 
 use super::{Line, ReadSnapfile, boot::Chosen, membership::proven};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::MemberId,
     formats::wal::Log,
     keyspace::schema::{
@@ -25,7 +25,7 @@ impl DbMembers {
     pub fn read(store: &Store<'_>) -> Option<Self> {
         let (current, removed) = (members::members(store).ok()?, members::removed(store).ok()?);
         let (mut current, mut removed) = (current.records, removed.records);
-        current.shared_sort_by_key(|member| member.id);
+        current.stable_sort_by_key(|member| member.id);
         removed.sort_unstable();
         Some(Self { current, removed })
     }

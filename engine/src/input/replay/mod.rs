@@ -43,7 +43,7 @@ pub use line::Line;
 pub(crate) use listed::DbMembers;
 pub use matching::kin::require_kin;
 pub use reach::Broken;
-pub(crate) use rerun::{InMemoryReplay, ServerDependentRequest};
+pub(crate) use rerun::{InMemoryReplay, RequestWithAmbiguousOutcome};
 pub(crate) use run::replay_to;
 pub use run::{Notable, NotableKind, Replayed, Report, replay, target};
 pub use servers::Requests;

@@ -20,33 +20,33 @@ pub(crate) struct InMemoryReplay<'r> {
     pub log: &'r Log<'r>,
     pub line: Line,
     /// Without values, the memory depends only on the keys. A request that reads a value is then an error.
-    pub with_values: bool,
+    pub keeps_values_in_memory: bool,
 }
 
 /// A request that some servers of a cluster accept, and others refuse.
-pub(crate) struct ServerDependentRequest<'r> {
+pub(crate) struct RequestWithAmbiguousOutcome<'r> {
     pub index: u64,
     pub request: &'r InternalRaftRequest,
     /// The revision before it.
-    pub revision: i64,
+    pub revision_before_request: i64,
     /// Whether the member of the log accepts it while it runs.
-    pub is_accepted_while_running: bool,
+    pub succeeds_when_first_applied: bool,
     /// Whether that member accepts it if it applies the entry again after a crash.
-    pub is_accepted_after_crash: bool,
+    pub succeeds_when_reapplied_after_crash: bool,
 }
 
 impl<'r> InMemoryReplay<'r> {
     /// Applies the requests. `accepts` decides each one on which servers disagree.
     pub fn run(
         &self,
-        accepts: &mut dyn FnMut(&ServerDependentRequest<'_>) -> bool,
+        accepts: &mut dyn FnMut(&RequestWithAmbiguousOutcome<'_>) -> bool,
         progress: &dyn Progress,
     ) -> Result<State<'r>, Error> {
         let mut keys = KeyValues::open(&KeySpace::open(self.base)?, progress)?;
         if let Some(start) = self.restored_start_revision.filter(|start| *start > keys.revision()) {
             keys = keys.restarted(start, start);
         }
-        let keys = if self.with_values { keys } else { keys.without_values() };
+        let keys = if self.keeps_values_in_memory { keys } else { keys.without_values() };
         let mut state = State::on(self.base, self.line, keys)?;
         if self.restored_start_revision.is_some() && !keeps_alarms(self.log) {
             state.clear_alarms();
@@ -73,12 +73,12 @@ impl<'r> InMemoryReplay<'r> {
                 let is_own = receiver == self.log.metadata.map(|it| it.node_id() & 0xffff);
                 let while_running = if is_own { it.by_receiver } else { it.by_others };
                 let (request, after_crash) = (&request, it.after_crash);
-                accepts(&ServerDependentRequest {
+                accepts(&RequestWithAmbiguousOutcome {
                     index,
                     request,
-                    revision,
-                    is_accepted_while_running: while_running,
-                    is_accepted_after_crash: after_crash,
+                    revision_before_request: revision,
+                    succeeds_when_first_applied: while_running,
+                    succeeds_when_reapplied_after_crash: after_crash,
                 })
             })?;
         }

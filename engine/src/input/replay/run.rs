@@ -62,7 +62,7 @@ pub struct Report {
     /// Index of the last entry that the db already contained.
     pub consistent_index: u64,
     /// The revision of that db.
-    pub(crate) revision_before: i64,
+    pub(crate) revision_before_replay: i64,
     /// The number of readable keys in the result, or `None` if nothing had to be applied.
     pub(crate) keys: Option<u64>,
     /// The last entry to apply, and how it was determined.
@@ -97,9 +97,9 @@ pub struct Report {
     /// The first entries that are not known to be committed and change more than keys.
     pub notable: Vec<Notable>,
     /// The first applied transactions that change keys on some members only.
-    pub(crate) divergent_transactions: Vec<DivergentTransaction>,
+    pub(crate) txns_writing_on_some_members_only: Vec<DivergentTransaction>,
     /// The first applied request on which two servers of this member disagree.
-    pub(crate) first_server_dependent_request: Option<Undecided>,
+    pub(crate) first_request_with_ambiguous_outcome: Option<Undecided>,
 }
 
 /// The result of a replay.
@@ -159,12 +159,12 @@ pub(crate) fn replay_to(
         broken: boot.broken.clone(),
         refused_at: boot.is_refused().then_some(boot.snapshot),
         without_snapfile: boot.without_snapfile.then_some(boot.snapshot),
-        revision_before: revision,
+        revision_before_replay: revision,
         keys: None,
         revision_committed: revision,
         notable: Vec::new(),
-        divergent_transactions: Vec::new(),
-        first_server_dependent_request: None,
+        txns_writing_on_some_members_only: Vec::new(),
+        first_request_with_ambiguous_outcome: None,
     };
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
@@ -218,11 +218,11 @@ pub(crate) fn replay_to(
             }
         }
     }
-    report.keys = Some(state.keys().readable_keys()?);
+    report.keys = Some(state.keys().client_visible_key_count()?);
     report.resalted = state.auth().resalted();
     report.password_cost = password::cost(report.resalted.len());
-    report.divergent_transactions = state.divergent().to_vec();
-    report.first_server_dependent_request = state.undecided();
+    report.txns_writing_on_some_members_only = state.divergent().to_vec();
+    report.first_request_with_ambiguous_outcome = state.undecided();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }

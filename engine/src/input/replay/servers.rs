@@ -86,7 +86,7 @@ impl Requests {
     }
 
     /// Index of the raft snapshot from which `server` starts.
-    pub(crate) fn start(&self, server: Server) -> u64 {
+    pub(crate) fn startup_snapshot_index(&self, server: Server) -> u64 {
         if server >= Server::V3_7 { self.mark } else { self.snapfile }
     }
 
@@ -96,7 +96,7 @@ impl Requests {
     /// The reason why it does not start.
     pub fn starts(&self, server: Server, meta: &MetaRecords) -> Result<(), Obstacle> {
         let contained = meta.consistent_index.unwrap_or_default();
-        let start = self.start(server);
+        let start = self.startup_snapshot_index(server);
         let mut downgrade = meta.downgrade.clone();
         if server <= Server::V3_5 {
             server.accepts(self.summary.version.as_deref(), downgrade.as_ref())?;

@@ -127,7 +127,7 @@ impl<'a> State<'a> {
     }
 
     /// Goes on by the rules of `line`, as after an upgrade.
-    pub(crate) fn restart_as(&mut self, line: Line) {
+    pub(crate) fn use_rules_of_release(&mut self, line: Line) {
         if std::mem::replace(&mut self.line, line) != line {
             self.alarms.restart_as(line);
         }

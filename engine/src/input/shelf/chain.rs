@@ -6,12 +6,12 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, path::Path};
 
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::{base::time::Time, input::archive::Stored};
 
 /// What a name such as `Incr-00000047-00000088-1795841060.gz` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ChainFileName {
+pub(crate) struct FullOrDeltaSnapshotName {
     /// Seconds since 1970.
     pub created: i64,
     /// The last revision. A full snapshot may have later ones.
@@ -21,7 +21,7 @@ pub(crate) struct ChainFileName {
     pub first_revision: i64,
 }
 
-impl ChainFileName {
+impl FullOrDeltaSnapshotName {
     pub fn parse(path: &Path) -> Option<Self> {
         const KNOWN_EXTENSIONS: [&str; 9] =
             ["", "gz", "zlib", "Z", "final", "zst", "xz", "bz2", "age"];
@@ -79,11 +79,11 @@ impl DeltaChain {
 }
 
 pub(crate) fn last_revision_by_name(file: &Stored) -> i64 {
-    ChainFileName::parse(&file.path).map_or(0, |name| name.last_revision)
+    FullOrDeltaSnapshotName::parse(&file.path).map_or(0, |name| name.last_revision)
 }
 
 struct ChainFile<'f> {
-    name: ChainFileName,
+    name: FullOrDeltaSnapshotName,
     stored: &'f Stored,
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
     let mut orphaned_deltas = Vec::new();
 
     for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
-        timeline_files.shared_sort_by_key(|file| {
+        timeline_files.stable_sort_by_key(|file| {
             (file.name.last_revision, file.name.is_full, file.name.created)
         });
 
@@ -128,7 +128,7 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
         orphaned_deltas.extend(later_deltas.into_iter().rev());
     }
 
-    all_chains.shared_sort_by_key(|chain| *chain.revisions().end());
+    all_chains.stable_sort_by_key(|chain| *chain.revisions().end());
     GroupedChainFiles { chains: all_chains, orphaned_deltas }
 }
 
@@ -137,9 +137,11 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
 fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
     let mut oldest_first: Vec<_> = files
         .iter()
-        .filter_map(|stored| Some(ChainFile { name: ChainFileName::parse(&stored.path)?, stored }))
+        .filter_map(|stored| {
+            Some(ChainFile { name: FullOrDeltaSnapshotName::parse(&stored.path)?, stored })
+        })
         .collect();
-    oldest_first.shared_sort_by_key(|file| file.name);
+    oldest_first.stable_sort_by_key(|file| file.name);
     let deltas =
         Vec::from_iter(oldest_first.iter().map(|file| file.name).filter(|name| !name.is_full));
 
@@ -167,9 +169,9 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
 /// `boundary_revisions` are those at which a file of the current timeline ends, or after which a
 /// delta begins.
 fn starts_new_timeline(
-    full_snapshot: ChainFileName,
+    full_snapshot: FullOrDeltaSnapshotName,
     boundary_revisions: &BTreeSet<i64>,
-    deltas_oldest_first: &[ChainFileName],
+    deltas_oldest_first: &[FullOrDeltaSnapshotName],
 ) -> bool {
     let Some(&highest_revision) = boundary_revisions.last() else { return false };
     let has_revision_gone_back = full_snapshot.last_revision < highest_revision;
@@ -178,7 +180,8 @@ fn starts_new_timeline(
     }
 
     let older_delta_count = deltas_oldest_first.partition_point(|delta| *delta < full_snapshot);
-    let repeats_revisions = |delta: &ChainFileName| delta.first_revision <= highest_revision;
+    let repeats_revisions =
+        |delta: &FullOrDeltaSnapshotName| delta.first_revision <= highest_revision;
     match deltas_oldest_first.get(older_delta_count) {
         Some(next_delta) => repeats_revisions(next_delta),
         // The compactor's snapshot ends where a delta does.
@@ -207,7 +210,7 @@ mod tests {
         let chains = group_into_chains(&files).chains;
 
         let revisions_of = |file: &Stored| {
-            let time = ChainFileName::parse(&file.path).unwrap().created;
+            let time = FullOrDeltaSnapshotName::parse(&file.path).unwrap().created;
             revision_ranges[time as usize]
         };
         let format_chain =

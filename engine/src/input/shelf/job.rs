@@ -9,8 +9,8 @@ use std::{
 use siphasher::sip::SipHasher13;
 
 use super::{
-    ChainFileName, GeneratedName, dates::is_month_or_weekday, mask_varying_parts,
-    original_path_of_displaced_backup,
+    FullOrDeltaSnapshotName, GeneratedName, dates::is_month_or_weekday, mask_varying_parts,
+    path_before_backup_was_renamed_aside,
 };
 use crate::input::archive::has_packed_extension;
 
@@ -18,9 +18,9 @@ const PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS: &str = "Full-#";
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
 /// unless it is a part of a date.
-pub(crate) fn series_pattern(path: &Path) -> PathBuf {
-    if let Some(original) = original_path_of_displaced_backup(path) {
-        return series_pattern(&original);
+pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
+    if let Some(original) = path_before_backup_was_renamed_aside(path) {
+        return backup_job_pattern(&original);
     }
 
     let dir_names =
@@ -40,7 +40,7 @@ pub(crate) fn series_pattern(path: &Path) -> PathBuf {
 
     let file_pattern = if GeneratedName::of(path).is_some() {
         GeneratedName::PATTERN.to_owned()
-    } else if ChainFileName::parse(path).is_some() {
+    } else if FullOrDeltaSnapshotName::parse(path).is_some() {
         PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS.to_owned()
     } else {
         mask_date_but_keep_cluster_label(&path.file_name().unwrap_or_default().to_string_lossy())
@@ -252,8 +252,8 @@ mod tests {
             ("2026-12-28/cluster-1/s.db", "2026-12-28/cluster-2/s.db", false),
             ("c-11-2026-12-28.db", "c-12-2026-12-28.db", false),
         ] {
-            let pattern = series_pattern(path.as_ref());
-            let other_pattern = series_pattern(other_path.as_ref());
+            let pattern = backup_job_pattern(path.as_ref());
+            let other_pattern = backup_job_pattern(other_path.as_ref());
             assert_eq!(pattern == other_pattern, is_same_series, "{path}: {pattern:?}");
         }
     }

@@ -16,7 +16,7 @@ pub(crate) fn path_for_displaced_backup(backup: &Path, revision: i64, attempt: u
 }
 
 /// The earlier path of a kept backup, or `None` for any other file.
-pub(crate) fn original_path_of_displaced_backup(kept: &Path) -> Option<PathBuf> {
+pub(crate) fn path_before_backup_was_renamed_aside(kept: &Path) -> Option<PathBuf> {
     let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
     let (revision_and_counter, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
 

@@ -18,22 +18,23 @@ mod state;
 mod years;
 
 pub(crate) use chain::{
-    ChainFileName, DeltaChain, GroupedChainFiles, group_into_chains, last_revision_by_name,
+    DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, group_into_chains,
+    last_revision_by_name,
 };
 pub(crate) use dates::{DateOrder, day_in_file_name, day_in_path};
 pub(crate) use generated_name::GeneratedName;
 pub use generated_name::Suspect;
 pub use job::Shard;
-pub(crate) use job::series_pattern;
-pub(crate) use kept::{original_path_of_displaced_backup, path_for_displaced_backup};
+pub(crate) use job::backup_job_pattern;
+pub(crate) use kept::{path_before_backup_was_renamed_aside, path_for_displaced_backup};
 pub(crate) use names::{
-    NameHint, has_non_backup_extension, is_named_like_credentials, is_unfinished,
-    may_name_failed_backup,
+    NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
+    is_named_like_credentials, is_unfinished,
 };
-pub(crate) use node_files::{backup_of, is_node_files, node_files_of};
+pub(crate) use node_files::{backup_of, certs_and_config_bundle_of, is_certs_and_config_bundle};
 pub(crate) use path_pattern::mask_varying_parts;
 pub use policy::{Age, Policy};
 pub(crate) use retention::{
-    CONCURRENT_BACKUP_WINDOW, RetentionCandidate, RetentionPlan, has_revision_dropped,
+    CONCURRENT_BACKUP_WINDOW, RetentionCandidate, RetentionPlan, has_revision_dropped_beyond_lag,
 };
 pub use state::{Note, State};

@@ -13,9 +13,9 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NameHint {
     /// Something else, such as a log, a checksum or a hidden file.
-    Other,
+    NotBackup,
     /// Nothing.
-    Neutral,
+    NoHint,
     /// Nothing, but backups are often named like this.
     Possible,
     /// A packed file, or a backup of a certain day.
@@ -83,7 +83,7 @@ impl NameHint {
         if ends_in_db_or_snapshot {
             Self::Backup
         } else if has_other_content || is_hidden {
-            Self::Other
+            Self::NotBackup
         } else if (has_packed_extension(path) || is_dated_backup)
             && !is_named_like_credentials(path)
         {
@@ -94,14 +94,14 @@ impl NameHint {
         {
             Self::Possible
         } else {
-            Self::Neutral
+            Self::NoHint
         }
     }
 }
 
 /// Whether an empty or zeroed file at `path` is a failed backup by its name, and not a marker such
 /// as `backup.done`.
-pub(crate) fn may_name_failed_backup(path: &Path) -> bool {
+pub(crate) fn is_named_like_backup_not_status_marker(path: &Path) -> bool {
     let name = lowercase_file_name(path);
     let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
     let looks_like_backup = has_backup_word(&name)
@@ -174,9 +174,9 @@ mod tests {
             ("monday.tar.gz", NameHint::Likely),
             ("etcd-2026-12-30.backup", NameHint::Likely),
             ("pki.tar.gz", NameHint::Possible),
-            ("backup.log.1.gz", NameHint::Other),
-            ("._night.db", NameHint::Other),
-            ("_SUCCESS", NameHint::Neutral),
+            ("backup.log.1.gz", NameHint::NotBackup),
+            ("._night.db", NameHint::NotBackup),
+            ("_SUCCESS", NameHint::NoHint),
         ] {
             assert_eq!(NameHint::of(Path::new(name)), expected_hint, "{name}");
         }

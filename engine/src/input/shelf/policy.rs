@@ -152,7 +152,7 @@ fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time
 
 /// The number of the period that `time` lies in, if the `rule` goes by the calendar.
 pub(super) fn calendar_period(rule: &str, time: Time) -> Option<i64> {
-    let months_since_year_zero = || time.month();
+    let months_since_year_zero = || time.months_since_year_zero();
     Some(match rule {
         "hourly" => time.seconds().div_euclid(HOUR),
         "daily" => time.seconds().div_euclid(DAY),

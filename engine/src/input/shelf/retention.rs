@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use super::policy::{DATED_IN_FUTURE, Policy, calendar_period};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::base::{ids::MemberId, time::Time};
 
 /// Runs that begin so close together may see their revisions in any order: members lag, and clocks
@@ -24,7 +24,7 @@ pub(crate) struct RetentionCandidate {
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
     pub exclusion_reason: Option<&'static str>,
-    pub has_node_files: bool,
+    pub has_certs_and_config: bool,
     pub is_new: bool,
 }
 
@@ -67,7 +67,7 @@ impl RevisionDrop<'_> {
         // A backup between the two sides belongs to the later one, unless the revision dropped from
         // it too.
         let lies_within_drop = listed.is_newer_by_writer_clock(self.before);
-        lies_within_drop && !has_revision_dropped(&listed.backup, &self.after.backup)
+        lies_within_drop && !has_revision_dropped_beyond_lag(&listed.backup, &self.after.backup)
     }
 }
 
@@ -100,7 +100,7 @@ impl<'b> RevisionHistory<'b> {
             // Of two equal states, the one that the rules prefer stays.
             let wins_tie =
                 next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
-            if has_revision_dropped(&peak.backup, &next.backup) {
+            if has_revision_dropped_beyond_lag(&peak.backup, &next.backup) {
                 revision_drops.push(RevisionDrop { before: peak, after: next });
                 last_peak = Some(next);
             } else if next.backup.revision > peak.backup.revision || wins_tie {
@@ -170,7 +170,7 @@ impl RetentionPlan {
         plan.ensure_kept(with_highest_revision, "highest revision");
 
         let newest_with_certs_and_config =
-            eligible.iter().find(|listed| listed.backup.has_node_files);
+            eligible.iter().find(|listed| listed.backup.has_certs_and_config);
         plan.ensure_kept(
             newest_with_certs_and_config,
             "newest with certificates and configuration",
@@ -214,7 +214,7 @@ impl RetentionPlan {
                 self.keep(best.position, rule);
 
                 let with_certs_and_config =
-                    same_period.into_iter().filter(|listed| listed.backup.has_node_files);
+                    same_period.into_iter().filter(|listed| listed.backup.has_certs_and_config);
                 if let Some(best_with_certs_and_config) =
                     history.highest_revision_of_latest_timeline(with_certs_and_config)
                 {
@@ -233,7 +233,7 @@ impl RetentionPlan {
                 drop_positions.push((before.position, after.position));
             }
         }
-        drop_positions.shared_sort_by_key(|positions| Reverse(*positions));
+        drop_positions.stable_sort_by_key(|positions| Reverse(*positions));
         drop_positions.dedup();
 
         for &(before, after) in &drop_positions {
@@ -265,7 +265,7 @@ impl RetentionPlan {
 fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
     backups.retain(|listed| listed.backup.exclusion_reason.is_none());
-    backups.shared_sort_by_key(|listed| listed.backup.stored_at);
+    backups.stable_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
         backup.time = backup.time.min(backup.stored_at);
@@ -274,7 +274,10 @@ fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
 }
 
 /// Whether `next` has a lower revision than `peak`, and the lag of a member does not explain that.
-pub(crate) fn has_revision_dropped(peak: &RetentionCandidate, next: &RetentionCandidate) -> bool {
+pub(crate) fn has_revision_dropped_beyond_lag(
+    peak: &RetentionCandidate,
+    next: &RetentionCandidate,
+) -> bool {
     if next.revision >= peak.revision {
         return false;
     }

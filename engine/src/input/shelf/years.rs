@@ -12,7 +12,7 @@ use std::{
 use fastrand::Rng;
 
 use super::{Policy, RetentionCandidate, RetentionPlan};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::base::time::Time;
 
 const DAY: i64 = 86_400;
@@ -189,7 +189,7 @@ impl SimulatedDirectory {
     ) {
         self.ever_written.push(new_backup);
         self.retained.push(new_backup);
-        self.retained.shared_sort_by_key(|backup| {
+        self.retained.stable_sort_by_key(|backup| {
             Reverse((backup.writer_time, backup.timeline_and_revision.revision))
         });
 
@@ -199,7 +199,7 @@ impl SimulatedDirectory {
             revision: Some(backup.timeline_and_revision.revision),
             member: None,
             exclusion_reason: backup.is_from_partitioned_member.then_some("no leader"),
-            has_node_files: backup.has_certs_and_config,
+            has_certs_and_config: backup.has_certs_and_config,
             is_new: backup.true_time == new_backup.true_time,
         }));
         let plan = planner(&candidates, policy, Time::from_seconds(new_backup.writer_time));

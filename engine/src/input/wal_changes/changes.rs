@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    DeletedKey, Effect, Outcome, Request, WalExtent,
+    DeletedKey, EffectOnKeys, Outcome, Request, WalExtent,
     committed::{Commitment, Entries},
     generations::{self, Followed},
     infer::{self, Assumption},
@@ -52,7 +52,7 @@ impl<'a> WalChanges<'a> {
     }
 
     /// Like [`WalChanges::read`], and saves a later [`WalChanges::extent_of`] from reading again.
-    pub(crate) fn read_keeping_extent(
+    pub(crate) fn read_and_cache_extent(
         opened: &'a Opened,
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
@@ -69,7 +69,7 @@ impl<'a> WalChanges<'a> {
     ) -> Result<Option<&'a WalExtent>, Interrupted> {
         let cache = &opened.read_cache.wal_extent;
         if cache.get().is_none() {
-            Self::read_keeping_extent(opened, progress)?;
+            Self::read_and_cache_extent(opened, progress)?;
         }
         Ok(cache.get().and_then(|kept| kept.downcast_ref::<Option<WalExtent>>()?.as_ref()))
     }
@@ -79,7 +79,7 @@ impl<'a> WalChanges<'a> {
         assumption: Assumption,
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
-        let opened = opened.with_all_revisions();
+        let opened = opened.as_originally_opened();
         let Some(files) = opened.raft_files() else { return Ok(Self::default()) };
         let stored = StoredState::of(opened);
         Self::new(files.as_log(), &files.segments(), stored.as_ref(), assumption, progress)
@@ -155,7 +155,7 @@ impl<'a> WalChanges<'a> {
             Commitment::Uncertain => request.outcome = Outcome::PossiblyUncommitted,
             Commitment::Replaced(outcome) => return Some(replaced(request, *outcome)),
         }
-        request.written = self.write_time_bounds(entry.index);
+        request.write_time_bounds = self.write_time_bounds(entry.index);
         Some(request)
     }
 
@@ -217,7 +217,7 @@ fn replaced(mut request: Request<'_>, outcome: Outcome) -> Request<'_> {
     request.outcome = outcome;
     if outcome == Outcome::Overruled {
         for write in &mut request.writes {
-            (write.effect, write.may_remove_others) = (Effect::Unchanged, false);
+            (write.effect, write.may_remove_others) = (EffectOnKeys::Unchanged, false);
         }
     }
     request

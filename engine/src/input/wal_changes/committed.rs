@@ -51,7 +51,7 @@ impl<'a> Entries<'a> {
         let mut entries = Self { all, commitment, runs: Vec::new() };
         let report = stored.and_then(|stored| stored.report);
         let is_alone = report.map_or_else(|| is_only_voter(log), |report| report.target.alone);
-        let forced_at = log.position_of_last_forced_override(is_alone);
+        let forced_at = log.position_of_last_overwrite_by_force_new_cluster(is_alone);
         let effective = entries.effective();
         entries.divide(log, &effective, forced_at);
 
@@ -62,7 +62,7 @@ impl<'a> Entries<'a> {
         entries.mark_replaced(&effective, forced_at);
 
         if let Some((forced_at, skipped_to)) =
-            forced_at.zip(log.last_index_overridden_by_force(is_alone))
+            forced_at.zip(log.last_index_discarded_by_force_new_cluster(is_alone))
         {
             // A server skips the new entries whose indexes its db seems to contain.
             let Self { all, runs, .. } = &mut entries;

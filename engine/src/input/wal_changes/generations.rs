@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
-use super::{BATCH, Effect, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment};
+use super::{
+    BATCH, EffectOnKeys, Outcome, Request, WalChanges, Write, WriteKind, committed::Commitment,
+};
 use crate::{
     base::parallel,
     base::progress::{Interrupted, Progress},
@@ -116,7 +118,7 @@ pub(super) fn follow<'a>(
 }
 
 fn put_times<'a>(write: &Write<'a>) -> Option<PutTimes<'a>> {
-    let value = write.value.filter(|_| write.effect != Effect::Unchanged)?;
+    let value = write.value.filter(|_| write.effect != EffectOnKeys::Unchanged)?;
     Some(PutTimes::of(write.key, value, write.lease.unwrap_or_default()))
 }
 
@@ -130,8 +132,8 @@ impl<'a> DeletedKey<'a> {
 
 impl<'a> Follower<'_, 'a> {
     fn write(&mut self, request: &Request<'a>, write: &Write<'a>, times: Option<&PutTimes<'_>>) {
-        if write.effect == Effect::Unchanged
-            || (write.effect == Effect::Unknown && self.is_outdated(write))
+        if write.effect == EffectOnKeys::Unchanged
+            || (write.effect == EffectOnKeys::Unknown && self.is_outdated(write))
         {
             return;
         }
@@ -140,17 +142,17 @@ impl<'a> Follower<'_, 'a> {
             WriteKind::Delete => self.delete(request, write),
             WriteKind::DeleteRange | WriteKind::RevokeLease => self.remove(request, write),
         }
-        self.highest = self.highest.max(write.compared_revision.unwrap_or_default());
+        self.highest = self.highest.max(write.required_mod_revision.unwrap_or_default());
     }
 
     /// Whether `write` compares with a revision that an earlier put has already replaced.
     fn is_outdated(&self, write: &Write<'_>) -> bool {
-        let last = self.puts.get(write.key).zip(write.compared_revision);
+        let last = self.puts.get(write.key).zip(write.required_mod_revision);
         last.is_some_and(|(last, compared)| compared <= last.compared)
     }
 
     fn put(&mut self, request: &Request<'a>, put: &Write<'a>, times: Option<&PutTimes<'_>>) {
-        let creates = put.compared_revision == Some(0) || put.version == Some(1);
+        let creates = put.required_mod_revision == Some(0) || put.version == Some(1);
         let last = if creates { None } else { self.puts.get(put.key).copied() };
         let created_by = last.map_or(request.index, |last| last.created_by);
         if let Some(times) = times {
@@ -160,11 +162,11 @@ impl<'a> Follower<'_, 'a> {
         if lease != 0 && last.is_none_or(|last| last.lease != lease) {
             self.leased.entry(lease).or_default().push(put.key);
         }
-        let compared = put.compared_revision.unwrap_or_default();
+        let compared = put.required_mod_revision.unwrap_or_default();
         let last = LastPut {
             index: request.index,
             value: put.value,
-            revision: if put.effect == Effect::Changed { request.revision } else { None },
+            revision: if put.effect == EffectOnKeys::Changed { request.revision } else { None },
             created_by,
             compared,
             after: self.highest.max(compared),
@@ -174,13 +176,13 @@ impl<'a> Follower<'_, 'a> {
     }
 
     fn delete(&mut self, request: &Request<'a>, delete: &Write<'a>) {
-        let is_proven = delete.effect == Effect::Changed;
-        let may_exist = match delete.compared_revision {
+        let is_proven = delete.effect == EffectOnKeys::Changed;
+        let may_exist = match delete.required_mod_revision {
             Some(revision) => revision != 0,
             None => self.puts.contains_key(delete.key),
         };
         if is_proven || may_exist {
-            self.end(request, delete.key, delete.compared_revision, is_proven);
+            self.end(request, delete.key, delete.required_mod_revision, is_proven);
         }
     }
 

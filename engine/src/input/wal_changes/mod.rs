@@ -26,7 +26,7 @@ pub(crate) use generations::DeletedKey;
 #[cfg(feature = "search")]
 pub(crate) use parse::{named_keys, operations};
 pub use request::{Branch, Outcome};
-pub(crate) use request::{Effect, RemovedKey, Request, Write, WriteKind};
+pub(crate) use request::{EffectOnKeys, RemovedKey, Request, Write, WriteKind};
 
 /// Number of entries that are decoded in parallel.
 pub(crate) const BATCH: usize = 4096;

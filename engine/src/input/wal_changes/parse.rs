@@ -3,7 +3,7 @@
 //! Field numbers are those of etcd's `raft_internal.proto` and `rpc.proto`, as in `formats::pb`.
 
 use super::{Branch, WriteKind};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 #[cfg(feature = "search")]
 use crate::base::collections::set_of;
 use crate::formats::{
@@ -152,7 +152,7 @@ impl<'a> Parsed<'a> {
     }
 
     /// The `mod_revision` that the key of `operation` must have for it to run.
-    pub fn compared_revision(&self, operation: &Operation<'_>) -> Option<i64> {
+    pub fn required_mod_revision(&self, operation: &Operation<'_>) -> Option<i64> {
         /// etcd's default limit for the comparisons of a transaction.
         const SEARCHED: usize = 128;
         let place = operation.place.filter(|place| place.branch == Branch::Success)?;
@@ -272,7 +272,7 @@ impl<'a> Parsed<'a> {
                 }
             }
         }
-        self.comparisons.shared_sort_by_key(|comparison| comparison.txn);
+        self.comparisons.stable_sort_by_key(|comparison| comparison.txn);
         Some(())
     }
 

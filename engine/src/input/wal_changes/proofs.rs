@@ -1,7 +1,7 @@
 //! Stores what is proven about each entry. A WAL can have millions of entries, so the usual case takes little memory.
 
 use super::{
-    Branch, Effect, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed,
+    Branch, EffectOnKeys, Outcome, RemovedKey, Request, Write, WriteKind, parse::Parsed,
     request::NestedBranch,
 };
 use crate::{formats::pb::wire::EntryRef, input::clock::Bounds};
@@ -17,7 +17,7 @@ pub(super) struct RequestProof {
 /// What is proven about one write.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteProof<'a> {
-    pub effect: Effect,
+    pub effect: EffectOnKeys,
     pub sub: Option<u32>,
     /// 0 if it is unknown.
     pub version: i64,
@@ -39,7 +39,7 @@ pub(super) struct Details<'a> {
 }
 
 impl WriteProof<'_> {
-    pub fn of(effect: Effect) -> Self {
+    pub fn of(effect: EffectOnKeys) -> Self {
         Self { effect, ..Self::default() }
     }
 }
@@ -102,13 +102,15 @@ impl<'a> Proofs<'a> {
                 lease: operation.lease.or_else(|| details?.lease),
                 branch: operation.place.map(|place| place.outermost),
                 nested: nested.map(|it| NestedBranch { transaction: it.txn, branch: it.branch }),
-                compared_revision: parsed.compared_revision(operation),
+                required_mod_revision: parsed.required_mod_revision(operation),
                 effect: proof.effect,
                 sub: proof.sub.map(i64::from),
                 version: (proof.version > 0).then_some(proof.version),
                 create_revision: (proof.create_revision > 0).then_some(proof.create_revision),
                 removed: details.map(|details| details.removed.clone()).unwrap_or_default(),
-                may_remove_others: removes && proof.effect != Effect::Unchanged && !is_complete,
+                may_remove_others: removes
+                    && proof.effect != EffectOnKeys::Unchanged
+                    && !is_complete,
             }
         });
 
@@ -120,7 +122,7 @@ impl<'a> Proofs<'a> {
             term: entry.term,
             user: (!parsed.user.is_empty() && !may_be_expiry).then_some(parsed.user),
             is_conditional: !parsed.comparisons.is_empty(),
-            written: Bounds::default(),
+            write_time_bounds: Bounds::default(),
             outcome: proof.outcome,
             branch: proof.branch,
             revision: proof.revision,

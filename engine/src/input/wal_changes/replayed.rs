@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use rayon::prelude::*;
 
 use super::{
-    Branch, Effect, Outcome, RemovedKey, WriteKind,
+    Branch, EffectOnKeys, Outcome, RemovedKey, WriteKind,
     committed::Entries,
     parse::{Kind, Operation, Parsed, Target},
     proofs::{Details, Proofs, RequestProof, WriteProof},
@@ -16,7 +16,7 @@ use crate::{
     base::progress::{Interrupted, Progress},
     formats::pb::{entry::Decoded, wire::KeyValueRef},
     formats::{bolt::Db, wal::Log},
-    input::clock::Sender,
+    input::clock::RequestOrigin,
     input::replay::{
         self, Executed, FromStart, Line, Refusal, empty_db,
         kv::{Interval, Written},
@@ -101,7 +101,7 @@ pub(super) fn prove<'a>(
                 Kind::DisarmAlarm => alarms = alarms.saturating_sub(1),
                 // A server that starts during an alarm checks permissions, and the running ones up to 3.5 do not.
                 Kind::NeverRefused if alarms > 0 => {
-                    doubts_rules |= Sender::of(0, entry.data).is_some_and(|it| it.publishes);
+                    doubts_rules |= RequestOrigin::of(0, entry.data).is_some_and(|it| it.publishes);
                 }
                 _ => {}
             }
@@ -154,7 +154,7 @@ impl<'a> LatestValues<'a> {
         let proof = |operation: &Operation<'a>| {
             let has_run = operation.kind == WriteKind::RevokeLease || ran.next() == Some(&true);
             match operation.kind {
-                _ if !has_run => WriteProof::of(Effect::Unchanged),
+                _ if !has_run => WriteProof::of(EffectOnKeys::Unchanged),
                 WriteKind::Put => self.put(operation, records.split_off_first()),
                 _ => self.delete(operation, &mut records),
             }
@@ -170,7 +170,7 @@ impl<'a> LatestValues<'a> {
         self.0.insert(put.key, value.unwrap_or_default());
         let kept = || Box::new(Details { value, lease: Some(kv.lease), ..Details::default() });
         WriteProof {
-            effect: Effect::Changed,
+            effect: EffectOnKeys::Changed,
             sub: u32::try_from(record.key.revision.sub).ok(),
             version: kv.version,
             create_revision: kv.create_revision,
@@ -194,8 +194,8 @@ impl<'a> LatestValues<'a> {
             }
             *records = rest;
         }
-        let Some(first) = removed.first() else { return WriteProof::of(Effect::Unchanged) };
-        let mut proof = WriteProof::of(Effect::Changed);
+        let Some(first) = removed.first() else { return WriteProof::of(EffectOnKeys::Unchanged) };
+        let mut proof = WriteProof::of(EffectOnKeys::Changed);
         if operation.kind == WriteKind::Delete {
             proof.sub = first.sub.and_then(|sub| u32::try_from(sub).ok());
         } else {

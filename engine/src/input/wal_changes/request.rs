@@ -89,7 +89,7 @@ pub(crate) struct Request<'a> {
     /// Whether it is a transaction with a comparison.
     pub is_conditional: bool,
     /// When the entry was written. Both ends are unknown if it was overruled.
-    pub written: Bounds,
+    pub write_time_bounds: Bounds,
     pub outcome: Outcome,
     /// The branch that ran, if the request is a transaction and that is proven.
     pub branch: Option<Branch>,
@@ -114,7 +114,7 @@ pub(crate) enum WriteKind {
 
 /// Whether a write changed the key space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum EffectOnKeys {
     /// It is proven to have written or deleted a key.
     Changed,
     /// It is proven to have changed nothing: it did not run, or found nothing to delete.
@@ -141,9 +141,9 @@ pub(crate) struct Write<'a> {
     /// The innermost branch that contains the write, if that belongs to a nested transaction.
     pub nested: Option<NestedBranch>,
     /// The `mod_revision` that the key must have for this write to run; 0 if the key must not exist. The client chose this
-    /// number, so it is only a fact if the effect is [`Effect::Changed`].
-    pub compared_revision: Option<i64>,
-    pub effect: Effect,
+    /// number, so it is only a fact if the effect is [`EffectOnKeys::Changed`].
+    pub required_mod_revision: Option<i64>,
+    pub effect: EffectOnKeys,
     /// The sub revision of a put or of the deletion of one key, if it is proven.
     pub sub: Option<i64>,
     /// The version that a put gave the key, if it is proven.

@@ -4,7 +4,7 @@ use crate::{
     base::limits::Limits,
     input::member::Opened,
     input::replay::{Base, BootError, Report},
-    keyspace::mvcc::{KeySpace, ValueForm},
+    keyspace::mvcc::{KeySpace, ValueEncoding},
     keyspace::schema::{MetaRecords, Store},
     keyspace::snapshot::Image,
 };
@@ -33,11 +33,13 @@ impl<'a> StoredState<'a> {
     pub fn of(opened: &'a Opened) -> Option<Self> {
         // A salvaged db has the results of a replay on incomplete data, so the damaged file is the better evidence.
         let (image, report) = match opened.losses() {
-            Some(_) => (Image::of_member(opened.replaced_db()?), None),
+            Some(_) => (Image::of_member(opened.bypassed_db_file()?), None),
             None => (opened.image(), opened.report()),
         };
-        let db =
-            image.db(Limits::default()).ok().filter(|db| ValueForm::of(db) == ValueForm::Bytes)?;
+        let db = image
+            .db(Limits::default())
+            .ok()
+            .filter(|db| ValueEncoding::of(db) == ValueEncoding::Bytes)?;
         let store = Store::new(db);
         let Some(report) = report else {
             let misfit = opened.not_replayed().and_then(|why| why.boot());
@@ -48,8 +50,8 @@ impl<'a> StoredState<'a> {
             return Some(Self { store, index, revisions: None, report: None });
         };
         // A state from the WAL alone lacks restored keys, and only guesses where servers disagree.
-        let is_guess = report.first_server_dependent_request.is_some()
-            || !report.divergent_transactions.is_empty();
+        let is_guess = report.first_request_with_ambiguous_outcome.is_some()
+            || !report.txns_writing_on_some_members_only.is_empty();
         if report.base == Base::Empty && (is_guess || opened.wal()?.restored.is_some()) {
             return None;
         }

@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, path::Path};
 
-use super::save::{self, FindOrigin, SaveJob, Saved, WrittenSnapshot};
+use super::save::{self, ReadProvenance, SaveJob, Saved, WrittenSnapshot};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -60,13 +60,15 @@ pub fn convert(
     let order = SaveJob::new(&sources(path, &options.reading), out, &options, progress)?;
     let modified = || reading.unpacking.file_metadata(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
-    Input::open_and_run_once(path, &options.reading, progress, |input| {
+    Input::open_and_run_without_retry(path, &options.reading, progress, |input| {
         if input.located().db != path {
             return no_file();
         }
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
         order.write_keeping_backup_with_higher_revision(input, None, || {
-            if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
+            if let Some((written, verification)) =
+                try_compress_while_verifying_checksum(&order, input, &origin)?
+            {
                 return order.finish(input, &written, verification);
             }
             let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
@@ -78,12 +80,13 @@ pub fn convert(
 
 /// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came first, all cores but one would wait.
 /// Returns `None` for other work, such as a stream, whose bytes cannot be taken back.
-pub(super) fn compress_unhashed(
+pub(super) fn try_compress_while_verifying_checksum(
     order: &SaveJob<'_>,
     input: &Input,
-    origin: FindOrigin<'_>,
+    origin: ReadProvenance<'_>,
 ) -> Result<Option<(WrittenSnapshot, Verification)>, Error> {
-    let (SaveJob { outlet, options, zstd_level: level, .. }, image) = (order, input.image());
+    let (SaveJob { destination: outlet, options, zstd_level: level, .. }, image) =
+        (order, input.image());
     let packs_a_file =
         level.is_some() && outlet.output.file.is_some() && !options.dry_run && !options.compact;
     let is_plain = input.manifest().is_none() && image.behind() == 0;
@@ -108,9 +111,9 @@ pub(crate) fn copy(
     order: &SaveJob<'_>,
     input: &Input,
     known: KnownSha256<'_>,
-    origin: FindOrigin<'_>,
+    origin: ReadProvenance<'_>,
 ) -> Result<WrittenSnapshot, Error> {
-    let (SaveJob { outlet, options, .. }, progress) = (order, order.progress);
+    let (SaveJob { destination: outlet, options, .. }, progress) = (order, order.progress);
     let snapshot_bytes = input.bytes().len() as u64;
     let (bytes, file_digest) = match order.zstd_level {
         _ if options.dry_run => (snapshot_bytes, None),
@@ -121,7 +124,7 @@ pub(crate) fn copy(
             (stored.bytes, stored.file_digest)
         }
         None => {
-            outlet.planned(order.output_filesystem.as_ref(), snapshot_bytes).check()?;
+            outlet.space_requirement(order.output_filesystem.as_ref(), snapshot_bytes).check()?;
             progress.begin("write", snapshot_bytes);
             let written = outlet.write(input, snapshot_bytes, progress, |out| {
                 input.bytes().chunks(STEP).try_for_each(|step| {
@@ -143,5 +146,5 @@ pub(crate) fn copy(
         Trailer::Present(digest) => Some(digest),
         Trailer::Absent | Trailer::Odd { .. } => None,
     };
-    Ok(WrittenSnapshot { bytes, snapshot_bytes, digest, file_digest })
+    Ok(WrittenSnapshot { bytes, snapshot_bytes, db_digest: digest, file_digest })
 }

@@ -14,7 +14,7 @@ use crate::{
     input::{
         datadir::locate,
         member,
-        shelf::{ChainFileName, GeneratedName, Suspect},
+        shelf::{FullOrDeltaSnapshotName, GeneratedName, Suspect},
     },
     jobs::{ask_without_decompressing, reading::json},
 };
@@ -103,8 +103,8 @@ fn taken(verified: &Verified, reading: &member::Options) -> Option<(Time, &'stat
     {
         return Some((stated.answer, "manifest"));
     }
-    let delta = reading.chain.as_ref().and_then(|chain| chain.deltas.last());
-    let link = ChainFileName::parse(delta.map_or(path, |delta| &delta.path));
+    let delta = reading.preselected_delta_chain.as_ref().and_then(|chain| chain.deltas.last());
+    let link = FullOrDeltaSnapshotName::parse(delta.map_or(path, |delta| &delta.path));
     let named = link
         .map(|link| Time::from_seconds(link.created))
         .or_else(|| Some(GeneratedName::of(path)?.time));

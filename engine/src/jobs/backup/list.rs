@@ -7,7 +7,7 @@ use serde::Serialize;
 pub use super::catalog::Companion;
 use super::catalog::{Depth, Item, Role, Shelf};
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::finding::{Code, Severity},
     base::ids::ClusterId,
     base::os::SystemFault,
@@ -19,7 +19,7 @@ use crate::{
     input::container::Facts,
     input::datadir::Kind,
     input::member,
-    input::shelf::{State, node_files_of},
+    input::shelf::{State, certs_and_config_bundle_of},
     jobs::{ask_without_decompressing, inspect::status::status, reading::json},
 };
 
@@ -126,12 +126,12 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
             let (path, change) = (file.path.clone(), source::Change::Written);
             backup.note(source::Error::Changed { path, change }.into())?;
         }
-        backup.node_files = tars.contains(&node_files_of(&file.path));
+        backup.node_files = tars.contains(&certs_and_config_bundle_of(&file.path));
         let note = state.note(file);
         backup.damaged |= note.damaged;
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));
     }
-    backups.shared_sort_by_key(|(backup, modified)| {
+    backups.stable_sort_by_key(|(backup, modified)| {
         (backup.time, backup.revision.unwrap_or(i64::MAX), *modified)
     });
     Ok(Listed { backups: backups.into_iter().map(|(backup, _)| backup).collect(), companions })

@@ -9,14 +9,14 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::staging::{final_name, in_use},
     base::time::Time,
     error::Error,
     input::archive::{Stored, Unpacking},
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
-        Suspect, backup_of, node_files_of,
+        Suspect, backup_of, certs_and_config_bundle_of,
     },
     jobs::reading::{input::archive_error_at, json},
 };
@@ -61,7 +61,7 @@ impl Listing {
     }
 
     pub fn node_files(&self, backup: &Path) -> Option<&Stored> {
-        self.get(&node_files_of(backup))
+        self.get(&certs_and_config_bundle_of(backup))
     }
 
     fn named(&self) -> impl Iterator<Item = (GeneratedName, &Stored)> {
@@ -82,14 +82,14 @@ impl Listing {
     /// The falls in the cluster of `new`.
     pub fn falls(&self, new: GeneratedName) -> Vec<Fall> {
         let mut own = Vec::from_iter(self.named().filter(|(it, _)| it.cluster == new.cluster));
-        own.shared_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
+        own.stable_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
         let candidates = Vec::from_iter(own.iter().map(|(name, file)| RetentionCandidate {
             time: name.time,
             stored_at: file.modified,
             revision: Some(name.revision),
             member: None,
             exclusion_reason: name.suspect.map(Suspect::as_str),
-            has_node_files: false,
+            has_certs_and_config: false,
             is_new: *name == new,
         }));
         let falls = RetentionPlan::new(&candidates, &Policy::default(), new.time)

@@ -8,7 +8,7 @@ use std::{
 
 use super::save::Saved;
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{progress::Progress, staging::Target, time::Time},
     error::{Cause, Error},
     jobs::writing::{file_target, require_own, write_small},
@@ -242,7 +242,7 @@ impl Labels {
     fn series(&self, name: &str) -> String {
         let mut labels =
             Vec::from_iter(self.0.iter().map(|(name, value)| format!("{name}=\"{value}\"")));
-        labels.shared_sort();
+        labels.stable_sort();
         if labels.is_empty() { name.to_owned() } else { format!("{name}{{{}}}", labels.join(",")) }
     }
 

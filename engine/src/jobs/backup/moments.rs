@@ -13,8 +13,8 @@ use crate::{
     error::{Error, ErrorKind},
     input::archive,
     input::continuous::{
-        ArchiveRun, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, FORMAT,
-        describe_misordered_runs, group_by_covering_file, list_archive_runs,
+        ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, FORMAT,
+        GaplessArchiveSection, describe_misordered_runs, group_by_covering_file, list_archive_runs,
         list_archived_log_files, missing_entries_message,
     },
     input::member::{Options, ReplayGoal, ReplayStart},
@@ -102,7 +102,7 @@ impl Moments {
 pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Moments, Error> {
     let unpacking = &reading.unpacking;
     let series = match crate::input::member::is_continuous(path, unpacking) {
-        true => unpacking.cached_multi_file_backup(path),
+        true => unpacking.multi_file_backup_unpacked_from(path),
         false => match unpacking.unpack_series(path, reading.access, progress) {
             Err(error) if error.is_missing() => None,
             series => series.map_err(archive_error_at(path))?,
@@ -144,8 +144,8 @@ pub(super) fn verify(
             .map_err(|error| explain_open_error(path, error))?;
         for (place, start) in starts.iter().enumerate() {
             let why = match replay(
-                &ReplayStart { clocks: Arc::clone(&clocks), ..start.clone() },
-                starts.get(place + 1).map(|next| &next.base),
+                &ReplayStart { clock_corrections: Arc::clone(&clocks), ..start.clone() },
+                starts.get(place + 1).map(|next| &next.base_snapshot),
                 &mut failed,
                 reading,
                 progress,
@@ -159,7 +159,10 @@ pub(super) fn verify(
             };
             // The writer may have removed an old base meanwhile.
             if matches!(why, Ok(None))
-                || !matches!(reading.unpacking.file_metadata(&start.base.path(run)), Ok(None))
+                || !matches!(
+                    reading.unpacking.file_metadata(&start.base_snapshot.path(run)),
+                    Ok(None)
+                )
             {
                 failed.extend(why?.map(lost));
                 states = states.map(|states| states + 1);
@@ -184,10 +187,10 @@ fn replay(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<String>, Error> {
-    let goal = ReplayGoal { index: next.map(|next| next.index), moment: None };
+    let goal = ReplayGoal { index: next.map(|next| next.index), point_in_time: None };
     let (opened, reached) = start
         .replay(goal, reading, progress)
-        .map_err(|error| explain_open_error(&start.run.path, error))?;
+        .map_err(|error| explain_open_error(&start.archiver_run.path, error))?;
     warnings.extend(reached.backwards_clock_warning.clone().map(doubtful));
     let state = Input::from(opened);
     verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
@@ -198,7 +201,7 @@ fn replay(
     let differs = |next: &BaseSnapshot| {
         format!(
             "replaying the WAL entries before {} produces revision {}, which does not match that base snapshot",
-            next.path(&start.run).display(),
+            next.path(&start.archiver_run).display(),
             reached.revision
         )
     };
@@ -264,12 +267,12 @@ impl Survey<'_> {
         Ok(found)
     }
 
-    fn run(&self, run: &ArchiveRun, found: &mut Moments) -> Result<(), archive::Error> {
+    fn run(&self, run: &GaplessArchiveSection, found: &mut Moments) -> Result<(), archive::Error> {
         let unpacking = &self.reading.unpacking;
         let contents = run.contents(unpacking)?;
         let mut all = Vec::new();
         for after in &contents.log_folder_indexes {
-            all.extend(self.folder(&run.log_folder_after(*after))?);
+            all.extend(self.folder(&run.folder_for_entries_after(*after))?);
         }
         found.pieces += all.len() as u64;
         found.bytes = all
@@ -353,7 +356,7 @@ impl Survey<'_> {
 
 /// How far `pieces` lead from `base`.
 fn span<'p>(
-    run: &ArchiveRun,
+    run: &GaplessArchiveSection,
     base: &BaseSnapshot,
     pieces: impl Iterator<Item = &'p ArchivedLogFile>,
 ) -> Span {
@@ -362,7 +365,7 @@ fn span<'p>(
     });
     Span {
         run: run.path.clone(),
-        history: run.history_number,
+        history: run.timeline_number,
         cluster_id: run.cluster,
         from: base.time,
         to: to.max(base.time),

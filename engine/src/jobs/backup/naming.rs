@@ -38,8 +38,11 @@ impl SaveJob<'_> {
 
     /// The order for a file in this folder.
     pub(super) fn with_file_name(&self, name: GeneratedName) -> Result<Self, Error> {
-        let out = self.outlet.output.path.join(name.to_string());
-        Ok(Self { suspect: name.suspect, ..Self::new(&[], &out, self.options, self.progress)? })
+        let out = self.destination.output.path.join(name.to_string());
+        Ok(Self {
+            distrust_mark_in_file_name: name.suspect,
+            ..Self::new(&[], &out, self.options, self.progress)?
+        })
     }
 
     /// Lets `write` save the snapshot as `name`. If that is taken, it dates the snapshot a second later: the other file may be
@@ -51,13 +54,13 @@ impl SaveJob<'_> {
     ) -> Result<Saved, Error> {
         let mut writes = 0;
         for _ in 1..NAMES {
-            let path = self.outlet.output.path.join(name.to_string());
+            let path = self.destination.output.path.join(name.to_string());
             let is_in_store = || {
                 is_url(&path)
                     && matches!(self.options.reading.unpacking.file_metadata(&path), Ok(Some(_)))
             };
             match self.with_file_name(name) {
-                Ok(order) if order.outlet.output.replaced => {}
+                Ok(order) if order.destination.output.replaced => {}
                 Ok(order) => {
                     writes += 1;
                     match write(&order, name.time) {

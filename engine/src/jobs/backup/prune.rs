@@ -19,7 +19,7 @@ use super::{
     verify,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::sha256::Sha256Hasher,
@@ -30,10 +30,10 @@ use crate::{
     input::container::Facts,
     input::member,
     input::member::{BackupFacts, SeriesGrouping, group_into_series},
-    input::shelf::original_path_of_displaced_backup,
+    input::shelf::path_before_backup_was_renamed_aside,
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
-        Suspect, backup_of, is_node_files,
+        Suspect, backup_of, is_certs_and_config_bundle,
     },
     jobs::{
         ask_without_decompressing,
@@ -138,12 +138,13 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     options.require_rule()?;
     let reading = &options.reading;
     let items =
-        Shelf::only(&|path| !is_node_files(path), dir, Depth::Top, reading, progress)?.items;
+        Shelf::only(&|path| !is_certs_and_config_bundle(path), dir, Depth::Top, reading, progress)?
+            .items;
     let listing = Listing::of(dir, &reading.unpacking)?;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
     let mut backups: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
     backups
-        .shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
+        .stable_sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
     let series_by_position =
         options.by_file_time.then(|| numbered_series(&backups, reading, progress));
     progress.go_on()?;
@@ -266,7 +267,7 @@ pub fn prune_beside(
     // A name has no fraction of a second.
     backups.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
     backups
-        .shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
+        .stable_sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
     let (group, others): (Vec<_>, Vec<_>) =
         backups.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
     others.into_iter().for_each(Judged::keep_uncounted);
@@ -389,7 +390,7 @@ fn numbered_series(
     let newest_first = Vec::from_iter(oldest_first(&facts).into_iter().rev());
     let sorted = Vec::from_iter(newest_first.iter().map(|position| &facts[*position]));
     let mut series_by_position = BTreeMap::new();
-    let series = group_into_series(&sorted, SeriesGrouping::ClusterIdOrElseJobAndMembers);
+    let series = group_into_series(&sorted, SeriesGrouping::ClusterIdElsePathPatternAndMembers);
     for (number, ranks) in series.into_iter().enumerate() {
         for rank in ranks {
             let revision = sorted[rank].revision;
@@ -475,12 +476,12 @@ fn keep_backups_of_other_origins(
     for one in backups_to_delete.into_iter().filter(|one| one.backup.facts.is_none()) {
         match read_item(one.item, reading, progress) {
             Ok(origin) => {
-                while !kept_origins.iter().any(|other| other.may_replace(&origin))
+                while !kept_origins.iter().any(|other| other.may_have_same_origin_as(&origin))
                     && let Some(next) = remaining_kept_origins.next()
                 {
                     kept_origins.push(next);
                 }
-                if !kept_origins.iter().any(|other| other.may_replace(&origin)) {
+                if !kept_origins.iter().any(|other| other.may_have_same_origin_as(&origin)) {
                     (one.removed, one.reasons) = (false, vec!["newest of its cluster"]);
                     kept_origins.push(origin);
                 }
@@ -564,12 +565,11 @@ impl<'i> Judged<'i> {
             stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            exclusion_reason:
-                Suspect::of(path)
-                    .map(Suspect::as_str)
-                    .or(original_path_of_displaced_backup(path)
-                        .map(|_| "replaced by a lower revision")),
-            has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
+            exclusion_reason: Suspect::of(path)
+                .map(Suspect::as_str)
+                .or(path_before_backup_was_renamed_aside(path)
+                    .map(|_| "replaced by a lower revision")),
+            has_certs_and_config: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             is_new: self.is_new,
         }
     }

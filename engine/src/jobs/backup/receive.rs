@@ -176,9 +176,12 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space.
     pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
-        let SaveJob { outlet, output_filesystem, zstd_level: level, options, .. } = &self.0;
-        let planned = outlet
-            .planned(output_filesystem.as_ref(), sender.db_bytes.saturating_add(TRAILER as u64));
+        let SaveJob { destination: outlet, output_filesystem, zstd_level: level, options, .. } =
+            &self.0;
+        let planned = outlet.space_requirement(
+            output_filesystem.as_ref(),
+            sender.db_bytes.saturating_add(TRAILER as u64),
+        );
         if level.is_none() && !options.compact {
             planned.check()?;
         }
@@ -203,7 +206,7 @@ impl<'r> Receiver<'r> {
             }
         };
         order.progress.begin("receive", sender.db_bytes);
-        let time = order.options.packing.time();
+        let time = order.options.packing.creation_time_or_now();
         Ok(Transfer {
             order,
             time,
@@ -280,7 +283,9 @@ impl Transfer<'_> {
                 }
             }
             Landing::Temporary(spool) => {
-                spool.write_all(bytes).map_err(archive_error_at(&self.order.outlet.output.path))?;
+                spool
+                    .write_all(bytes)
+                    .map_err(archive_error_at(&self.order.destination.output.path))?;
             }
         }
         let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
@@ -350,7 +355,7 @@ impl Transfer<'_> {
                 let (synced, verification) =
                     write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
                 synced.map_err(IoError::at("sync", stage.path()))?;
-                let written = WrittenSnapshot::plain(bytes, Some(trailer), Some(sha256));
+                let written = WrittenSnapshot::uncompressed(bytes, Some(trailer), Some(sha256));
                 let saved = order.finish(&input, &written, verification)?;
                 stage.commit()?;
                 Ok(saved)
@@ -391,7 +396,7 @@ fn refuse_worse(
     peers: &PeerFacts,
     input: &Input,
 ) -> Result<(), Error> {
-    let Output { path, replaced, .. } = &order.outlet.output;
+    let Output { path, replaced, .. } = &order.destination.output;
     // The verification reports a damaged snapshot.
     let space = input.db().ok().and_then(|db| KeySpace::open(&Store::new(db)).ok());
     let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {

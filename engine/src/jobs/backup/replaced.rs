@@ -22,8 +22,8 @@ use crate::{
     input::{
         member,
         shelf::{
-            RetentionCandidate, has_revision_dropped, node_files_of,
-            original_path_of_displaced_backup, path_for_displaced_backup,
+            RetentionCandidate, certs_and_config_bundle_of, has_revision_dropped_beyond_lag,
+            path_before_backup_was_renamed_aside, path_for_displaced_backup,
         },
     },
     jobs::{Input, Output, ask_without_decompressing, reading::json},
@@ -42,7 +42,7 @@ pub struct KeptBackup {
 
 pub(super) fn refuse_replacing_kept_backup(output: &Output) -> Result<(), Error> {
     if output.replaced
-        && output.file.as_deref().and_then(original_path_of_displaced_backup).is_some()
+        && output.file.as_deref().and_then(path_before_backup_was_renamed_aside).is_some()
     {
         let message = "this backup was kept when a lower revision replaced it: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(&output.path));
@@ -59,7 +59,7 @@ impl SaveJob<'_> {
         member: Option<MemberId>,
         write: impl FnOnce() -> Result<Saved, Error>,
     ) -> Result<Saved, Error> {
-        let output = &self.outlet.output;
+        let output = &self.destination.output;
         let Some(file) = output.file.as_deref().filter(|file| file.is_file()) else {
             return write();
         };
@@ -68,14 +68,14 @@ impl SaveJob<'_> {
         let kept = KeptBackup { path: unused_kept_path(file, revision), revision };
         let old_stamp = FileStamp::of(file);
         if !output.dry_run {
-            keep_with_bundle(file, &node_files_of(&output.path), &kept.path)
+            keep_with_bundle(file, &certs_and_config_bundle_of(&output.path), &kept.path)
                 .map_err(|error| error.while_doing("the existing backup has a higher revision and cannot be kept, so nothing was written"))?;
         }
 
         let written = write();
         if written.is_err() && !output.dry_run && FileStamp::of(file) == old_stamp {
             // Nothing was replaced. A second name that stays does no harm.
-            let _stay = [&kept.path, &node_files_of(&kept.path)].map(fs::remove_file);
+            let _stay = [&kept.path, &certs_and_config_bundle_of(&kept.path)].map(fs::remove_file);
         }
         Ok(Saved { kept_backup: Some(kept), ..written? })
     }
@@ -96,7 +96,7 @@ impl SaveJob<'_> {
         let new = RetentionCandidate { time: now, revision: Some(revision), member, ..old };
 
         let is_emptied = revision <= 1 && old.revision > new.revision;
-        old.revision.filter(|_| is_emptied || has_revision_dropped(&old, &new))
+        old.revision.filter(|_| is_emptied || has_revision_dropped_beyond_lag(&old, &new))
     }
 
     /// Returns `None` if `file` is no snapshot, or cannot be read.
@@ -129,7 +129,7 @@ impl SaveJob<'_> {
             revision: Some(revision),
             member: facts.and_then(|facts| facts.member_id),
             exclusion_reason: None,
-            has_node_files: false,
+            has_certs_and_config: false,
             is_new: false,
         })
     }
@@ -153,7 +153,10 @@ fn unused_kept_path(file: &Path, revision: i64) -> PathBuf {
     let mut attempt = 1;
     loop {
         let path = path_for_displaced_backup(file, revision, attempt);
-        if [&path, &node_files_of(&path)].iter().all(|it| it.symlink_metadata().is_err()) {
+        if [&path, &certs_and_config_bundle_of(&path)]
+            .iter()
+            .all(|it| it.symlink_metadata().is_err())
+        {
             return path;
         }
         attempt += 1;
@@ -163,7 +166,7 @@ fn unused_kept_path(file: &Path, revision: i64) -> PathBuf {
 fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error> {
     link_or_copy(file, kept)?;
     if let Ok(bundle) = bundle.canonicalize() {
-        link_or_copy(&bundle, &node_files_of(kept))?;
+        link_or_copy(&bundle, &certs_and_config_bundle_of(kept))?;
     }
     Ok(sync_directory(parent(kept))?)
 }

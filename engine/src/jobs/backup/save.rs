@@ -8,7 +8,7 @@ use std::path::Path;
 use serde::Serialize;
 
 pub(crate) use self::{
-    job::{FindOrigin, SaveJob},
+    job::{ReadProvenance, SaveJob},
     writer::WrittenSnapshot,
 };
 use super::naming::has_corrupt_alarm;
@@ -24,7 +24,8 @@ use crate::{
     jobs::{
         Input, Output, Planned, StateRead,
         writing::{
-            Outlet, Packed, Packing, SharedWriter, manifest_facts::SnapshotProvenance, sources,
+            Packed, Packing, SharedWriter, SnapshotDestination, manifest_facts::SnapshotProvenance,
+            sources,
         },
     },
     keyspace::snapshot::Digest,
@@ -135,7 +136,7 @@ pub(in crate::jobs) fn save_to_writer(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    let destination = Outlet::of_writer(out, options.dry_run);
+    let destination = SnapshotDestination::of_writer(out, options.dry_run);
     let zstd_level = options.packing.level_for(&destination.output.path)?;
     let job = SaveJob::for_destination(destination, zstd_level, options, progress)?;
     open_and_save(path, &job)
@@ -144,7 +145,7 @@ pub(in crate::jobs) fn save_to_writer(
 fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let reading = &job.options.reading;
 
-    Input::open_and_run_once(path, reading, job.progress, |input| {
+    Input::open_and_run_without_retry(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;
         let input_at_requested_time = input.at_moment(reading, job.progress)?;
 
@@ -181,13 +182,13 @@ fn save_under_generated_name(
         _ => None,
     };
     let created = metadata_of_copied_snapshot
-        .map_or_else(|| options.packing.time(), |metadata| metadata.created);
+        .map_or_else(|| options.packing.creation_time_or_now(), |metadata| metadata.created);
 
     let identity = input.raft_identity(&options.reading);
     let cluster_id = metadata_of_copied_snapshot
         .and_then(|metadata| metadata.cluster_id)
         .or(identity.map(|identity| identity.cluster))
-        .ok_or_else(|| unknown_cluster_id_error(&job.outlet.output.path))?;
+        .ok_or_else(|| unknown_cluster_id_error(&job.destination.output.path))?;
     let member_id = metadata_of_copied_snapshot
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));

@@ -17,7 +17,7 @@ use crate::{
     base::finding::{self, Code, Finding, Severity},
     base::progress::Progress,
     error::Error,
-    input::in_place::{CompressedScanNeeds, IntegrityLevel},
+    input::in_place::{IntegrityLevel, StreamingScanNeeds},
     input::member::{self, Opened},
     jobs::{Answered, Input, ask, reading::json, require_enough_memory},
     keyspace::snapshot::{Check, CheckStatus, Statuses, Verification},
@@ -141,9 +141,9 @@ pub fn verify(
         }
 
         let verify_all_checksums = IntegrityLevel::TreeDigestAndPageChecksums;
-        let in_place_read = CompressedScanNeeds {
+        let in_place_read = StreamingScanNeeds {
             integrity_level: verify_all_checksums,
-            ..CompressedScanNeeds::default()
+            ..StreamingScanNeeds::default()
         };
         let reading = options.reading.leaving_db_compressed(in_place_read).without_salvage();
         let mut answered = ask(path, &reading, progress, |input| {
@@ -165,12 +165,12 @@ fn verify_node_config_tar_or_continuous_archive(
     let unpacking = &reading.unpacking;
 
     #[cfg(feature = "kube")]
-    if shelf::is_node_files(path) {
+    if shelf::is_certs_and_config_bundle(path) {
         let no_store_to_compare = None;
         return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
 
-    let is_packed_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
+    let is_packed_in_tar_or_zip = unpacking.multi_file_backup_unpacked_from(path).is_some();
     if !is_packed_in_tar_or_zip && member::is_continuous(path, unpacking) {
         return verify_continuous_archive(path, reading, progress).map(Some);
     }
@@ -184,7 +184,7 @@ fn verify_opened_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verified, Error> {
-    input.refuse_empty_member_beside_backup()?;
+    input.refuse_keyless_data_dir_beside_backup()?;
 
     // Only unpacking has shown what the file is.
     if input.is_continuous_archive() {

@@ -98,7 +98,7 @@ pub fn redact(
     };
     let write = |out: &Path| {
         let target = file_target(&sources(path, &reading), out, progress)?;
-        Input::open_and_run_once(path, &reading, progress, |input| {
+        Input::open_and_run_without_retry(path, &reading, progress, |input| {
             redact_input(input, out, &target, options, progress)
         })
     };

@@ -112,7 +112,7 @@ pub(crate) fn choose(
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
     let archived = input.archived().filter(
-        |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
+        |it| matches!(it.requested_point_in_time, Some(Moment::At(own) | Moment::Before(own)) if own == time),
     );
     if let Some(archived) = archived.filter(|it| it.revision == newest) {
         let (revision, certain) = (newest, Some(archived.last_revision_written_by(time)));

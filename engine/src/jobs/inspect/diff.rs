@@ -9,7 +9,7 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     formats::bolt::Passes,
-    input::member::{self, Committed, InputKind, Moment, WalOptionsPriority},
+    input::member::{self, Committed, InputKind, LikelihoodOfHavingWal, Moment},
     jobs::{
         Input, KeyName, Long, Record, Sink, StateRead, ask,
         reading::{ask::add_path_and_hint, json, sink::sink_error},
@@ -70,8 +70,9 @@ impl Options {
     /// Gives the options about the WAL to the input that has the better claim.
     fn readings(&self, before: &Path, after: Option<&Path>) -> Result<[member::Options; 2], Error> {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
-        let [one, other] = [before, after].map(|path| WalOptionsPriority::of(path, &self.reading));
-        if self.reading.wal_dir.is_some() && one == other && one != WalOptionsPriority::File {
+        let [one, other] =
+            [before, after].map(|path| LikelihoodOfHavingWal::of(path, &self.reading));
+        if self.reading.wal_dir.is_some() && one == other && one != LikelihoodOfHavingWal::File {
             let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
@@ -216,7 +217,7 @@ pub(crate) fn ask_both<T>(
     // Two moments of an archive may lie on either side of a compaction, so each is opened.
     if after.is_none()
         && first.to == second.to
-        && !matches!(InputKind::of(before, &first), Ok(InputKind::Continuous))
+        && !matches!(InputKind::of(before, &first), Ok(InputKind::ContinuousArchive))
     {
         if options.from.is_none() && options.to.is_none() {
             let message =
@@ -224,7 +225,11 @@ pub(crate) fn ask_both<T>(
             return Err(Cause::Option(message.into()).into());
         }
         let both = member::Options {
-            time_warnings: [&first.time_warnings[..], &second.time_warnings].concat(),
+            time_to_revision_warnings: [
+                &first.time_to_revision_warnings[..],
+                &second.time_to_revision_warnings,
+            ]
+            .concat(),
             ..first.clone()
         };
         let asked = ask(before, &both, progress, |input| {

@@ -8,7 +8,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     formats::bolt::Passes,
-    input::{in_place::CompressedScanNeeds, member},
+    input::{in_place::StreamingScanNeeds, member},
     jobs::{Answered, ask, require_non_negative_revision},
     keyspace::mvcc::{KeySpace, hash_kv},
     keyspace::schema::Store,
@@ -47,9 +47,9 @@ pub fn hashkv(
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
     require_non_negative_revision(options.revision)?;
-    let reading = options.reading.leaving_db_compressed(CompressedScanNeeds {
+    let reading = options.reading.leaving_db_compressed(StreamingScanNeeds {
         needs_value_checksums: true,
-        ..CompressedScanNeeds::default()
+        ..StreamingScanNeeds::default()
     });
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let hash = input.scan_with_page_check(Passes::One, progress, |db| {

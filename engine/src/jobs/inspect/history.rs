@@ -19,7 +19,7 @@ use crate::{
             index::IndexScope,
             past::{
                 ChangeMerger, SearchedRevisions, TimeCutoff, WalHistory, is_before_range_end,
-                revision_to_read_from_db,
+                nearest_revision_readable_from_db,
             },
             versions::VersionGapDetector,
         },
@@ -106,7 +106,7 @@ pub fn history(
         .searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let in_db = revision_to_read_from_db(input, &space, revision, options.past)?;
+        let in_db = nearest_revision_readable_from_db(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
         let scope = IndexScope::HistoryOfKey { key, revision: in_db };
         let index = input.index_for(scope, &reading, progress)?;

@@ -14,7 +14,7 @@ use crate::{
         reading::{
             index::{IndexScope, KeyRange},
             key_value::copy_batch,
-            past::{WalHistory, revision_to_read_from_db},
+            past::{WalHistory, nearest_revision_readable_from_db},
             sink::sink_error,
         },
         require_non_negative_revision,
@@ -200,7 +200,7 @@ fn list(
     each: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
 ) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
-    let in_db = revision_to_read_from_db(input, &space, options.revision, options.past)?;
+    let in_db = nearest_revision_readable_from_db(input, &space, options.revision, options.past)?;
     let (scope, range) = match &options.which {
         Which::Key(key) => {
             (IndexScope::HistoryOfKey { key, revision: in_db }, KeyRange::single_key(key))

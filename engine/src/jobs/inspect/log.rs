@@ -17,7 +17,7 @@ use crate::{
             change::ChangeDescriber,
             past::{
                 ChangeFilter, ChangeMerger, MergedChange, TimeCutoff, WalHistory,
-                is_before_range_end, revision_to_read_from_db,
+                is_before_range_end, nearest_revision_readable_from_db,
             },
             sink::sink_error,
             versions::VersionGapDetector,
@@ -107,8 +107,10 @@ pub fn log<T: Send, S: Sink<T>>(
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let state =
-            StateRead { time_warnings: reading.time_warnings.clone(), ..StateRead::of(input) };
+        let state = StateRead {
+            time_warnings: reading.time_to_revision_warnings.clone(),
+            ..StateRead::of(input)
+        };
         let findings = [state.findings(), since.findings.clone()].concat();
         // The later of two beginnings counts, and an archive was only read from there.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);
@@ -170,10 +172,15 @@ pub fn log<T: Send, S: Sink<T>>(
 
 /// Returns the revisions of the db that a list of `span` needs.
 fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Result<Span, Error> {
-    let to = span.to.map(|to| revision_to_read_from_db(input, space, to, past)).transpose()?;
+    let to =
+        span.to.map(|to| nearest_revision_readable_from_db(input, space, to, past)).transpose()?;
     let from = match span.from {
         // Before the compaction, the WAL takes the place of the removed records.
-        Some(from @ 1..) if revision_to_read_from_db(input, space, from, past)? != from => None,
+        Some(from @ 1..)
+            if nearest_revision_readable_from_db(input, space, from, past)? != from =>
+        {
+            None
+        }
         from => from,
     };
     Ok(Span { from, to })

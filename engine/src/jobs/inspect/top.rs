@@ -8,14 +8,14 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
 pub use self::disk_usage::{DiskUsage, OtherFile};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::progress::Progress,
     error::Error,
     formats::bolt::{
         Db, Passes,
         map::{PageCounts, PageMap},
     },
-    input::{in_place::CompressedScanNeeds, member},
+    input::{in_place::StreamingScanNeeds, member},
     jobs::{Answered, Input, KeyName, ask, require_non_negative_revision},
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
     keyspace::schema::Store,
@@ -247,7 +247,7 @@ pub fn top(
         compaction: options.compaction,
         most: options.limit,
     };
-    let reading = options.reading.leaving_db_compressed(CompressedScanNeeds::default());
+    let reading = options.reading.leaving_db_compressed(StreamingScanNeeds::default());
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
@@ -290,7 +290,7 @@ impl Top {
     /// Leaves the bytes and the pages empty.
     fn of(usage: &stats::Usage<'_>, limit: usize) -> Self {
         let mut prefixes = usage.prefixes.clone();
-        prefixes.shared_sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
+        prefixes.stable_sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
         let rest = prefixes.split_off(limit.min(prefixes.len()));
         let mut others = Tally::default();
         rest.iter().for_each(|one| others.add(&one.tally));

@@ -16,7 +16,7 @@ use crate::{
     base::parallel,
     base::{
         finding::Finding,
-        progress::{Beside, Progress},
+        progress::{CancellationOnly, Progress},
     },
     error::Error,
     input::{
@@ -73,7 +73,7 @@ impl<'a> Verbs<'a> {
         if let Some(logged) = change.logged {
             return if logged.revokes_lease { Verb::Expire } else { Verb::Delete };
         }
-        if let Some(entry) = clock.made_by(change.revision()) {
+        if let Some(entry) = clock.entry_that_created_revision(change.revision()) {
             return if entry.revokes { Verb::Expire } else { Verb::Delete };
         }
         match change.before.map(|before| before.kv.lease) {
@@ -116,7 +116,7 @@ impl<'a> Change<'a> {
     }
 
     pub(crate) fn took_effect(&self) -> bool {
-        self.only_logged().is_none_or(WalChangeDetails::took_effect)
+        self.only_logged().is_none_or(WalChangeDetails::certainly_took_effect)
     }
 
     pub(crate) fn is_uncommitted(&self, committed: Committed) -> bool {
@@ -227,7 +227,7 @@ impl<'a> Background<'a> {
     ) -> Result<Self, Error> {
         // Most of the inference of outcomes runs on one thread, so the other threads check the values meanwhile.
         let (past, (compared, clock)) = parallel::join(
-            || read_past(store, shows_wal, wanted, &Beside(progress)),
+            || read_past(store, shows_wal, wanted, &CancellationOnly(progress)),
             || (changed_values(store.input, reading, progress), Clock::read(store.input, progress)),
         );
         let (compared_with_wal, changed_values) = compared?;

@@ -10,7 +10,7 @@ use super::{
     kube_store::Layout,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::parallel,
     base::progress::Progress,
     error::Error,
@@ -191,7 +191,7 @@ fn runs<'a>(
             _ => runs.push((resource, place..place + 1)),
         }
     }
-    runs.shared_sort_by_key(|(resource, run)| (*resource, run.start));
+    runs.stable_sort_by_key(|(resource, run)| (*resource, run.start));
     runs
 }
 

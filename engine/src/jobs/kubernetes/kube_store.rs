@@ -10,7 +10,7 @@ use crate::{
     input::member,
     jobs::{
         Answered, Input, ask,
-        reading::{coverage::Coverage, past::revision_to_read_from_db},
+        reading::{coverage::Coverage, past::nearest_revision_readable_from_db},
         require_non_negative_revision,
     },
     keyspace::mvcc::{KeySpace, View},
@@ -276,7 +276,7 @@ pub(super) fn ask_past_store<T>(
     let answered = ask(path, &reading, progress, |input: &Input| {
         let mut options = options.clone();
         if options.revision != 0 && input.wal().is_some() {
-            options.revision = revision_to_read_from_db(
+            options.revision = nearest_revision_readable_from_db(
                 input,
                 &input.key_space(progress)?,
                 options.revision,
@@ -339,7 +339,7 @@ pub(super) fn with_store<T>(
     // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
     let newest = input
         .archived()
-        .and_then(|it| it.joined_history.as_ref()?.unfiltered_state.clone())
+        .and_then(|it| it.merged_key_history.as_ref()?.unfiltered_state.clone())
         .map(Input);
     let view = match &newest {
         Some(newest) => newest.view(Some(options.revision), progress)?,

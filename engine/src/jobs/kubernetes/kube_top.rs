@@ -12,7 +12,7 @@ use super::{
     kube_writers::{counter, writer},
 };
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::progress::Progress,
     error::Error,
     input::clock::Clock,
@@ -236,7 +236,7 @@ fn writers(
         let ((resource, group), _) = resources.into_iter().max_by_key(|(_, writes)| *writes)?;
         Some(Writer { manager, resource: with_group(resource, group), ..sums })
     }));
-    all.shared_sort_by_key(|one| Reverse(one.writes));
+    all.stable_sort_by_key(|one| Reverse(one.writes));
     all.truncate(options.limit);
     Ok(all)
 }
@@ -336,7 +336,7 @@ impl Counted<'_, '_> {
 /// Returns the entries with the most bytes, and the sum of all others.
 fn largest(all: BTreeMap<String, Tally>, limit: usize) -> (Vec<(String, Sums)>, Others) {
     let mut all: Vec<(String, Tally)> = all.into_iter().collect();
-    all.shared_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
+    all.stable_sort_by_key(|(_, tally)| Reverse(tally.bytes()));
     let rest = all.split_off(limit.min(all.len()));
     let mut sum = Tally::default();
     rest.iter().for_each(|(_, tally)| sum.add(tally));

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::{
     jobs::reading::{
         past::MergedChange,
-        versions::{KeyVersion, count_missing_versions, count_versions_missing_from_db},
+        versions::{KeyVersion, count_missing_versions, count_missing_versions_in_full_db_scan},
     },
     keyspace::mvcc::Record,
 };
@@ -53,12 +53,12 @@ impl<'p, 'a> Chains<'p, 'a> {
         if !self.shows_wal
             && change
                 .wal_details_if_not_in_db()
-                .is_some_and(|it| !is_compacted(it.after_revision.saturating_add(1)))
+                .is_some_and(|it| !is_compacted(it.exclusive_min_revision.saturating_add(1)))
         {
             return Previous::default();
         }
         let mut last = self.last_of.remove(key);
-        if !change.took_effect() {
+        if !change.certainly_took_effect() {
             self.last_of
                 .insert(key, Last { put: last.and_then(|last| last.put), is_in_doubt: true });
         } else if !is_newest && !change.record.key.tombstone {
@@ -74,10 +74,13 @@ impl<'p, 'a> Chains<'p, 'a> {
         let put = last.and_then(|last| last.put);
         let version = put.map(|put| KeyVersion::from_put(&put.record));
         let is_in_doubt = last.is_some_and(|last| last.is_in_doubt);
-        let missing = if !change.took_effect() || is_in_doubt || last.is_some() && !is_shown {
+        let missing = if !change.certainly_took_effect()
+            || is_in_doubt
+            || last.is_some() && !is_shown
+        {
             0
         } else if change.is_in_db {
-            count_versions_missing_from_db(version, &change.record, self.compact_revision)
+            count_missing_versions_in_full_db_scan(version, &change.record, self.compact_revision)
         } else {
             count_missing_versions(version, &change.record, i64::MAX)
         };
@@ -100,7 +103,7 @@ fn is_adjacent(
         return earlier.create_revision == later.create_revision
             && earlier.version.checked_add(1) == Some(later.version);
     }
-    let compared = change.wal_details.and_then(|logged| logged.compared_revision);
+    let compared = change.wal_details.and_then(|logged| logged.mod_revision_required_by_txn);
     if let Some(compared) = compared.filter(|_| earlier.mod_revision > 0) {
         return compared == earlier.mod_revision;
     }

@@ -21,8 +21,9 @@ use crate::{
     input::container::{Container, Facts},
     input::datadir::Kind,
     input::member::{
-        Committed, Lacking, Losses, Options, Rebuilt, ask_until_unchanged,
-        may_have_deltas_or_wal_chunks, open_shared, open_shared_by, retry_while_files_change,
+        Committed, Lacking, Losses, Options, Rebuilt, get_cached_or_open_with,
+        may_have_deltas_or_wal_chunks, open_cached, query_with_retry_if_files_change,
+        retry_while_files_change,
     },
     input::replay::{self, Base},
     jobs::Input,
@@ -89,7 +90,7 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(original) = input.copied_from() {
+        if let Some(original) = input.original_with_later_revisions() {
             return Self {
                 remarks: input.remarks().to_vec(),
                 ..Self::of(&Input(original.clone()))
@@ -115,7 +116,7 @@ impl StateRead {
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
             applied_entry_count: input.applied_entry_count(),
-            time_warnings: input.time_warnings.clone(),
+            time_warnings: input.time_to_revision_warnings.clone(),
             wal_findings: wal_findings(input),
             is_continuous_archive: input.is_continuous_archive(),
         }
@@ -260,8 +261,8 @@ fn run_query_retrying_if_files_change(
             return salvage_and_run_query(path, options, progress, query_with_coverage);
         }
 
-        let open_input = || open_shared(path, options, progress).map(Input);
-        let (input, answer) = ask_until_unchanged(open_input, query_with_coverage)
+        let open_input = || open_cached(path, options, progress).map(Input);
+        let (input, answer) = query_with_retry_if_files_change(open_input, query_with_coverage)
             .map_err(|error| explain_open_error(path, error))?;
         attach_input_state(&input, options, answer)
     })?;
@@ -278,7 +279,7 @@ fn salvage_and_run_query(
 ) -> Result<Answered<()>, Error> {
     let open = |options: &Options| salvage::open_or_salvage(path, options, progress);
     let mut attempt = || -> Result<_, Error> {
-        let input = Input(open_shared_by(path, options, &open)?);
+        let input = Input(get_cached_or_open_with(path, options, &open)?);
         let answer = query(&input);
         input.require_unchanged_since_opening()?;
         Ok((input, answer))
@@ -328,9 +329,10 @@ pub fn ask_about_few<T>(
     }
 
     let without_verifying_all_records = Options { depth: Depth::Small, ..options.clone() };
-    let open_input = || open_shared(path, &without_verifying_all_records, progress).map(Input);
+    let open_input = || open_cached(path, &without_verifying_all_records, progress).map(Input);
     let (input, answer) = require_enough_memory(|| {
-        ask_until_unchanged(open_input, &query).map_err(|error| explain_open_error(path, error))
+        query_with_retry_if_files_change(open_input, &query)
+            .map_err(|error| explain_open_error(path, error))
     })?;
 
     let may_be_damaged = match &answer {
@@ -389,12 +391,12 @@ pub(crate) fn ask_without_decompressing<T>(
 }
 
 fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
-    let must_warn_about_requested_time = !options.time_warnings.is_empty();
+    let must_warn_about_requested_time = !options.time_to_revision_warnings.is_empty();
     if options.requires_wal() || options.salvage || must_warn_about_requested_time {
         return true;
     }
 
-    match &options.chain {
+    match &options.preselected_delta_chain {
         Some(delta_chain) => !delta_chain.deltas.is_empty(),
         None => may_have_deltas_or_wal_chunks(path),
     }
@@ -410,7 +412,7 @@ fn attach_input_state<T>(
 
     let mut answered = Answered::of(input, answer);
     // An input that stays open has the doubts of an earlier question.
-    answered.state.time_warnings.clone_from(&options.time_warnings);
+    answered.state.time_warnings.clone_from(&options.time_to_revision_warnings);
     Ok(answered)
 }
 

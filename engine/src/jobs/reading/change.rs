@@ -200,7 +200,7 @@ impl Change {
     ) -> Self {
         let is_deletion = record.key.tombstone;
         let revision = record.key.revision.main;
-        let entry_that_wrote_revision = clock.made_by(revision);
+        let entry_that_wrote_revision = clock.entry_that_created_revision(revision);
 
         let may_be_uncommitted = committed.lacks(revision);
         Self {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{json, past::last_index_of_requested_state};
 use crate::{
-    base::{collections::SharedSort as _, progress::Progress},
+    base::{collections::StableSort as _, progress::Progress},
     error::Error,
     formats::wal::LogEnd,
     input::clock::Bounds,
@@ -61,7 +61,7 @@ impl HistoryCoverage {
         let is_empty_range = |range: &mut CoveredRange<i64>| range.first > range.last;
         coverage.revisions.take_if(is_empty_range);
         coverage.gaps.retain(HistoryGap::may_have_changes);
-        coverage.gaps.shared_sort_by_key(|gap| gap.first_entry);
+        coverage.gaps.stable_sort_by_key(|gap| gap.first_entry);
         Ok(Some(coverage))
     }
 
@@ -164,7 +164,7 @@ fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
     let is_salvaged_without_lost_pages =
         opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
     let is_wal_unapplied = opened.wal_replay().is_none();
-    let ends_before_committed_index = || opened.committed_index_after_wal().is_some();
+    let ends_before_committed_index = || opened.committed_index_beyond_end_of_wal().is_some();
     is_salvaged_without_lost_pages && is_wal_unapplied && ends_before_committed_index()
 }
 

@@ -77,14 +77,18 @@ impl Input {
     /// # Errors
     /// As [`member::open`], and those of `work`. If the files changed, the error says so, because
     /// any other error may only be a consequence of that.
-    pub(crate) fn open_and_run_once<T>(
+    pub(crate) fn open_and_run_without_retry<T>(
         path: &Path,
         options: &Options,
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let input = require_enough_memory(|| {
-            let opened = member::open_shared(path, &options.for_writing_job(), progress);
+            let opened = member::open_cached(
+                path,
+                &options.without_salvage_or_consuming_cached_input(),
+                progress,
+            );
             opened.map(Self).map_err(|error| explain_open_error(path, error))
         })?;
 
@@ -135,7 +139,7 @@ impl Input {
     /// If the WAL could not be applied, if the file is not a database that can be opened, or if the
     /// data dir is empty and has a snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
-        self.refuse_empty_member_beside_backup()?;
+        self.refuse_keyless_data_dir_beside_backup()?;
         if self.is_salvaged() {
             return Ok(self.database()?);
         }
@@ -232,7 +236,7 @@ impl Input {
             keyspace::snapshot::has_right_digest,
         };
 
-        let original: &Opened = self.with_all_revisions();
+        let original: &Opened = self.as_originally_opened();
         let image = original.image();
         let is_data_dir = original.located().member.is_some();
         let is_compressed_with_chunk_checksums =
@@ -415,7 +419,7 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the
     /// options that the member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
-        if let Some(original) = self.copied_from() {
+        if let Some(original) = self.original_with_later_revisions() {
             return Self(Arc::clone(original)).raft_identity(reading);
         }
         if let Some(continuous_archive) = self.archived() {
@@ -459,7 +463,7 @@ impl Input {
 
     /// Summarizes the member's v2 store. The summary is empty if the store cannot be read.
     pub(crate) fn read_v2_summary(&self) -> Summary {
-        let original_input = self.with_all_revisions();
+        let original_input = self.as_originally_opened();
         original_input.v2_summary().and_then(Result::ok).unwrap_or_default()
     }
 

@@ -22,12 +22,14 @@ pub(crate) fn backups_beside_empty_member(
 ) -> Vec<PathBuf> {
     let unpacking = &reading.unpacking;
     let member_dir = if path.ends_with("member") { path.to_owned() } else { path.join("member") };
-    let has_member_files = unpacking.is_member(&member_dir);
+    let has_member_files = unpacking.is_member_dir(&member_dir);
     if !has_member_files || possible_backups_beside(&member_dir, unpacking).is_empty() {
         return Vec::new();
     }
 
-    Input::open(path, reading, progress).map(|input| input.sibling_backups()).unwrap_or_default()
+    Input::open(path, reading, progress)
+        .map(|input| input.adjacent_backups_if_store_is_empty())
+        .unwrap_or_default()
 }
 
 /// Returns the data dir itself if it cannot be listed.
@@ -46,7 +48,7 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
 pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
-    let backups = member.sibling_backups();
+    let backups = member.adjacent_backups_if_store_is_empty();
     if backups.is_empty() || backups.iter().any(|path| path.is_dir()) {
         return false;
     }
@@ -54,15 +56,17 @@ pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
     let may_hold_other_data = |file: &Entry| {
         let is_file_of_known_size = file.bytes.is_some();
         let is_backup = is_file_of_known_size && backups.contains(&file.path);
-        let was_set_aside_on_request = file.kind == EntryKind::SetAside;
+        let was_set_aside_on_request = file.kind == EntryKind::DirSetAsideOnRequest;
         file.may_hold_data() && !was_set_aside_on_request && !is_backup
     };
-    member.inventory(&Silent).is_ok_and(|files| !files.iter().any(may_hold_other_data))
+    member
+        .list_extra_files_in_data_dir(&Silent)
+        .is_ok_and(|files| !files.iter().any(may_hold_other_data))
 }
 
 impl Opened {
     /// The backups that the user probably means, because no key was ever written to this member.
-    pub(crate) fn sibling_backups(&self) -> Vec<PathBuf> {
+    pub(crate) fn adjacent_backups_if_store_is_empty(&self) -> Vec<PathBuf> {
         let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
 
         const EMPTY_STORE_REVISION: i64 = 1;
@@ -92,9 +96,12 @@ impl Opened {
 
 impl Input {
     /// Refuses an empty store that has a backup beside it.
-    pub(crate) fn refuse_empty_member_beside_backup(&self) -> Result<(), Error> {
-        let backups: Vec<String> =
-            self.sibling_backups().iter().map(|path| path.display().to_string()).collect();
+    pub(crate) fn refuse_keyless_data_dir_beside_backup(&self) -> Result<(), Error> {
+        let backups: Vec<String> = self
+            .adjacent_backups_if_store_is_empty()
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect();
         if backups.is_empty() {
             return Ok(());
         }

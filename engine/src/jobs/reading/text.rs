@@ -30,7 +30,7 @@ pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<Str
         return Err(invalid_file(format!("longer than 1 MiB: not {}", expected_kind.name())));
     }
 
-    if let Some(valid_unicode_text) = edited::text(&bytes) {
+    if let Some(valid_unicode_text) = edited::decode_utf8_or_utf16(&bytes) {
         return Ok(valid_unicode_text);
     }
     decode_ignoring_invalid_comments(&bytes)

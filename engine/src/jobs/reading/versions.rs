@@ -58,7 +58,7 @@ impl<'a> VersionGapDetector<'a> {
     /// before it.
     pub(crate) fn count_versions_missing_before(&mut self, change: &MergedChange<'_, 'a>) -> u64 {
         let record = &change.record;
-        if !change.took_effect() {
+        if !change.certainly_took_effect() {
             self.replace_last_version(record.kv.key, Some(KeyVersion::UNKNOWN));
             return 0;
         }
@@ -74,7 +74,7 @@ impl<'a> VersionGapDetector<'a> {
             Some(scan_start_revision) => {
                 count_missing_versions(previous, record, scan_start_revision)
             }
-            None => count_versions_missing_from_db(previous, record, self.compact_revision),
+            None => count_missing_versions_in_full_db_scan(previous, record, self.compact_revision),
         }
     }
 
@@ -138,7 +138,7 @@ pub(crate) fn count_missing_versions(
 
 /// Like [`count_missing_versions`], if all records of the db were read. A compaction keeps the last
 /// version of each key that exists.
-pub(crate) fn count_versions_missing_from_db(
+pub(crate) fn count_missing_versions_in_full_db_scan(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
     compact_revision: i64,
@@ -176,7 +176,7 @@ mod tests {
         let recreated_key = put(9, 9, 1);
 
         assert_eq!(
-            count_versions_missing_from_db(
+            count_missing_versions_in_full_db_scan(
                 first_version,
                 &version_at_revision_9(2),
                 NEVER_COMPACTED
@@ -184,7 +184,7 @@ mod tests {
             0
         );
         assert_eq!(
-            count_versions_missing_from_db(
+            count_missing_versions_in_full_db_scan(
                 first_version,
                 &version_at_revision_9(4),
                 NEVER_COMPACTED
@@ -192,14 +192,14 @@ mod tests {
             2
         );
         assert_eq!(
-            count_versions_missing_from_db(first_version, &recreated_key, NEVER_COMPACTED),
+            count_missing_versions_in_full_db_scan(first_version, &recreated_key, NEVER_COMPACTED),
             1
         );
 
         let only_record = version_at_revision_9(3);
         for (compact_revision, expected) in [(NEVER_COMPACTED, 2), (8, 1), (9, 0)] {
             assert_eq!(
-                count_versions_missing_from_db(None, &only_record, compact_revision),
+                count_missing_versions_in_full_db_scan(None, &only_record, compact_revision),
                 expected
             );
         }

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
-    input::member::{self, WalOptionsPriority},
+    input::member::{self, LikelihoodOfHavingWal},
     jobs::Words,
     jobs::require_enough_memory,
 };
@@ -60,7 +60,8 @@ impl Options {
         if self.wal_dirs.is_empty() && paths.iter().any(|path| log_of(path).is_some()) {
             let dirs = paths.iter().filter(|path| {
                 paths.len() == 1
-                    || WalOptionsPriority::of(path, &self.reading) == WalOptionsPriority::Member
+                    || LikelihoodOfHavingWal::of(path, &self.reading)
+                        == LikelihoodOfHavingWal::Member
             });
             let usual = |path: &PathBuf| {
                 path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
@@ -178,7 +179,8 @@ pub(crate) fn readings(
     let Options { reading, wal_dirs, .. } = options;
     // With several inputs, the logs belong to the members.
     let has_log = |path: &PathBuf| {
-        paths.len() == 1 || WalOptionsPriority::of(path, reading) == WalOptionsPriority::Member
+        paths.len() == 1
+            || LikelihoodOfHavingWal::of(path, reading) == LikelihoodOfHavingWal::Member
     };
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {

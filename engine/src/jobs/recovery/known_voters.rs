@@ -10,13 +10,13 @@ use crate::{
         members::{self, Member},
     },
     recovery::diagnose::cluster::{LogFacts, Position},
-    recovery::voters::Stored,
+    recovery::voters::OldMembership,
 };
 
 /// The voters in a db.
 pub(super) fn in_db(store: &Store<'_>) -> Result<Vec<Member>, bolt::Error> {
-    let Stored { mut members, voters, .. } =
-        Stored::of_db(members::members(store)?.records, &MetaRecords::read(store)?.0);
+    let OldMembership { mut members, voters, .. } =
+        OldMembership::of_db(members::members(store)?.records, &MetaRecords::read(store)?.0);
     members.retain(|one| voters.as_ref().map_or(!one.is_learner, |all| all.contains(&one.id.0)));
     Ok(members)
 }

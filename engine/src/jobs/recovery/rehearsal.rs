@@ -68,7 +68,7 @@ impl Rehearsal {
         if reading.unpacking.has_plaintext() && !is_in_memory {
             reading
                 .unpacking
-                .plaintext
+                .temp_file_policy
                 .require_disk()
                 .map_err(archive_error_at(&input.located().path))?;
         }

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
-pub(crate) use self::handover::{ClusterHandover, separate_wal_dir_warning};
+pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
 use self::writer::{DataDirWriter, VerifiedDraft};
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -21,13 +21,13 @@ use crate::{
     base::progress::Progress,
     base::staging::Owner,
     error::Error,
-    input::in_place::{CompressedScanNeeds, IntegrityLevel},
+    input::in_place::{IntegrityLevel, StreamingScanNeeds},
     input::member::{self, Committed, NeededContent},
     input::v2store::Summary,
     jobs::{
         Input, Planned, Removed, StateRead,
         reading::json,
-        recovery::several_inputs::name_newest,
+        recovery::several_inputs::suggest_newest_backup_if_input_is_folder,
         writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
@@ -35,7 +35,7 @@ use crate::{
     keyspace::snapshot::Verification,
     recovery::diagnose::unused_data_warnings,
     recovery::restore::{self, Member, Outcome, Plan},
-    recovery::voters::Stored,
+    recovery::voters::OldMembership,
 };
 
 /// What to restore, and which data dirs to create.
@@ -176,7 +176,7 @@ pub(super) fn restore_with_adjusted_plan(
     let mut plan = restore_plan(&input_paths, &options.plan, progress)?;
     let reading = reading_options_for_plan(&plan, options);
 
-    let result = Input::open_and_run_once(path, &reading, progress, |input| {
+    let result = Input::open_and_run_without_retry(path, &reading, progress, |input| {
         input.require_complete_and_consistent(&options.reading, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
@@ -187,7 +187,9 @@ pub(super) fn restore_with_adjusted_plan(
         add_input_findings(&mut restored, path, input, options, unused_file_warnings);
         Ok(restored)
     });
-    result.map_err(|error| name_newest(error, &options.reading, progress))
+    result.map_err(|error| {
+        suggest_newest_backup_if_input_is_folder(error, &options.reading, progress)
+    })
 }
 
 fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
@@ -196,7 +198,7 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     let filters_keys_or_revisions = plan.filters_keys_or_revisions();
     let can_unpacked_file_become_output_db =
         !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
-    let unpack_dir = match plan.first_db() {
+    let unpack_dir = match plan.output_db_path_of_first_member() {
         Some(output_db_path) if can_unpacked_file_become_output_db => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())
         }
@@ -205,7 +207,7 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
 
     let copies_whole_db = plan.is_copy();
     let needed_content = if copies_whole_db {
-        NeededContent::Pages(unpack_dir)
+        NeededContent::UnpackedDbFile(unpack_dir)
     } else {
         let verify_without_sha256 = IntegrityLevel::PageTree;
         let verify_with_sha256 = IntegrityLevel::TreeAndDigest;
@@ -213,8 +215,8 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
             if options.skip_hash_check { verify_without_sha256 } else { verify_with_sha256 };
         let reads_values = !options.dry_run;
         let scan_without_unpacking =
-            CompressedScanNeeds { reads_values, integrity_level, ..CompressedScanNeeds::default() };
-        NeededContent::CompressedScan(scan_without_unpacking, unpack_dir)
+            StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
+        NeededContent::ScanWithoutUnpacking(scan_without_unpacking, unpack_dir)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();
@@ -262,7 +264,7 @@ pub(crate) struct KnownInputFacts<'k> {
     /// The old members, with the names and URLs that other inputs add.
     pub members: Option<&'k [members::Member]>,
     /// What all inputs say about these members.
-    pub old_membership: Option<&'k Stored>,
+    pub old_membership: Option<&'k OldMembership>,
     pub quota_bytes: Option<u64>,
     /// The highest revision that other inputs may have.
     pub highest_revision: i64,
@@ -277,8 +279,14 @@ pub(crate) fn restore_opened_input(
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
     let new_cluster_options = &options.plan;
-    let startup_advisor =
-        ClusterHandover::new(input, &options.reading, &store, plan, new_cluster_options, known)?;
+    let startup_advisor = ClusterStartupAdvisor::new(
+        input,
+        &options.reading,
+        &store,
+        plan,
+        new_cluster_options,
+        known,
+    )?;
     let input_summary = InputSummary::read(input, options, known);
 
     let writer =
@@ -332,7 +340,7 @@ struct FinishedRestore {
 fn describe_restore(
     finished: FinishedRestore,
     input: InputSummary,
-    startup_advisor: ClusterHandover<'_>,
+    startup_advisor: ClusterStartupAdvisor<'_>,
     plan: &Plan,
     options: &Options,
 ) -> Restored {
@@ -365,7 +373,7 @@ fn describe_restore(
         planned: Planned::new(outcome.files, outcome.space),
         findings: warnings,
         owner: plan.effective_owner(),
-        old_cluster: startup_advisor.old_cluster,
+        old_cluster: startup_advisor.old_initial_cluster,
         db_bytes: outcome.db_bytes,
         is_unraised_kubernetes: is_kubernetes_without_revision_bump,
         state: input.state,

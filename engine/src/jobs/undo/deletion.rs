@@ -7,7 +7,7 @@ use crate::{
     error::Error,
     input::clock::Bounds,
     input::member::{NeededContent, Opened, Options, WalFacts},
-    input::wal_changes::{Effect, Outcome, WalChanges, Write, WriteKind},
+    input::wal_changes::{EffectOnKeys, Outcome, WalChanges, Write, WriteKind},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
 };
@@ -48,7 +48,7 @@ impl DeletionRun {
     fn ending_at(last_index: u64, prefix: &[u8], wal: &WalChanges<'_>) -> Self {
         let is_put = |write: &Write<'_>| {
             write.kind == WriteKind::Put
-                && write.effect != Effect::Unchanged
+                && write.effect != EffectOnKeys::Unchanged
                 && write.key.starts_with(prefix)
         };
         let last_put = wal.requests().rfind(|request| {
@@ -144,7 +144,7 @@ fn wal_may_put(input: &Opened, which: &Which) -> bool {
         Which::Prefix(prefix) => needle.extend(prefix),
     }
 
-    let files = input.with_all_revisions().raft_files();
+    let files = input.as_originally_opened().raft_files();
     let mut segments = files.into_iter().flat_map(|files| files.segments());
     segments.any(|segment| memchr::memmem::find(segment.bytes, &needle).is_some())
 }

@@ -18,7 +18,7 @@ use crate::{
     input::container::{Container, Entry, Facts},
     input::{in_place::IntegrityLevel, member},
     jobs::{Input, reading::input::archive_error_at, writing::scratch_for},
-    keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable_by_clients, sum_live},
+    keyspace::mvcc::{KeySpace, ValueEncoding, abridged, is_readable_by_clients, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot,
 };
@@ -75,9 +75,11 @@ pub(crate) fn describe<'a>(
 
 /// What the index says about a live key, if it lists the key.
 fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
-    let record = match ValueForm::of(db) {
-        ValueForm::Bytes => db.offset_of(record).map(|start| start..start + record.len() as u64),
-        ValueForm::Locator => abridged::byte_range_in_snapshot(record),
+    let record = match ValueEncoding::of(db) {
+        ValueEncoding::Bytes => {
+            db.offset_of(record).map(|start| start..start + record.len() as u64)
+        }
+        ValueEncoding::Locator => abridged::byte_range_in_snapshot(record),
     };
     record.filter(|_| is_readable_by_clients(key)).map(|record| Entry { key, record })
 }
@@ -150,12 +152,12 @@ pub(crate) fn compare(
         ),
         None => (container.has_sums_of(input.bytes()).map_err(archive_error_at(path))?, hashed),
     };
-    let states = container.sha256_checkpoints().map_err(archive_error_at(path))?;
+    let states = container.sha256_intermediate_states().map_err(archive_error_at(path))?;
     unpacked.archive.check().map_err(archive_error_at(path))?;
     let has_index = listed.map_err(archive_error_at(path))? == Some(live);
     let hashed = hashed.cloned().unwrap_or_else(|| {
         let mut hashed = Sha256Hasher::default();
-        hashed.add_using_checkpoints(input.bytes(), &unpacked.sha256_checkpoints);
+        hashed.add_using_checkpoints(input.bytes(), &unpacked.sha256_intermediate_states);
         hashed
     });
     let sha256 = hashed.digest().to_string();

@@ -20,8 +20,8 @@ mod uploading;
 mod while_verifying;
 
 pub use apart::{apart, require_own};
-pub(super) use outlet::Outlet;
 pub(crate) use outlet::SharedWriter;
+pub(super) use outlet::SnapshotDestination;
 pub use output::Output;
 pub(super) use packing::require_plain_name;
 pub use packing::{Packed, Packing};

@@ -22,7 +22,7 @@ use crate::{
 
 /// A checked place for a snapshot.
 #[derive(Debug)]
-pub struct Outlet<'o> {
+pub struct SnapshotDestination<'o> {
     place: Place<'o>,
     /// How answers describe it.
     pub output: Output,
@@ -71,7 +71,7 @@ impl fmt::Debug for dyn SharedWriter + '_ {
     }
 }
 
-impl<'o> Outlet<'o> {
+impl<'o> SnapshotDestination<'o> {
     pub(crate) fn of_writer(writer: &'o dyn SharedWriter, dry_run: bool) -> Self {
         let output = Output { dry_run, path: "-".into(), ..Output::default() };
         Self { place: Place::Writer(writer), output, read_back: ReadBack::Ends }
@@ -79,7 +79,7 @@ impl<'o> Outlet<'o> {
 
     /// Checks `out`, and opens it if it is a stream. Call this before opening the input: the reader of a FIFO then sees the
     /// end of the stream even if the input is refused.
-    pub fn find(
+    pub fn validate_and_prepare(
         sources: &[&Path],
         out: &Path,
         unpacking: &'o Unpacking,
@@ -103,8 +103,8 @@ impl<'o> Outlet<'o> {
         self.output.file.as_deref().map(Filesystem::of)
     }
 
-    /// Describes an output of this many `bytes` on the result of [`Outlet::filesystem`].
-    pub fn planned(&self, on: Option<&Filesystem>, bytes: u64) -> Planned {
+    /// Describes an output of this many `bytes` on the result of [`SnapshotDestination::filesystem`].
+    pub fn space_requirement(&self, on: Option<&Filesystem>, bytes: u64) -> Planned {
         Planned::new(vec![(self.output.path.clone(), bytes)], Space::of(on.map(|on| (on, bytes))))
     }
 

@@ -4,7 +4,7 @@ use std::{io::Write, path::Path, time::SystemTime};
 
 use serde::Serialize;
 
-use super::Outlet;
+use super::SnapshotDestination;
 use crate::{
     base::{progress::Progress, sha256::Sha256Hasher, time::Time},
     error::{Cause, Error},
@@ -54,7 +54,7 @@ pub(in crate::jobs) struct Stored {
 
 impl Packing {
     /// The creation time of a snapshot that is taken now.
-    pub(in crate::jobs) fn time(&self) -> Time {
+    pub(in crate::jobs) fn creation_time_or_now(&self) -> Time {
         self.created.unwrap_or_else(|| SystemTime::now().into())
     }
 
@@ -88,7 +88,7 @@ impl Packing {
         level: i32,
         (input, origin): (&Input, SnapshotProvenance),
         contents: (Contents<'_>, KnownSha256<'_>),
-        outlet: &Outlet<'_>,
+        outlet: &SnapshotDestination<'_>,
         progress: &dyn Progress,
     ) -> Result<Stored, Error> {
         /// Room for the manifest and the header of an encrypted file, however small the snapshot is.

@@ -53,7 +53,7 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 
 /// Asks whether the plain output of an encrypted input may be staged for the object `out`.
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
-    unpacking.plaintext.require_disk().map_err(|_| {
+    unpacking.temp_file_policy.require_disk().map_err(|_| {
         let message = "output for an object store always passes through an unencrypted temporary file. Write the output to a file in a trusted location instead, then upload that file with the convert command";
         Error::new(Cause::Option(message.into())).at(out)
     })

@@ -183,18 +183,18 @@ pub(super) fn add_to(crc: &mut Crc32c, key: &[u8], record: &[u8]) -> Option<()> 
 
 /// What the field `value` holds in the records of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueForm {
+pub(crate) enum ValueEncoding {
     Bytes,
     Locator,
 }
 
-impl ValueForm {
+impl ValueEncoding {
     pub fn of(db: &Db<'_>) -> Self {
         if db.original_bytes().is_some() { Self::Locator } else { Self::Bytes }
     }
 
     #[inline]
-    pub fn value(self, field: &[u8]) -> Value<'_> {
+    pub fn decode(self, field: &[u8]) -> Value<'_> {
         match self {
             Self::Bytes => Value::Bytes(field),
             Self::Locator => ValueLocator::decode(field)
@@ -222,8 +222,8 @@ impl ValueForm {
     }
 
     /// `kv` as it can be compared with a record of any form.
-    pub fn comparable(self, kv: KeyValueRef<'_>) -> (KeyValueRef<'_>, Value<'_>) {
-        (KeyValueRef { value: &[], ..kv }, self.value(kv.value))
+    pub fn decode_for_comparison(self, kv: KeyValueRef<'_>) -> (KeyValueRef<'_>, Value<'_>) {
+        (KeyValueRef { value: &[], ..kv }, self.decode(kv.value))
     }
 
     /// Whether an encoded `record` of this form equals the `other` one.
@@ -234,7 +234,7 @@ impl ValueForm {
         }
         matches!(
             (KeyValueRef::decode(record), KeyValueRef::decode(other)),
-            (Ok(one), Ok(other)) if self.comparable(one) == form.comparable(other)
+            (Ok(one), Ok(other)) if self.decode_for_comparison(one) == form.decode_for_comparison(other)
         )
     }
 }
@@ -261,7 +261,7 @@ impl Value<'_> {
         }
     }
 
-    pub fn is(&self, bytes: &[u8]) -> bool {
+    pub fn matches_bytes(&self, bytes: &[u8]) -> bool {
         match self {
             Self::Bytes(own) => *own == bytes,
             Self::Located(it) => it.len_bytes() == bytes.len() && it.sums == Some(Sums::of(bytes)),
@@ -272,7 +272,7 @@ impl Value<'_> {
 impl PartialEq for Value<'_> {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
-            (any, Self::Bytes(bytes)) | (Self::Bytes(bytes), any) => any.is(bytes),
+            (any, Self::Bytes(bytes)) | (Self::Bytes(bytes), any) => any.matches_bytes(bytes),
             (Self::Located(one), Self::Located(other)) => {
                 one.sums.is_some() && (one.len_bytes(), one.sums) == (other.len_bytes(), other.sums)
             }

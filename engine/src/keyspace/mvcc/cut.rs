@@ -10,11 +10,11 @@ use prost::Message as _;
 use serde::{Serialize, Serializer};
 
 use super::{
-    Error, KeyIndex, KeyName, KeySpace, ObsoleteRecords, Record,
+    Error, KeyIndex, KeyName, KeySpace, NonCurrentRecordSet, Record,
     index::{ConfirmedIndex, RecordRef},
 };
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::progress::Progress,
     formats::{bolt::Item, pb::mvccpb::KeyValue},
     keyspace::schema::{Revision, Store, small},
@@ -108,7 +108,7 @@ pub struct Cut<'a> {
     keys: Prefixes,
     orphans: LeaseOrphans,
     /// The records that are obsolete at `compaction` or at `revision`, if that is needed.
-    obsolete: Option<ObsoleteRecords>,
+    obsolete: Option<NonCurrentRecordSet>,
     /// Whether the cut keeps exactly the records that are not obsolete, and changes none of them.
     drops_only_obsolete: bool,
     /// The positions in `obsolete` belong to one file.
@@ -168,7 +168,7 @@ impl<'a> Cut<'a> {
     /// `obsolete`, counted the `live_keys`, and found all their leases.
     pub(crate) fn from_verification(
         space: &KeySpace<'a>,
-        obsolete: ObsoleteRecords,
+        obsolete: NonCurrentRecordSet,
         live_keys: u64,
     ) -> Option<Self> {
         (!obsolete.has_collision()).then(|| Self {
@@ -262,7 +262,7 @@ impl<'a> Cut<'a> {
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
         let mut kept = vec![false; self.keys.keep.len()];
         // The record that a bump leaves behind has no key.
-        let live = index.readable_keys()?;
+        let live = index.client_visible_key_count()?;
         let (mut summary, mut leases) = (CutSummary::default(), std::mem::take(&mut self.leases));
         let matters = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
         index.for_each(matters, &mut |record| {
@@ -285,7 +285,7 @@ impl<'a> Cut<'a> {
                 None => {}
             }
         })?;
-        summary.orphans.shared_sort();
+        summary.orphans.stable_sort();
         summary.idle_prefixes = self.keys.without_keys(&seen);
         let barren = self.keys.keep.iter().zip(kept).filter(|(_, kept)| !kept);
         summary.barren_prefixes = barren.map(|(prefix, _)| prefix.clone()).collect();

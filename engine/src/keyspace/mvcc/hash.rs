@@ -1,6 +1,6 @@
 //! Computes etcd's HashKV, in parallel.
 
-use super::{Error, KeyIndex, KeySpace, Record, ValueForm, abridged, index::Marked};
+use super::{Error, KeyIndex, KeySpace, Record, ValueEncoding, abridged, index::Marked};
 use crate::{
     base::{crc32c::Crc32c, progress::Progress},
     formats::bolt::{Db, Item},
@@ -63,9 +63,9 @@ impl Selection {
             if !self.counts(Record::key_of(&item)?, live.is_some()) {
                 continue;
             }
-            match ValueForm::of(db) {
-                ValueForm::Bytes => run.add(db.offset_of(item.key), &item),
-                ValueForm::Locator => abridged::add_to(&mut run.crc, item.key, item.value)
+            match ValueEncoding::of(db) {
+                ValueEncoding::Bytes => run.add(db.offset_of(item.key), &item),
+                ValueEncoding::Locator => abridged::add_to(&mut run.crc, item.key, item.value)
                     .ok_or_else(abridged::missing_checksums_error)?,
             }
         }

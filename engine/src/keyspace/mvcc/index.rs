@@ -404,7 +404,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     }
 
     /// Number of the keys that clients can read. The empty record of a bump is none.
-    pub(crate) fn readable_keys(&self) -> Result<u64, Error> {
+    pub(crate) fn client_visible_key_count(&self) -> Result<u64, Error> {
         Ok(self.live - u64::from(self.get(b"")?.is_some()))
     }
 

@@ -23,7 +23,7 @@ pub mod stats;
 mod versions;
 mod view;
 
-pub(crate) use abridged::ValueForm;
+pub(crate) use abridged::ValueEncoding;
 pub use cut::{Cut, CutSummary, Decision, LeaseOrphans, Orphan, Part, Prefixes};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Fate;
@@ -33,7 +33,7 @@ pub use hash::{HashKv, hash_kv};
 pub use index::KeyIndex;
 pub(crate) use index::sum_live;
 pub use key_name::KeyName;
-pub(crate) use obsolete::ObsoleteRecords;
+pub(crate) use obsolete::NonCurrentRecordSet;
 pub use record::Record;
 pub use versions::{Past, Versions};
 pub use view::View;
@@ -106,8 +106,8 @@ impl<'a> KeySpace<'a> {
     }
 
     /// What its records have in their field `value`.
-    pub(crate) fn value_form(&self) -> ValueForm {
-        self.bucket.as_ref().map_or(ValueForm::Bytes, |bucket| ValueForm::of(bucket.db()))
+    pub(crate) fn value_encoding(&self) -> ValueEncoding {
+        self.bucket.as_ref().map_or(ValueEncoding::Bytes, |bucket| ValueEncoding::of(bucket.db()))
     }
 
     /// Bucket `key`, or `None` if the file does not have it.

@@ -12,13 +12,13 @@ const FILE_BYTES_PER_BIT: u64 = 32;
 /// A set of records, which a scan fills on several threads. Its bits are in the order of the file,
 /// so a later pass over the leaves neither decodes a record nor looks up its key.
 #[derive(Debug, Default)]
-pub(crate) struct ObsoleteRecords {
+pub(crate) struct NonCurrentRecordSet {
     words: Vec<AtomicU64>,
     page_size: u64,
     has_collision: AtomicBool,
 }
 
-impl ObsoleteRecords {
+impl NonCurrentRecordSet {
     pub fn new(db: &Db<'_>) -> Self {
         let word_count = db.bytes_in_file().div_ceil(FILE_BYTES_PER_BIT * 64);
         Self {

@@ -7,7 +7,7 @@
 use std::{collections::HashSet, fs::File};
 
 use super::{
-    Error, KeyIndex, KeySpace, ObsoleteRecords, Record, Scan,
+    Error, KeyIndex, KeySpace, NonCurrentRecordSet, Record, Scan,
     index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
     is_readable_by_clients,
     record::place,
@@ -53,7 +53,14 @@ pub fn judge(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Judgement, Error> {
-    judge_with(space, leases, max_findings, scan, ScanStorage { scratch, obsolete: None }, progress)
+    judge_with(
+        space,
+        leases,
+        max_findings,
+        scan,
+        ScanStorage { scratch, records_dropped_by_bump: None },
+        progress,
+    )
 }
 
 /// Where the scan of a verification may store what it learns.
@@ -62,7 +69,7 @@ pub(crate) struct ScanStorage<'s> {
     /// See [`judge`].
     pub scratch: Option<&'s File>,
     /// Receives the records that a revision bump drops, which saves the restore a second scan.
-    pub obsolete: Option<&'s ObsoleteRecords>,
+    pub records_dropped_by_bump: Option<&'s NonCurrentRecordSet>,
 }
 
 pub(crate) fn judge_with(
@@ -73,7 +80,7 @@ pub(crate) fn judge_with(
     storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<Judgement, Error> {
-    let ScanStorage { scratch, obsolete } = storage;
+    let ScanStorage { scratch, records_dropped_by_bump: obsolete } = storage;
     let new = || Rules { obsolete, ..Rules::new(space.compact_revision(), max_findings) };
     let leased = |rules: &mut Rules, record: &Record<'_>| {
         lease_of(record, leases).into_iter().for_each(|finding| rules.report(finding));
@@ -140,7 +147,7 @@ fn lease_of(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
 }
 
 struct Rules<'o> {
-    obsolete: Option<&'o ObsoleteRecords>,
+    obsolete: Option<&'o NonCurrentRecordSet>,
     compact: i64,
     max_findings: usize,
     /// The first record that this instance has seen.

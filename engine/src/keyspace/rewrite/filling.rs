@@ -6,7 +6,7 @@ use std::{fs::File, io, ops::Range, sync::OnceLock};
 
 use super::layout::{Layout, OWN, Slot};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::os::{self, FileExt as _},
     base::source::begin_writeback,
     formats::bolt::write::Reserved,
@@ -33,7 +33,7 @@ impl<'f> LeafPageFiller<'f> {
         let slot = |at: &u32| &layout.slots[*at as usize];
         let count = u32::try_from(layout.slots.len()).ok()?;
         let mut order = Vec::from_iter(0..count);
-        order.shared_sort_by_key(|at| slot(at).from);
+        order.stable_sort_by_key(|at| slot(at).from);
         if !order.is_sorted_by(|one, next| slot(one).end() <= slot(next).from) {
             return None;
         }

@@ -20,7 +20,7 @@ use crate::{
             BucketOptions, BucketWriter, Fill, FreelistKind, Options, PageSize, Reserved, Writer,
         },
     },
-    keyspace::mvcc::{self, ValueForm, abridged},
+    keyspace::mvcc::{self, ValueEncoding, abridged},
     keyspace::schema::{Revision, bucket},
 };
 
@@ -133,7 +133,7 @@ impl Placing<'_> {
         };
         let len = match record.len() == item.value.len() {
             true => (place.end - place.start) as usize,
-            false => ValueForm::Locator.record_bytes(record),
+            false => ValueEncoding::Locator.record_bytes(record),
         };
         self.layout.reserve(new, item.key, place.start - item.key.len() as u64, len)
     }

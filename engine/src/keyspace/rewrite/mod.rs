@@ -35,7 +35,7 @@ use crate::{
             WriteError, Writer,
         },
     },
-    keyspace::mvcc::{self, Cut, Decision, ValueForm},
+    keyspace::mvcc::{self, Cut, Decision, ValueEncoding},
     keyspace::schema::{Store, bucket, meta},
     keyspace::status_hash::{LeafSelection, Sum},
 };
@@ -424,7 +424,7 @@ impl Written {
                     }
                     // Only the length is wanted.
                     (Decision::Keep(record), None) if rewrite.expands() => {
-                        new.put(item.key, &vec![0; ValueForm::Locator.record_bytes(&record)])?
+                        new.put(item.key, &vec![0; ValueEncoding::Locator.record_bytes(&record)])?
                     }
                     (Decision::Keep(Cow::Borrowed(value)), None) if self.summing => {
                         unchanged.select(&item, &mut self.sum);

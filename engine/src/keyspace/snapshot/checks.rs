@@ -107,11 +107,14 @@ impl Verification {
         if sound && has(Severity::Warning) {
             self.set_status(name, CheckStatus::Warning);
         }
-        self.add_findings(findings);
+        self.add_findings_outside_checks(findings);
     }
 
     /// Adds findings that belong to no check.
-    pub(crate) fn add_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
+    pub(crate) fn add_findings_outside_checks(
+        &mut self,
+        findings: impl IntoIterator<Item = Finding>,
+    ) {
         self.findings.extend(findings);
         finding::sort(&mut self.findings);
     }
@@ -138,7 +141,7 @@ impl Verification {
     pub(crate) fn append(&mut self, other: Self) {
         self.checks.extend(other.checks);
         self.statuses.0.extend(other.statuses.0);
-        self.add_findings(other.findings);
+        self.add_findings_outside_checks(other.findings);
     }
 
     /// The findings, grouped by cause.

@@ -5,7 +5,7 @@ use crate::{
     base::{
         limits::Limits,
         raw::Raw,
-        sha256::{Digest, Sha256Checkpoints, Sha256Hasher},
+        sha256::{Digest, Sha256Hasher, Sha256IntermediateStates},
     },
     formats::bolt::{
         self, Db,
@@ -44,7 +44,7 @@ pub struct Image<'a> {
     /// The part of the database that is already hashed.
     pub(super) hashed: Option<&'a Sha256Hasher>,
     /// What a compressed snapshot says about its SHA-256.
-    pub(super) hints: &'a Sha256Checkpoints,
+    pub(super) hints: &'a Sha256IntermediateStates,
     /// Set if the database is abridged.
     pub(super) original: Option<FullSnapshotFacts<'a>>,
 }
@@ -79,7 +79,7 @@ impl<'a> Image<'a> {
             behind: 0,
             digest_part: None,
             hashed: None,
-            hints: Sha256Checkpoints::NONE,
+            hints: Sha256IntermediateStates::NONE,
             original: None,
         }
     }
@@ -99,7 +99,7 @@ impl<'a> Image<'a> {
     }
 
     /// Lets all threads compute the digest.
-    pub(crate) fn with_sha256_checkpoints(self, hints: &'a Sha256Checkpoints) -> Self {
+    pub(crate) fn with_sha256_checkpoints(self, hints: &'a Sha256IntermediateStates) -> Self {
         Self { hints, ..self }
     }
 
@@ -133,7 +133,7 @@ impl<'a> Image<'a> {
             behind: behind.len() as u64,
             digest_part: None,
             hashed: None,
-            hints: Sha256Checkpoints::NONE,
+            hints: Sha256IntermediateStates::NONE,
             original: None,
         })
     }

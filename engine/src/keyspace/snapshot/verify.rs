@@ -58,7 +58,7 @@ pub fn verify_spilling(
         Passes::Several,
         image,
         limits,
-        ScanStorage { scratch, obsolete: None },
+        ScanStorage { scratch, records_dropped_by_bump: None },
         progress,
     )
 }

@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::{Map, Number, Value};
 
 use super::types::Name;
-use crate::base::collections::{CollectTree, SharedSort};
+use crate::base::collections::{CollectTree, StableSort};
 
 /// A value that JSON can represent.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,7 +51,7 @@ impl<'a> Fields<'a> {
 
     pub(super) fn into_node(mut self) -> Node<'a> {
         if self.unknown.is_empty() {
-            self.known.shared_sort_by_key(|(name, _)| name.order);
+            self.known.stable_sort_by_key(|(name, _)| name.order);
             return Node::Struct(self.known);
         }
         let known = self.known.into_iter().map(|(name, value)| (name.text.into(), value));

@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 const TEXT: &str = include_str!("types.txt");
 
@@ -206,7 +206,7 @@ impl Types {
             self.message(older).fields.iter().filter(is_new).map(dropped).collect();
         if let Some(message) = self.messages.get_mut(newer) {
             message.fields.extend(added);
-            message.fields.shared_sort_by_key(|field| field.number);
+            message.fields.stable_sort_by_key(|field| field.number);
         }
     }
 }

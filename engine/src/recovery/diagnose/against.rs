@@ -111,9 +111,9 @@ pub fn against_log(
 
     if let Some(comparison) = &comparison {
         let extent = if comparison.has_compared_all_records() {
-            WalComparison::Whole
+            WalComparison::AllRecords
         } else {
-            WalComparison::Newest
+            WalComparison::RecordsOfRetainedEntries
         };
         opened.wal_comparison.get_or_init(|| extent);
     }
@@ -155,12 +155,13 @@ fn compare_newest_records(
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
     if let Some(forced_start) = force_new_cluster_position(opened, replay) {
-        let last_skipped_index = wal.last_index_overridden_by_force(replay.is_member_only_voter());
+        let last_skipped_index =
+            wal.last_index_discarded_by_force_new_cluster(replay.is_member_only_voter());
         wal.to_mut().entries.drain(..forced_start);
         wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
     }
 
-    let findings = differences::against_rest(
+    let findings = differences::find_wal_writes_missing_from_db(
         &Store::new(db),
         &wal,
         (replay.applied_to(), are_leases_comparable(replay)),
@@ -199,7 +200,10 @@ fn compare_with_complete_wal(
 
 /// The position among the WAL's entries at which a forced start overrode earlier ones.
 pub(super) fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
-    opened.raft_files()?.as_log().position_of_last_forced_override(replay.is_member_only_voter())
+    opened
+        .raft_files()?
+        .as_log()
+        .position_of_last_overwrite_by_force_new_cluster(replay.is_member_only_voter())
 }
 
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
@@ -228,11 +232,11 @@ fn can_entries_reproduce_db(
         entries,
         log: raft_files.as_log(),
         line: replay.etcd_release_line(),
-        with_values: true,
+        keeps_values_in_memory: true,
     };
     let checked_db = CheckedDb {
         store: &Store::new(db),
-        last_revision_in_file: replay.revision_before,
+        last_revision_in_file: replay.revision_before_replay,
         last_index_in_file: replay.consistent_index,
         are_leases_comparable: are_leases_comparable(replay),
     };
@@ -408,7 +412,7 @@ impl DifferenceExplainer<'_> {
         &self,
         first_differing_revision: Option<i64>,
     ) -> Option<Finding> {
-        let ambiguous_txns = &self.rebuild_report.divergent_transactions;
+        let ambiguous_txns = &self.rebuild_report.txns_writing_on_some_members_only;
         let precedes_difference = |txn: &&DivergentTransaction| {
             first_differing_revision.is_none_or(|revision| txn.revision < revision)
         };
@@ -429,7 +433,7 @@ impl DifferenceExplainer<'_> {
         finding: &Finding,
         first_differing_revision: Option<i64>,
     ) -> Option<Finding> {
-        let restart_dependent_entry = self.rebuild_report.first_server_dependent_request?;
+        let restart_dependent_entry = self.rebuild_report.first_request_with_ambiguous_outcome?;
         if first_differing_revision
             .is_some_and(|revision| revision <= restart_dependent_entry.revision)
         {

@@ -4,7 +4,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, KeySpace, Record, ValueForm, View},
+    keyspace::mvcc::{Error, KeySpace, Record, ValueEncoding, View},
     keyspace::schema::Revision,
 };
 
@@ -116,13 +116,13 @@ fn is_same_record(
 ) -> bool {
     left_item.key == right_item.key
         && left
-            .value_form()
-            .are_records_equal(left_item.value, (right.value_form(), right_item.value))
+            .value_encoding()
+            .are_records_equal(left_item.value, (right.value_encoding(), right_item.value))
 }
 
 struct DifferingKeys {
-    left_value_encoding: ValueForm,
-    right_value_encoding: ValueForm,
+    left_value_encoding: ValueEncoding,
+    right_value_encoding: ValueEncoding,
     first_keys: Vec<Vec<u8>>,
     count: u64,
     differ_in_metadata_or_existence: bool,
@@ -131,8 +131,8 @@ struct DifferingKeys {
 impl DifferingKeys {
     fn new(left: &KeySpace<'_>, right: &KeySpace<'_>) -> Self {
         Self {
-            left_value_encoding: left.value_form(),
-            right_value_encoding: right.value_form(),
+            left_value_encoding: left.value_encoding(),
+            right_value_encoding: right.value_encoding(),
             first_keys: Vec::new(),
             count: 0,
             differ_in_metadata_or_existence: false,
@@ -145,8 +145,10 @@ impl DifferingKeys {
         left: Option<Record<'_>>,
         right: Option<Record<'_>>,
     ) {
-        let left_content = left.map(|record| self.left_value_encoding.comparable(record.kv));
-        let right_content = right.map(|record| self.right_value_encoding.comparable(record.kv));
+        let left_content =
+            left.map(|record| self.left_value_encoding.decode_for_comparison(record.kv));
+        let right_content =
+            right.map(|record| self.right_value_encoding.decode_for_comparison(record.kv));
         if left_content == right_content {
             return;
         }

@@ -35,13 +35,13 @@ pub(super) fn find_records_differing_from_wal_prefix(
 
     let changed = compare_common_records(opened, &rebuilt);
     rebuilt.check_files_unchanged()?;
-    opened.wal_comparison.get_or_init(|| WalComparison::Oldest);
+    opened.wal_comparison.get_or_init(|| WalComparison::RecordsBeforeWalDamage);
     Ok(changed?)
 }
 
 pub(super) fn is_replay_deterministic(replay: &Report) -> bool {
-    let has_member_dependent_txn = !replay.divergent_transactions.is_empty();
-    let has_restart_dependent_entry = replay.first_server_dependent_request.is_some();
+    let has_member_dependent_txn = !replay.txns_writing_on_some_members_only.is_empty();
+    let has_restart_dependent_entry = replay.first_request_with_ambiguous_outcome.is_some();
     !has_member_dependent_txn && !has_restart_dependent_entry
 }
 
@@ -77,8 +77,8 @@ fn compare_common_records(
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
 
         let mut is_same_write = db_keys
-            .value_form()
-            .are_records_equal(from_db.value, (wal_keys.value_form(), from_wal.value));
+            .value_encoding()
+            .are_records_equal(from_db.value, (wal_keys.value_encoding(), from_wal.value));
         if !is_same_write {
             let Record { key: revision_key, kv } = Record::decode(&from_wal)?;
             is_same_write = Record::decode(&from_db)

@@ -58,7 +58,7 @@ pub(crate) fn check_files(
         if unopenable_db_beside_wal(opened).is_some() {
             db_wal_mismatches.iter_mut().for_each(mark_as_consequence_of_unusable_db);
         }
-        checks.add_findings(std::mem::take(&mut db_wal_mismatches));
+        checks.add_findings_outside_checks(std::mem::take(&mut db_wal_mismatches));
     }
 
     // Damaged records cannot be compared.
@@ -84,7 +84,7 @@ fn add_wal_check(
     if wal_looks_intact && is_db_ahead {
         checks.add("wal", detail + ", but the db shows that there were more entries", Vec::new());
         checks.set_status("wal", CheckStatus::Warning);
-        checks.add_findings(wal_findings);
+        checks.add_findings_outside_checks(wal_findings);
     } else {
         checks.add("wal", detail, wal_findings);
     }
@@ -124,10 +124,10 @@ fn check_db_file(
 ) -> Result<Verification, AgainstError> {
     let file = match opened.db_on_disk() {
         DbOnDisk::Unchanged => return Ok(checks),
-        DbOnDisk::Replaced(unused_db_bytes) => {
+        DbOnDisk::BypassedByRebuildOrSalvage(unused_db_bytes) => {
             return check_replaced_db(opened, unused_db_bytes, checks, progress);
         }
-        DbOnDisk::Continued(file_before_replay) => file_before_replay,
+        DbOnDisk::BaseOfReplay(file_before_replay) => file_before_replay,
     };
 
     if let Some(checksum) = file.sha256 {
@@ -183,7 +183,7 @@ fn check_replaced_db(
     if uses_db_from_leader(opened) {
         checks.add("received-db", "the db received from the leader".to_owned(), new_findings);
     } else if is_replacement_intact {
-        checks.add_findings(new_findings);
+        checks.add_findings_outside_checks(new_findings);
     } else {
         checks.add("rebuilt-db", "the db rebuilt from the WAL".to_owned(), new_findings);
     }
@@ -208,7 +208,7 @@ fn verify_unused_db(
                 mark_as_consequence_of_unusable_db(finding);
             }
         }
-        checks.add_findings([summary]);
+        checks.add_findings_outside_checks([summary]);
     }
     Ok(checks)
 }
@@ -355,7 +355,7 @@ fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut
     let is_data_dir = opened.located().member.is_some();
     let files = match opened.raft_files() {
         Some(raft_files) if is_data_dir => raft_files.snapfiles(),
-        _ => return checks.add_findings(findings),
+        _ => return checks.add_findings_outside_checks(findings),
     };
     let damaged_count = files.iter().filter(|file| file.content.is_err()).count();
     let is_release_known = opened.newer_release().is_none();

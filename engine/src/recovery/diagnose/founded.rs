@@ -64,7 +64,7 @@ fn unexpected_kubernetes_bootstrap_warning(
     if !opened.wal().is_some_and(WalFacts::is_complete) {
         return Ok(None);
     }
-    let Some(bootstrap_time) = clock.first_object() else { return Ok(None) };
+    let Some(bootstrap_time) = clock.first_kubernetes_timestamp() else { return Ok(None) };
     let Some(raft_files) = opened.raft_files() else { return Ok(None) };
 
     let key_space = KeySpace::open(&Store::new(opened.database()?))?;

@@ -7,7 +7,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::progress::{Interrupted, Progress},
     base::source::Access,
-    input::datadir::foreign_lock,
+    input::datadir::non_etcd_process_locking_db,
     input::inventory::{Entry, EntryKind},
     input::member::{self, Opened, ReceivedDb, Stray, StrayKind},
     input::replay::Base,
@@ -22,7 +22,7 @@ pub(super) fn check_locks_and_extra_files(
     }
 
     let Some(files) = evidence.opened.member_files() else { return };
-    if let Some(process) = foreign_lock(files) {
+    if let Some(process) = non_etcd_process_locking_db(files) {
         let message = format!(
             "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and \
              does not answer requests until the lock is released"
@@ -142,7 +142,7 @@ pub(super) fn describe_unused_files(
         .extend(examined_files.iter().filter(|file| file.is_needed).map(|file| &file.path));
 
     let mut findings = Vec::new();
-    for entry in opened.inventory(progress)? {
+    for entry in opened.list_extra_files_in_data_dir(progress)? {
         if !paths_with_own_finding.contains(&&entry.path) {
             findings.extend(unused_file_finding(opened, &entry));
         }
@@ -159,7 +159,7 @@ fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
         return Some(Finding::warning(Code::StrayData, Place::File, message));
     }
 
-    let advice = if matches!(entry.kind, EntryKind::SetAside) {
+    let advice = if matches!(entry.kind, EntryKind::DirSetAsideOnRequest) {
         ". etcdsnap moved this data here at a user's request. To use it, specify its path"
     } else if entry.may_hold_data() {
         ". It may contain data, so keep it"

@@ -26,7 +26,7 @@ use crate::{
 /// # Errors
 /// If a page of a db that the verification found sound is damaged.
 pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
-    let mut diagnosis = diagnose_without_unused_files(evidence)?;
+    let mut diagnosis = diagnose_without_listing_leftover_files(evidence)?;
 
     // Nothing interrupts silent work.
     let unused_file_findings =
@@ -39,7 +39,7 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
 }
 
 /// Like [`diagnose`], for a caller that leaves the unused files to the ledger.
-pub(super) fn diagnose_without_unused_files(
+pub(super) fn diagnose_without_listing_leftover_files(
     evidence: &Evidence<'_>,
 ) -> Result<Diagnosis, bolt::Error> {
     if has_never_stored_data(evidence) {
@@ -70,8 +70,10 @@ pub(super) fn diagnose_without_unused_files(
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
-        DbOnDisk::Replaced(_unused_db) => findings.extend(unusable_db_finding(opened)),
-        DbOnDisk::Unchanged | DbOnDisk::Continued(_) => {
+        DbOnDisk::BypassedByRebuildOrSalvage(_unused_db) => {
+            findings.extend(unusable_db_finding(opened))
+        }
+        DbOnDisk::Unchanged | DbOnDisk::BaseOfReplay(_) => {
             findings.extend_from_slice(opened.file_findings());
         }
     }

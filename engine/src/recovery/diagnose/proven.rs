@@ -60,7 +60,9 @@ fn override_values_from_damaged_wal(
     for changed in damaged_log::find_records_differing_from_wal_prefix(opened, options, progress)? {
         let Some(with_repaired_value) = changed.with_repaired_value else { continue };
         repairs.push(repair_finding(&changed.key, changed.revision_key, wal_part));
-        options.replaced_values.push((changed.revision_key.encode().to_vec(), with_repaired_value));
+        options
+            .record_corrections_from_wal
+            .push((changed.revision_key.encode().to_vec(), with_repaired_value));
     }
     Ok(repairs)
 }
@@ -80,7 +82,9 @@ fn override_values_from_partial_wal(
         let revision_key = correction.at;
         let wal_part = format!("entry {}", correction.entry);
         repairs.push(repair_finding(&correction.key, revision_key, &wal_part));
-        options.replaced_values.push((revision_key.encode().to_vec(), correction.record));
+        options
+            .record_corrections_from_wal
+            .push((revision_key.encode().to_vec(), correction.record));
     }
     Ok(repairs)
 }

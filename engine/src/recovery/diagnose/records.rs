@@ -186,7 +186,7 @@ fn sum_of_live_key_hashes(
     let sum = index.sum(|_, record| {
         let kv = record.kv;
         let metadata = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
-        let value = key_space.value_form().value(kv.value);
+        let value = key_space.value_encoding().decode(kv.value);
         let checksum = value.crc32c().ok_or_else(mvcc::abridged::missing_checksums_error)?;
 
         let mut hasher = StableHasher::default();

@@ -14,7 +14,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket},
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
-    input::replay::{Error, InMemoryReplay, ServerDependentRequest, State, kv::Interval},
+    input::replay::{Error, InMemoryReplay, RequestWithAmbiguousOutcome, State, kv::Interval},
     keyspace::mvcc::{
         self, KeyIndex, KeySpace, Record, is_readable_by_clients as is_visible_to_clients,
     },
@@ -54,9 +54,9 @@ pub(super) struct ReplayMismatch {
     first_wrong_revision: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be
     /// the damaged one.
-    pub has_record_missing_from_base: bool,
+    pub may_be_due_to_record_lost_in_older_db: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
-    pub may_lack_stale_record_of_base: bool,
+    pub may_be_due_to_stale_page_in_older_db: bool,
     /// The first entry on which servers disagree, if the db does not show that it was accepted.
     pub first_ambiguous_index: Option<u64>,
 }
@@ -70,10 +70,10 @@ impl ReplayMismatch {
     ) -> Result<Option<Self>, Error> {
         let result = Self::replay_with_varied_guesses(replay, checked_db, progress);
 
-        let may_need_omitted_values = !replay.with_values
+        let may_need_omitted_values = !replay.keeps_values_in_memory
             && matches!(result, Err(Error::KeySpace(mvcc::Error::Value { .. })));
         if may_need_omitted_values {
-            let replay_with_values = InMemoryReplay { with_values: true, ..replay };
+            let replay_with_values = InMemoryReplay { keeps_values_in_memory: true, ..replay };
             return Self::replay_with_varied_guesses(replay_with_values, checked_db, progress);
         }
         result
@@ -164,8 +164,8 @@ impl ReplayMismatch {
 
             for difference in differences {
                 self.leases_users_and_roles.push(format!("{noun} {}", difference.printable_key));
-                self.has_record_missing_from_base |= difference.is_only_in_checked_db;
-                self.may_lack_stale_record_of_base = true;
+                self.may_be_due_to_record_lost_in_older_db |= difference.is_only_in_checked_db;
+                self.may_be_due_to_stale_page_in_older_db = true;
             }
         }
         Ok(())
@@ -201,8 +201,8 @@ impl ReplayMismatch {
 
             let differs = match (expected, stored) {
                 (Some(expected), Some(stored)) => {
-                    let is_value_replayed =
-                        replay.with_values && revision.main > base_keys.current_revision();
+                    let is_value_replayed = replay.keeps_values_in_memory
+                        && revision.main > base_keys.current_revision();
                     without_value(expected) != without_value(stored)
                         || (is_value_replayed
                             && !stored_value_equals(&db_keys, stored.value, expected.value))
@@ -215,7 +215,7 @@ impl ReplayMismatch {
             };
             if differs {
                 self.keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
-                self.may_lack_stale_record_of_base |= is_compacted_in_base;
+                self.may_be_due_to_stale_page_in_older_db |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
                 }
@@ -251,7 +251,8 @@ impl ReplayMismatch {
         let db_index = KeyIndex::build(db_keys.bucket(), no_revision_limit, progress)?;
         let has_db_all_replayed_keys = self.keys.is_empty();
         let are_extra_keys_ruled_out = has_db_all_replayed_keys
-            && db_index.readable_keys()? == replayed.keys().readable_keys()?;
+            && db_index.client_visible_key_count()?
+                == replayed.keys().client_visible_key_count()?;
         if are_extra_keys_ruled_out {
             return Ok(());
         }
@@ -271,7 +272,7 @@ impl ReplayMismatch {
         for Record { key, kv } in differing {
             self.keys.insert(kv.key.to_vec());
             let predates_replay = kv.mod_revision <= base_keys.current_revision();
-            self.has_record_missing_from_base |=
+            self.may_be_due_to_record_lost_in_older_db |=
                 predates_replay && find_record(&base_keys, key)?.is_none();
         }
         Ok(())
@@ -336,7 +337,7 @@ impl<'d, 'a> AppliedOrRefusedGuesser<'d, 'a> {
         }
     }
 
-    fn guess_whether_etcd_applied(&mut self, entry: &ServerDependentRequest<'_>) -> bool {
+    fn guess_whether_etcd_applied(&mut self, entry: &RequestWithAmbiguousOutcome<'_>) -> bool {
         let record_match = match_with_next_db_record(self.db_keys, entry);
         if record_match != RecordMatch::Matches {
             self.first_index_without_db_record.get_or_insert(entry.index);
@@ -349,17 +350,19 @@ impl<'d, 'a> AppliedOrRefusedGuesser<'d, 'a> {
         let signs = if is_applied_as_after_crash {
             SignsOfBeingApplied {
                 matches_db_record: false,
-                is_likely_applied: entry.is_accepted_after_crash,
+                is_likely_applied: entry.succeeds_when_reapplied_after_crash,
             }
         } else {
             SignsOfBeingApplied {
                 matches_db_record: record_match == RecordMatch::Matches,
-                is_likely_applied: entry.is_accepted_while_running,
+                is_likely_applied: entry.succeeds_when_first_applied,
             }
         };
 
-        self.guessed_entries
-            .push(GuessedEntry { index: entry.index, revision_before: entry.revision });
+        self.guessed_entries.push(GuessedEntry {
+            index: entry.index,
+            revision_before: entry.revision_before_request,
+        });
         self.guesses.assumes_etcd_applied(entry.index, signs)
     }
 }
@@ -374,13 +377,13 @@ enum RecordMatch {
 
 fn match_with_next_db_record(
     db_keys: &KeySpace<'_>,
-    entry: &ServerDependentRequest<'_>,
+    entry: &RequestWithAmbiguousOutcome<'_>,
 ) -> RecordMatch {
     if entry.request.writes().next().is_none() {
         return RecordMatch::Unknown;
     }
 
-    let revision_before_entry = entry.revision;
+    let revision_before_entry = entry.revision_before_request;
     let revision = Revision { main: revision_before_entry.saturating_add(1), sub: 0 };
     let next_record = [false, true]
         .into_iter()
@@ -428,8 +431,8 @@ pub(super) fn none_if_wal_unusable<T>(result: Result<T, Error>) -> Result<Option
 }
 
 fn stored_value_equals(key_space: &KeySpace<'_>, stored: &[u8], expected: &[u8]) -> bool {
-    let value_encoding = key_space.value_form();
-    value_encoding.value(stored).is(expected)
+    let value_encoding = key_space.value_encoding();
+    value_encoding.decode(stored).matches_bytes(expected)
 }
 
 fn without_value(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {

@@ -92,7 +92,7 @@ fn check_for_truncation_after_last_record(
 }
 
 fn report_torn_write(opened: &Opened, position: &WalPosition, diagnosis: &mut DiagnosisBuilder) {
-    if let Some(commit_index) = opened.committed_index_after_wal() {
+    if let Some(commit_index) = opened.committed_index_beyond_end_of_wal() {
         let message = format!(
             "the WAL ends with an incomplete record at {position}, although the files show that \
              the entries up to {commit_index} were committed"

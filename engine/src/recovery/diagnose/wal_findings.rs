@@ -3,7 +3,7 @@
 use std::{error::Error as _, path::PathBuf};
 
 use super::{
-    Verdict, Way, builder::DiagnosisBuilder, in_the_way::files_blocking_start,
+    Verdict, Way, builder::DiagnosisBuilder, in_the_way::files_to_move_if_start_is_possible,
     unusable_db::has_intact_db, wal_end::check_end_of_wal,
 };
 use crate::{
@@ -74,7 +74,7 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
     if !applies_refused_txns_at_startup {
         return;
     }
-    let refused_txns = &replay.divergent_transactions;
+    let refused_txns = &replay.txns_writing_on_some_members_only;
     let Some(first) = refused_txns.first() else { return };
 
     let count = refused_txns.len();
@@ -308,7 +308,8 @@ fn check_raft_snapshot_ahead_of_db(
     };
 
     let should_etcd_rebuild_db = false;
-    let blocking_files = files_blocking_start(opened, should_etcd_rebuild_db).unwrap_or_default();
+    let blocking_files =
+        files_to_move_if_start_is_possible(opened, should_etcd_rebuild_db).unwrap_or_default();
     let remedy = if blocking_files.is_empty() {
         "you can recover a new cluster from the WAL".to_owned()
     } else {

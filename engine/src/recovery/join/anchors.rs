@@ -15,7 +15,7 @@ use super::{
     slot::{FIRST_WRITE_REVISION, RecordOrMarker, history_of_txn},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     formats::pb::{
         requestpb::{InternalRaftRequest, KeyWrite},
         wire::{EntryRef, KeyValueRef},
@@ -114,7 +114,7 @@ pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
 
     let mut accepted_positions = db_commit_positions.to_vec();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.shared_sort_by_key(|part| Reverse(part.located_revisions.len()));
+    most_matches_first.stable_sort_by_key(|part| Reverse(part.located_revisions.len()));
     for part in most_matches_first {
         part.keep_revisions_consistent_with(db_commit_positions, &accepted_positions);
         let first_and_last =
@@ -318,7 +318,7 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
                 None => sequences.insert(0, vec![after_put]),
             }
 
-            sequences.shared_sort_by_key(|sequence| Reverse(sequence.len()));
+            sequences.stable_sort_by_key(|sequence| Reverse(sequence.len()));
             sequences.truncate(MAX_COMPETING_SEQUENCES);
         }
 

@@ -65,7 +65,7 @@ impl<'a> ReadableCopy<'a> {
     /// Returns `None` for a big-endian db, or if the work was interrupted.
     pub fn read(files: &'a InputFiles<'a>, progress: &dyn Progress) -> Option<Self> {
         let db = SalvagedContents::of(files.db.bytes(), progress).ok()?;
-        let meta_records = meta_for_release_detection(&db.commits);
+        let meta_records = meta_for_release_detection(&db.bolt_commits);
         let cluster_release = meta_records.cluster_version.as_deref().and_then(Line::of);
         let mut copy = Self {
             files,
@@ -109,7 +109,7 @@ impl<'a> ReadableCopy<'a> {
             let owner = MemberId(owner.node_id());
             let db_knows_owner = self
                 .db
-                .commits
+                .bolt_commits
                 .iter()
                 .find_map(|commit| is_or_was_member_if_readable(commit, owner));
             if db_knows_owner == Some(false) {
@@ -179,7 +179,7 @@ impl<'a> ReadableCopy<'a> {
 
     /// Omits the commits on free pages, which may belong to another history.
     pub(super) fn live_bbolt_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
-        self.db.commits.iter().filter(|commit| !commit.has_freed_root)
+        self.db.bolt_commits.iter().filter(|commit| !commit.has_freed_root)
     }
 
     pub(super) fn entries_up_to(&self, index: u64) -> &[WalEntry<'a>] {
@@ -214,7 +214,7 @@ impl<'a> ReadableCopy<'a> {
 }
 
 pub(super) fn intact_bucket<'c>(commit: &'c SalvagedCommit, name: &str) -> Option<&'c Records> {
-    let table = commit.small_bucket(name)?;
+    let table = commit.non_key_bucket(name)?;
     table.lost_key_ranges.is_empty().then_some(&table.records)
 }
 
@@ -259,7 +259,7 @@ fn began_with_empty_store(wal: &Log<'_>) -> bool {
 fn meta_for_release_detection(commits: &[SalvagedCommit]) -> MetaRecords {
     let newest_commit = commits.first();
     let version = commits.iter().find_map(|commit| {
-        commit.small_bucket(bucket::CLUSTER)?.records.get(meta::CLUSTER_VERSION.as_bytes())
+        commit.non_key_bucket(bucket::CLUSTER)?.records.get(meta::CLUSTER_VERSION.as_bytes())
     });
 
     MetaRecords {

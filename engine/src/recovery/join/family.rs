@@ -10,7 +10,7 @@ use super::{
     copy::{FileChecksum, ReadableCopy},
     relation::{ComparableCopy, CopyRelation},
 };
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// Some copies of a family, by their positions in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl<'a> SameHistoryCopies<'a> {
         for (position, copy) in copies.iter().enumerate() {
             newest_first.push(ComparableCopy::new(position, copy));
         }
-        newest_first.shared_sort_by_key(|input| {
+        newest_first.stable_sort_by_key(|input| {
             (Reverse(input.copy.last_raft_index()), input.copy.files.path)
         });
 
@@ -207,7 +207,7 @@ impl<'a> SameHistoryCopies<'a> {
 
 /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
 fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
-    copies.shared_sort_by_key(|related| {
+    copies.stable_sort_by_key(|related| {
         let compact_revision = related
             .copy
             .live_bbolt_commits()

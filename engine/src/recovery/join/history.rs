@@ -184,7 +184,7 @@ impl<'a> RecordMerger<'a> {
         range: &GaplessRange,
         source: &RelatedCopy<'_>,
     ) -> Option<i64> {
-        let compact_revision = match range.compaction.max_scheduled_revision {
+        let compact_revision = match range.compaction.scheduled_revision_upper_bound {
             Some(scheduled) => scheduled,
             None if source.shares_raft_log() => self.max_compact_revision,
             None => return None,
@@ -326,7 +326,7 @@ pub(super) fn guess_lost_records_from_untrusted_sources<'a>(
             guess_content_if_damaged(history, record);
         }
 
-        for record in possibly_of_other_history.chain(&db.fragments) {
+        for record in possibly_of_other_history.chain(&db.puts_carved_from_broken_pages) {
             let revision = record.revision();
             let fills_gap = revision.main >= FIRST_WRITE_REVISION
                 && records_missing_after(history, revision) == MissingRecords::POSSIBLY_LOST;

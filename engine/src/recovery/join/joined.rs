@@ -9,7 +9,7 @@ use super::{
     report::JoinReport,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::Purpose,
     base::{limits::Limits, progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
@@ -48,7 +48,7 @@ impl<'a> SameHistoryCopies<'a> {
 
         // An earlier start can avoid unverified records, because the replay creates them anew.
         let mut plans = merged.plans_with_all_current_data();
-        plans.shared_sort_by_key(|plan| {
+        plans.stable_sort_by_key(|plan| {
             Reverse((
                 plan.last_index,
                 plan.is_current_data_verified(),

@@ -15,7 +15,7 @@ use super::{
     tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::progress::{Interrupted, Progress},
     forensics::salvage::SalvagedCommit,
     formats::pb::{requestpb::AlarmAction, wire::EntryRef},
@@ -230,7 +230,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
                 ranges.push(ReplayRange { last_index, start });
             }
         }
-        ranges.shared_sort_by_key(|range| Reverse((range.last_index, range.start)));
+        ranges.stable_sort_by_key(|range| Reverse((range.last_index, range.start)));
 
         let mut plans = Vec::new();
         for (rank, range) in ranges.into_iter().enumerate() {

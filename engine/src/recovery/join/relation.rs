@@ -5,7 +5,7 @@ use super::{
     requests::{always_creates_revision, can_have_written, decode_entry, decode_request},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::MemberId,
     forensics::salvage::{SalvagedCommit, SalvagedRecord, SectorDamageSign},
     formats::pb::{
@@ -33,7 +33,7 @@ impl<'a> ComparableCopy<'a> {
         let mut intact_records = Vec::from_iter(
             copy.db.records.iter().filter(|record| record.damage_sign == SectorDamageSign::None),
         );
-        intact_records.shared_sort_by_key(|record| record.revision());
+        intact_records.stable_sort_by_key(|record| record.revision());
         intact_records.dedup_by_key(|record| record.revision());
         Self { position, copy, intact_records }
     }
@@ -215,7 +215,7 @@ fn cluster_ids_differ(left: &ReadableCopy<'_>, right: &ReadableCopy<'_>) -> bool
 }
 
 fn have_same_member_ids(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
-    match (left.small_bucket(bucket::MEMBERS), right.small_bucket(bucket::MEMBERS)) {
+    match (left.non_key_bucket(bucket::MEMBERS), right.non_key_bucket(bucket::MEMBERS)) {
         (Some(left), Some(right)) => left.records.keys().eq(right.records.keys()),
         _ => false,
     }
@@ -234,7 +234,7 @@ fn has_removed_wal_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -
 
     let is_removed_in_db = copy
         .live_bbolt_commits()
-        .filter_map(|commit| commit.small_bucket(bucket::MEMBERS_REMOVED))
+        .filter_map(|commit| commit.non_key_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db
         || copy.wal_entries.iter().any(|wal_entry| is_forced_removal(&wal_entry.entry, member))

@@ -48,7 +48,7 @@ pub(crate) struct JoinReport {
     /// The keys that any of the findings name, in order.
     pub unverified_keys: Vec<KeyName>,
     /// The records from the WALs whose version is not proven.
-    pub guessed_records: BTreeSet<Revision>,
+    pub unverified_wal_records: BTreeSet<Revision>,
 }
 
 impl JoinReport {
@@ -99,7 +99,7 @@ impl JoinReport {
             }
             self.records_only_in_wal += 1;
             if item.unverified_reason.is_some() {
-                self.guessed_records.insert(item.revision);
+                self.unverified_wal_records.insert(item.revision);
             }
         }
 

@@ -11,7 +11,7 @@ use super::{
     relation::count_differing_bytes,
 };
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     forensics::salvage::{SalvagedBucket, SalvagedCommit},
     formats::pb::{authpb::User, entry::Decoded, leasepb::Lease},
     keyspace::rewrite::Records,
@@ -96,7 +96,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
 
         let mut commits = Vec::new();
         for (source_copy, copy) in inputs.copies_sharing_raft_log().enumerate() {
-            for commit in &copy.db.commits {
+            for commit in &copy.db.bolt_commits {
                 let is_on_free_pages = commit.has_freed_root;
                 let may_predate_restore = is_on_free_pages && !cluster_began_empty;
                 if !may_predate_restore || has_matching_wal_entry(commit, wal) {
@@ -156,7 +156,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             let copies = Vec::from_iter(commits.iter().filter_map(|sourced| {
                 Some(BucketCopy {
                     source_copy: sourced.source_copy,
-                    table: sourced.commit.small_bucket(name)?,
+                    table: sourced.commit.non_key_bucket(name)?,
                 })
             }));
             let versions =
@@ -218,7 +218,7 @@ impl MergedBucketCopies {
         let votes = |version: &BucketVersion<'_>| inputs.count_distinct_members(version.found_in);
         versions
             .retain(|version| !inputs.is_only_source_a_file_with_bad_checksum(version.found_in));
-        versions.shared_sort_by_key(|version| Reverse(votes(version)));
+        versions.stable_sort_by_key(|version| Reverse(votes(version)));
         let (winner, losers) = versions.split_first()?;
 
         // Releases store members differently, and a new cluster gets its own.
@@ -263,7 +263,7 @@ impl MergedBucketCopies {
 
     /// They come from a later release or another program.
     fn add_unknown_buckets(&mut self, commit: &SalvagedCommit) {
-        for (name, table) in &commit.small_buckets {
+        for (name, table) in &commit.non_key_buckets {
             let is_known = bucket::ALL.iter().any(|known| known.as_bytes() == name);
             if !is_known {
                 self.is_complete &= table.lost_key_ranges.is_empty();

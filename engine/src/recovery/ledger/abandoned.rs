@@ -7,13 +7,13 @@
 use std::{fs::Metadata, path::Path};
 
 use super::{
-    account::Ledger,
+    account::DataLossLedger,
     folder::RevisionDropCause,
     intact_db::IntactDb,
-    line::{LedgerLine, PartKind},
+    line::{LedgerLine, ReportedFileKind},
     nearby_files::UnusedFileChecker,
-    parts::{DbAndWal, LedgerError, LedgerInput},
-    reason::LedgerReason,
+    parts::{DbAndWal, LedgerError, RecoveryInput},
+    reason::LossCheckOutcome,
     requests::highest_revision_seen_by_clients,
     wal_match::WalMatch,
 };
@@ -23,7 +23,7 @@ use crate::{
     recovery::input_index::PerInput,
 };
 
-impl Ledger {
+impl DataLossLedger {
     /// The reports from `first_report_index` on are the results for one backup or one copy of a
     /// member. Returns whether a restore could explain them: they report writes that the recovered
     /// data may lack, and none of them rules a restore out. A report does that if it shows entries
@@ -31,7 +31,8 @@ impl Ledger {
     /// lost writes.
     pub(super) fn may_restore_explain_losses_from(&self, first_report_index: usize) -> bool {
         let allows_restore = |report: &LedgerLine| {
-            !report.cause.wal_replay_contradicts_recovered_data() && !report.shares_log_entries()
+            !report.cause.wal_replay_contradicts_recovered_data()
+                && !report.shares_raft_log_with_recovered_data()
         };
         self.has_possible_loss_from(first_report_index)
             && self.possible_losses_from(first_report_index).all(allows_restore)
@@ -45,7 +46,7 @@ impl Ledger {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if report.has_diverged() {
-                let may_differ_only_by_restarted_raft_log = report.kind == PartKind::Wal;
+                let may_differ_only_by_restarted_raft_log = report.kind == ReportedFileKind::Wal;
                 !may_differ_only_by_restarted_raft_log
             } else {
                 report.contradicts_recovered_data()
@@ -76,8 +77,8 @@ impl UnusedFileChecker<'_> {
     /// data lacks, they stay, because a user who names this dir may want those writes back.
     pub fn dismiss_given_dir_if_superseded_by_restore(
         &self,
-        ledger: &mut Ledger,
-        input: &LedgerInput<'_>,
+        ledger: &mut DataLossLedger,
+        input: &RecoveryInput<'_>,
         first_report_index: usize,
     ) -> Result<(), LedgerError> {
         let is_inside_other_input =
@@ -96,8 +97,8 @@ impl UnusedFileChecker<'_> {
             ledger.replace_reports_from(
                 first_report_index,
                 input.path,
-                PartKind::File,
-                LedgerReason::SupersededByDeliberateRestore,
+                ReportedFileKind::File,
+                LossCheckOutcome::SupersededByDeliberateRestore,
             );
         }
         Ok(())
@@ -109,7 +110,7 @@ impl UnusedFileChecker<'_> {
     /// data lacks.
     pub fn is_superseded_by_deliberate_restore(
         &self,
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         has_unrecovered_writes: bool,
     ) -> Result<bool, LedgerError> {
         let archived_wal = None;
@@ -143,7 +144,7 @@ impl UnusedFileChecker<'_> {
     /// need not report the writes that it discarded as lost.
     fn has_backup_after_restore(
         &self,
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
     ) -> Result<bool, LedgerError> {
@@ -199,7 +200,7 @@ impl UnusedFileChecker<'_> {
     /// data lacks. Returns `None` if it has neither an intact db nor a WAL.
     fn describe_old_copy(
         &self,
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
     ) -> Option<OldCopy> {
@@ -264,15 +265,15 @@ impl UnusedFileChecker<'_> {
         let last_restored_revision =
             Some(self.evidence.recovered_db.min_revision_at_raft_log_start());
         let mut other_backups = self
-            .siblings
+            .unchosen_files_in_backup_folder
             .iter()
-            .filter_map(|unchosen_file| unchosen_file.role.facts_if_older_backup());
+            .filter_map(|unchosen_file| unchosen_file.why_not_chosen.facts_if_older_backup());
 
         other_backups.any(|backup| {
-            let restored_revision = backup.lowest_start_revision();
+            let restored_revision = backup.min_revision_at_raft_log_start();
             let has_discarded_old_writes = restored_revision < old_backup.revision;
             let precedes_last_restore = restored_revision < last_restored_revision;
-            backup.follows_restore(&[old_backup])
+            backup.shows_restore_since(&[old_backup])
                 && has_discarded_old_writes
                 && precedes_last_restore
         })
@@ -317,7 +318,7 @@ impl UnusedFileChecker<'_> {
         let is_current_timeline_known = self.evidence.has_wal_of_recovered_db();
         let may_trust_revision_order =
             !old_copy.has_unrecovered_writes || is_current_timeline_known;
-        backup_facts.follows_restore(&[&old_copy.facts])
+        backup_facts.shows_restore_since(&[&old_copy.facts])
             && is_backup_newer_by_content
             && may_trust_revision_order
     }
@@ -327,7 +328,7 @@ impl UnusedFileChecker<'_> {
     /// with that name.
     fn is_next_to_current_member_dir(&self, path: &Path) -> bool {
         let has_current_member_dir =
-            |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));
+            |dir: &Path| self.options.unpacking.is_member_dir(&dir.join("member"));
         !path.ends_with("member") && path.parent().is_some_and(has_current_member_dir)
     }
 }
@@ -359,7 +360,7 @@ impl DbAndWal<'_> {
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: can_compare_revision_with_index.then_some(wal.last_known_index),
+            index: can_compare_revision_with_index.then_some(wal.last_index_including_lost_entries),
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })

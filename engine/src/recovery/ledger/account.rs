@@ -5,17 +5,17 @@ use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 use super::{
     applied_wals::AppliedWal,
     intact_db::IntactDb,
-    line::{LedgerLine, PartKind, PartOrigin},
+    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
     log_entries::WalEntries,
     member_lines::EarlierResults,
     nearby_files::UnusedFileChecker,
-    parts::{DbAndWal, InputWithDb, LedgerError, LedgerInput},
+    parts::{DbAndWal, InputWithDb, LedgerError, RecoveryInput},
     proof::{RecoveredWalPrefix, RecoveryEvidence},
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     requests::MAX_PLAUSIBLE_REVISION,
 };
 use crate::{
-    base::{collections::SharedSort, progress::Progress, source::Source},
+    base::{collections::StableSort, progress::Progress, source::Source},
     formats::pb::wire::EntryRef,
     input::{
         datadir::is_empty_dir,
@@ -32,15 +32,15 @@ pub struct RecoveredData<'s> {
     /// The logs of other inputs that were applied, in order.
     pub applied_wals: &'s [AppliedWal],
     /// Whether the caller says that the cluster was restored from that db.
-    pub is_restore_confirmed: bool,
+    pub has_user_confirmed_restore_from_base: bool,
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every
     /// input needs evidence.
-    pub joined_entries: Option<&'s [EntryRef<'s>]>,
+    pub entries_merged_from_damaged_inputs: Option<&'s [EntryRef<'s>]>,
 }
 
 impl RecoveredData<'_> {
     fn is_merged_from_damaged_inputs(&self) -> bool {
-        self.joined_entries.is_some()
+        self.entries_merged_from_damaged_inputs.is_some()
     }
 
     fn is_built_on_db_of(&self, input_index: InputIndex) -> bool {
@@ -58,9 +58,9 @@ impl RecoveredData<'_> {
 
 /// Says for each file of the inputs whether the recovered data has its writes.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct DataLossLedger {
     /// In the order of the inputs.
-    pub lines: Vec<LedgerLine>,
+    pub reports: Vec<LedgerLine>,
     /// No revision that can be read anywhere is higher.
     pub highest_revision: i64,
     /// Whether an input may have had a much higher revision than `highest_revision`.
@@ -81,7 +81,7 @@ impl RereadFiles {
     /// Reads what opening `input` did not keep. The applied entries of a continuous archive are
     /// only read if there are other inputs to compare them with.
     fn read(
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         has_other_inputs_to_compare_with: bool,
         options: &Options,
     ) -> Result<Self, LedgerError> {
@@ -102,7 +102,7 @@ impl RereadFiles {
     }
 }
 
-impl Ledger {
+impl DataLossLedger {
     /// Checks whether the `recovered` data has all writes of the `given_inputs`. The result has one
     /// report, which is a status with its reason, for each db, WAL and other file in them.
     /// `options` open the files inside the inputs.
@@ -111,7 +111,7 @@ impl Ledger {
     /// then everything else. Each pass can use what the earlier ones have proven.
     pub fn check_inputs(
         recovered: &RecoveredData<'_>,
-        given_inputs: &[LedgerInput<'_>],
+        given_inputs: &[RecoveryInput<'_>],
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, LedgerError> {
@@ -135,7 +135,7 @@ impl Ledger {
 
         for (db_and_wal, input) in dbs_and_wals.iter().zip(given_inputs) {
             let input_index = db_and_wal.input_index;
-            let first_report_index = ledger.lines.len();
+            let first_report_index = ledger.reports.len();
             let earlier_results = EarlierResults {
                 db_report: db_reports.remove(&input_index),
                 replay_warning: replay_warnings.remove(&input_index),
@@ -172,7 +172,7 @@ impl Ledger {
                 Err(error) => ledger.report_unreadable(input.path, error),
             }
 
-            for report in &mut ledger.lines[first_report_index..] {
+            for report in &mut ledger.reports[first_report_index..] {
                 report.input_index = input_index;
                 report.input = input.path.display().to_string();
             }
@@ -192,7 +192,7 @@ impl Ledger {
         &self,
         first_report_index: usize,
     ) -> impl Iterator<Item = &LedgerLine> {
-        self.lines.iter().skip(first_report_index).filter(|report| report.is_possible_loss())
+        self.reports.iter().skip(first_report_index).filter(|report| report.is_possible_loss())
     }
 
     /// Reports each delta snapshot that was applied to `opened` as contained in the recovered data.
@@ -205,11 +205,11 @@ impl Ledger {
         }
 
         for delta_path in opened.applied_deltas() {
-            let report = LedgerLine::new(LedgerReason::DeltaOfFullyRecoveredDb);
+            let report = LedgerLine::new(LossCheckOutcome::DeltaOfFullyRecoveredDb);
             self.add_report(
                 delta_path,
-                PartKind::Delta,
-                LedgerLine { origin: PartOrigin::Delta, ..report },
+                ReportedFileKind::Delta,
+                LedgerLine { origin: ReportedFileOrigin::Delta, ..report },
             );
         }
     }
@@ -218,16 +218,16 @@ impl Ledger {
         self.possible_losses_from(first_report_index).next().is_some()
     }
 
-    pub(super) fn add_report(&mut self, path: &Path, kind: PartKind, report: LedgerLine) {
+    pub(super) fn add_report(&mut self, path: &Path, kind: ReportedFileKind, report: LedgerLine) {
         let path = path.display().to_string();
-        self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..report });
+        self.reports.push(LedgerLine { path, kind, part: kind.as_str(), ..report });
     }
 
     pub(super) fn add_report_with_reason(
         &mut self,
         path: &Path,
-        kind: PartKind,
-        reason: LedgerReason,
+        kind: ReportedFileKind,
+        reason: LossCheckOutcome,
     ) {
         self.add_report(path, kind, LedgerLine::new(reason));
     }
@@ -238,10 +238,10 @@ impl Ledger {
         &mut self,
         first_report_index: usize,
         path: &Path,
-        kind: PartKind,
-        reason: LedgerReason,
+        kind: ReportedFileKind,
+        reason: LossCheckOutcome,
     ) {
-        self.lines.truncate(first_report_index);
+        self.reports.truncate(first_report_index);
         self.add_report_with_reason(path, kind, reason);
     }
 
@@ -254,13 +254,17 @@ impl Ledger {
     /// Anything else may hide any revision, so the highest revision of the inputs is then unknown.
     pub(super) fn report_unreadable(&mut self, path: &Path, error: &str) {
         if is_empty_dir(path) {
-            self.add_report_with_reason(path, PartKind::File, LedgerReason::EmptyDirectory);
+            self.add_report_with_reason(
+                path,
+                ReportedFileKind::File,
+                LossCheckOutcome::EmptyDirectory,
+            );
         } else {
             self.is_highest_revision_unknown = true;
             self.add_report_with_reason(
                 path,
-                PartKind::File,
-                LedgerReason::Unreadable { error: error.to_owned() },
+                ReportedFileKind::File,
+                LossCheckOutcome::Unreadable { error: error.to_owned() },
             );
         }
     }
@@ -273,7 +277,7 @@ impl Ledger {
 /// input, so that the real WALs can be compared with them.
 fn read_dbs_and_wals<'a>(
     recovered: &RecoveredData<'a>,
-    given_inputs: &[LedgerInput<'a>],
+    given_inputs: &[RecoveryInput<'a>],
     reread_files: &'a [RereadFiles],
 ) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
@@ -286,7 +290,7 @@ fn read_dbs_and_wals<'a>(
         dbs_and_wals.push(db_and_wal);
     }
 
-    if let Some(joined_entries) = recovered.joined_entries {
+    if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
         let merged_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
         let index_after_last_input = InputIndex::new(given_inputs.len());
         dbs_and_wals.push(DbAndWal {
@@ -300,7 +304,7 @@ fn read_dbs_and_wals<'a>(
 
 /// The results are void if a file has changed while it was read.
 fn ensure_damaged_dbs_unchanged(
-    given_inputs: &[LedgerInput<'_>],
+    given_inputs: &[RecoveryInput<'_>],
     reread_files: &[RereadFiles],
 ) -> Result<(), LedgerError> {
     for (input, reread) in given_inputs.iter().zip(reread_files) {
@@ -343,7 +347,7 @@ fn check_intact_dbs(
 ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
     let mut intact_dbs =
         Vec::from_iter(evidence.inputs.iter().filter_map(DbAndWal::with_intact_db));
-    intact_dbs.shared_sort_by_key(|InputWithDb { input, db }| {
+    intact_dbs.stable_sort_by_key(|InputWithDb { input, db }| {
         let base_first = input.input_index != recovered.base_input;
         let newest_first = Reverse((db.revision, db.applied_index));
         (base_first, newest_first, &input.path)
@@ -364,7 +368,7 @@ fn check_intact_dbs(
         let are_replayed_entries_kept =
             !input.is_wal_replayed || covers_entries_of_db(recovered_wal_prefix);
         let report = if is_base && are_replayed_entries_kept {
-            LedgerLine::new(LedgerReason::BaseOfRecoveredData)
+            LedgerLine::new(LossCheckOutcome::BaseOfRecoveredData)
         } else {
             evidence.check_db(input, db, &mut recovered_wal_prefix)?
         };

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    account::{Ledger, RecoveredData},
+    account::{DataLossLedger, RecoveredData},
     damaged_db::DamagedDbScan,
     intact_db::{EMPTY_DB_REVISION, IntactDb},
     leases_and_auth::has_write,
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, decode_request},
-    parts::{DbAndWal, LedgerError, LedgerInput},
+    parts::{DbAndWal, LedgerError, RecoveryInput},
     proof::{RecoveredWalPrefix, RecoveryEvidence},
-    reason::{LedgerReason, WalEvidence},
+    reason::{LossCheckOutcome, WalEvidence},
     requests::{
         RevisionCondition, highest_revision_seen_by_clients, may_put_key, revision_conditions,
     },
@@ -33,7 +33,7 @@ pub struct AppliedWal {
     /// Index of the input.
     pub input_index: InputIndex,
     /// The consistent index and the revision of the db before the first applied entry.
-    pub index_before: u64,
+    pub consistent_index_before: u64,
     pub revision_before: i64,
     /// Index of the last applied entry.
     pub last_index: u64,
@@ -46,18 +46,18 @@ impl AppliedWal {
         let replay = opened.wal_replay()?;
         Some(Self {
             input_index: wal_input_index,
-            index_before: replay.consistent_index,
-            revision_before: replay.revision_before,
+            consistent_index_before: replay.consistent_index,
+            revision_before: replay.revision_before_replay,
             last_index: replay.applied_to(),
         })
     }
 
     fn starts_at_snapshot_restore_in(self, wal: &WalEntries<'_>) -> bool {
-        wal.restore_index == Some(self.index_before)
+        wal.restore_index == Some(self.consistent_index_before)
     }
 }
 
-impl Ledger {
+impl DataLossLedger {
     /// Checks each WAL that was applied to build the `recovered` data, and records in `evidence`
     /// that the recovered data has those entries.
     ///
@@ -68,13 +68,13 @@ impl Ledger {
         &mut self,
         evidence: &mut RecoveryEvidence<'_, '_>,
         recovered: &RecoveredData<'_>,
-        given_inputs: &[LedgerInput<'_>],
+        given_inputs: &[RecoveryInput<'_>],
     ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
         let inputs = evidence.inputs;
         let base = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
-        if let Some(joined_entries) = recovered.joined_entries {
+        if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
             if let Some(last_index) = applied_index_in_merged_wal_unless_contradicted(
                 evidence.recovered_db,
                 joined_entries,
@@ -105,7 +105,7 @@ impl Ledger {
                 wal,
                 replay,
                 db_before_replay,
-                recovered.is_restore_confirmed,
+                recovered.has_user_confirmed_restore_from_base,
             )?;
             if wal_match == WalMatch::Unknown
                 && evidence.damaged_db_confirms_replay(input, replay, db_before_replay)?
@@ -170,7 +170,7 @@ fn applied_index_in_merged_wal_unless_contradicted(
 /// The caller may have given a db file together with the WAL of some member.
 fn replay_on_standalone_db_file(
     recovered: &RecoveredData<'_>,
-    given_inputs: &[LedgerInput<'_>],
+    given_inputs: &[RecoveryInput<'_>],
 ) -> Option<AppliedWal> {
     let base = given_inputs.for_input(recovered.base_input)?.opened.ok()?;
     let is_data_dir = base.located().member.is_some();
@@ -186,15 +186,16 @@ fn warning_about_replay(
 ) -> Option<LedgerLine> {
     let reason = match wal_match {
         WalMatch::Confirmed => return None,
-        WalMatch::Contradicted => LedgerReason::AppliedToDivergedTimeline,
+        WalMatch::Contradicted => LossCheckOutcome::AppliedToDivergedTimeline,
         WalMatch::Unknown if replay.starts_at_snapshot_restore_in(wal) => {
-            LedgerReason::AppliedToUnprovenBackup
+            LossCheckOutcome::AppliedToUnprovenBackup
         }
-        WalMatch::Unknown => LedgerReason::AppliedToUnprovenDb,
+        WalMatch::Unknown => LossCheckOutcome::AppliedToUnprovenDb,
     };
 
-    let has_applied_entries = replay.index_before < replay.last_index;
-    let applied_range = has_applied_entries.then(|| (replay.index_before + 1, replay.last_index));
+    let has_applied_entries = replay.consistent_index_before < replay.last_index;
+    let applied_range =
+        has_applied_entries.then(|| (replay.consistent_index_before + 1, replay.last_index));
     Some(LedgerLine {
         entries: applied_range,
         timeline: RelationToRecoveredData::SameRaftLog,
@@ -223,8 +224,8 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         });
 
         if base.is_wal_replayed && !has_restore_begun_new_raft_log {
-            let last_index =
-                next_replay.map_or(self.recovered_db.applied_index, |replay| replay.index_before);
+            let last_index = next_replay
+                .map_or(self.recovered_db.applied_index, |replay| replay.consistent_index_before);
             self.record_applied_wal(base.input_index, last_index);
         }
     }
@@ -245,7 +246,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
             return Ok(WalMatch::Contradicted);
         }
 
-        let entries_before_replay = wal.up_to(replay.index_before);
+        let entries_before_replay = wal.up_to(replay.consistent_index_before);
         let starts_on_empty_db = replay.revision_before <= EMPTY_DB_REVISION
             && wal.has_entry(1)
             && wal.restore_index.is_none()
@@ -278,7 +279,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
 
         // If the WAL reaches back to the db's consistent index, its writes up to there must match
         // the db's last revisions.
-        let wal_overlaps_db = wal.has_entry(replay.index_before);
+        let wal_overlaps_db = wal.has_entry(replay.consistent_index_before);
         if wal_overlaps_db {
             let wal_match = match_wal_with_db(
                 self.recovered_db,
@@ -306,7 +307,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         replay: AppliedWal,
     ) -> Result<bool, mvcc::Error> {
         let mut versions_seen_by_clients = BTreeSet::new();
-        for request in wal.after(replay.index_before).iter().filter_map(decode_request) {
+        for request in wal.after(replay.consistent_index_before).iter().filter_map(decode_request) {
             for RevisionCondition { revision, key } in revision_conditions(&request) {
                 if revision > replay.revision_before {
                     versions_seen_by_clients.insert((revision, key.to_vec()));

@@ -11,7 +11,7 @@ use super::{
     },
     line::{LedgerLine, MAX_LISTED},
     proof::RecoveryEvidence,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
 };
 use crate::{
     base::limits::Limits,
@@ -205,28 +205,28 @@ impl<'a> DamagedDbScan<'a> {
         are_its_wal_entries_recovered: bool,
     ) -> Result<LedgerLine, Error> {
         if let Some(RevisionRange { first, last }) = self.revisions_after_recovered_data {
-            let report = LedgerLine::new(LedgerReason::DamagedAndNewer)
+            let report = LedgerLine::new(LossCheckOutcome::DamagedAndNewer)
                 .with_affected_keys(&self.keys_written_after_recovered_data);
             return Ok(LedgerLine { revisions: Some((first, last)), ..report });
         }
         if self.revisions_with_conflicting_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
-            return Ok(LedgerLine::new(LedgerReason::DamagedWithConflictingKeys));
+            return Ok(LedgerLine::new(LossCheckOutcome::DamagedWithConflictingKeys));
         }
 
         let unverified_keys = self.keys_with_unverified_value(evidence)?;
         if !unverified_keys.is_empty() {
-            return Ok(LedgerLine::new(LedgerReason::DamagedWithConflictingValues)
+            return Ok(LedgerLine::new(LossCheckOutcome::DamagedWithConflictingValues)
                 .with_affected_keys(&unverified_keys));
         }
 
         let reason = if are_its_wal_entries_recovered {
-            LedgerReason::DamagedButCoveredByWal
+            LossCheckOutcome::DamagedButCoveredByWal
         } else if self.ends_with_same_entry(evidence.recovered_db) {
-            LedgerReason::DamagedButEndsAtSameEntry
+            LossCheckOutcome::DamagedButEndsAtSameEntry
         } else if self.is_earlier_than(evidence.recovered_db) {
-            LedgerReason::DamagedButEarlier
+            LossCheckOutcome::DamagedButEarlier
         } else {
-            LedgerReason::DamagedWithUnknownEnd
+            LossCheckOutcome::DamagedWithUnknownEnd
         };
         Ok(LedgerLine::new(reason))
     }

@@ -8,7 +8,7 @@ use super::{
     line::{LedgerLine, RelationToRecoveredData},
     parts::DbAndWal,
     proof::{RecoveredWalPrefix, RecoveryEvidence},
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     records::{RecordComparison, restored_revision_assuming_round_bump},
     wal_match::WalMatch,
 };
@@ -256,7 +256,7 @@ impl OldAndNewDb<'_> {
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
         shares_log_entries: bool,
-    ) -> Option<LedgerReason> {
+    ) -> Option<LossCheckOutcome> {
         // A bump's record gives this revision, if the bump was large and round. Otherwise the
         // distance between revision and raft index does.
         let min_restored_revision = match (
@@ -274,7 +274,7 @@ impl OldAndNewDb<'_> {
             && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
             && self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth);
         if is_restored_from_later_backup {
-            return Some(LedgerReason::BeforeRestoredBackup);
+            return Some(LossCheckOutcome::BeforeRestoredBackup);
         }
 
         let old_never_had_keys = last_old_write_revision <= EMPTY_DB_REVISION;
@@ -285,9 +285,9 @@ impl OldAndNewDb<'_> {
         let has_common_records = comparison.newest_matching_revision != 0;
         let suggests_restore = has_common_records && !shares_log_entries;
         Some(if suggests_restore {
-            LedgerReason::EvidenceCompactedAcrossRestore
+            LossCheckOutcome::EvidenceCompactedAcrossRestore
         } else {
-            LedgerReason::EvidenceCompactedAway
+            LossCheckOutcome::EvidenceCompactedAway
         })
     }
 
@@ -320,19 +320,19 @@ impl OldAndNewDb<'_> {
 fn reason_why_old_db_is_fully_recovered(
     comparison: &RecordComparison<'_>,
     is_source_of_restore: bool,
-) -> LedgerReason {
+) -> LossCheckOutcome {
     let has_outvoted_records_in_old_db = comparison.first_differing_revision.is_some();
     let is_wal_the_only_evidence =
         comparison.equal_records == 0 && comparison.keys_with_equal_create_revision == 0;
 
     if has_outvoted_records_in_old_db {
-        LedgerReason::DiffersOnlyByDamage
+        LossCheckOutcome::DiffersOnlyByDamage
     } else if is_source_of_restore {
-        LedgerReason::SourceOfRestore
+        LossCheckOutcome::SourceOfRestore
     } else if is_wal_the_only_evidence {
-        LedgerReason::ProducedByRecoveredEntries
+        LossCheckOutcome::ProducedByRecoveredEntries
     } else {
-        LedgerReason::SharesRecords {
+        LossCheckOutcome::SharesRecords {
             records: comparison.equal_records,
             creations: comparison.keys_with_equal_create_revision,
         }

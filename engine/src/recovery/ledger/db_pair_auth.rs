@@ -6,7 +6,7 @@ use super::{
     db_pair::OldAndNewDb,
     leases_and_auth::{RecordId, remove_differences_explained_by},
     line::LedgerLine,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
 };
 use crate::keyspace::mvcc::Error;
 
@@ -45,9 +45,9 @@ impl OldAndNewDb<'_> {
         let is_proven_loss = !self.may_new_leases_and_auth_derive_from_old()
             || self.rules_out_later_changes_in_new_db();
         let reason = if is_proven_loss {
-            LedgerReason::LeasesOrUsersAreNewer
+            LossCheckOutcome::LeasesOrUsersAreNewer
         } else {
-            LedgerReason::LeasesOrUsersDiffer
+            LossCheckOutcome::LeasesOrUsersDiffer
         };
         let report = LedgerLine::new(reason).with_affected_leases_and_auth(&differences);
         Ok(Some(LedgerLine { keys_written: Some(0), ..report }))

@@ -3,7 +3,7 @@
 use super::{
     db_pair::OldAndNewDb,
     line::LedgerLine,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     records::RecordComparison,
     simulation::{SimulationResult, simulate_and_compare},
     vanished::find_vanished_keys,
@@ -69,8 +69,8 @@ impl OldAndNewDb<'_> {
                 new_db,
                 new_db_evidence.progress,
             )?;
-            let matches_except_for_missing_keys =
-                simulation.revision == new_db.revision && simulation.differing_keys.is_empty();
+            let matches_except_for_missing_keys = simulation.final_revision == new_db.revision
+                && simulation.differing_keys.is_empty();
             if matches_except_for_missing_keys && simulation.missing_keys.is_empty() {
                 return Ok(start.evidence_if_keys_match);
             }
@@ -80,7 +80,7 @@ impl OldAndNewDb<'_> {
             let is_old_freshly_restored = start.raft_index == old_db_compared_up_to.applied_index
                 && new_wal_made_old_db == WalMatch::Unknown
                 && new_db_evidence.is_before_first_write_since_restore(start.raft_index);
-            let has_new_db_lost_revisions = simulation.revision > new_db.revision;
+            let has_new_db_lost_revisions = simulation.final_revision > new_db.revision;
             let do_entries_belong_after_old_db = new_wal_made_old_db == WalMatch::Confirmed
                 || matches_except_for_missing_keys
                 || (is_old_freshly_restored && has_new_db_lost_revisions);
@@ -130,11 +130,11 @@ impl OldAndNewDb<'_> {
     }
 
     fn describe_mismatch(&self, simulation: &SimulationResult) -> LedgerLine {
-        let reason = if simulation.revision == self.new_db.revision {
-            LedgerReason::EntriesGiveOtherKeys
+        let reason = if simulation.final_revision == self.new_db.revision {
+            LossCheckOutcome::EntriesGiveOtherKeys
         } else {
-            LedgerReason::EntriesGiveOtherRevision {
-                expected: simulation.revision,
+            LossCheckOutcome::EntriesGiveOtherRevision {
+                expected: simulation.final_revision,
                 found: self.new_db.revision,
             }
         };
@@ -176,7 +176,8 @@ impl OldAndNewDb<'_> {
             return Ok(EntryEvidence::Inconclusive);
         }
 
-        let report = LedgerLine::new(LedgerReason::KeysVanished).with_affected_keys(&vanished_keys);
+        let report =
+            LedgerLine::new(LossCheckOutcome::KeysVanished).with_affected_keys(&vanished_keys);
         Ok(EntryEvidence::Contradiction(Box::new(report)))
     }
 }

@@ -9,7 +9,7 @@ use super::{
     leases_and_auth::RecordId,
     leaves::is_difference_from_disk_damage,
     line::{LedgerLine, RelationToRecoveredData},
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     records::RecordComparison,
 };
 use crate::{
@@ -37,7 +37,7 @@ impl OldAndNewDb<'_> {
             return self
                 .describe_old_writes_after(
                     self.new_db.revision,
-                    LedgerReason::NewerThanRecoveredData,
+                    LossCheckOutcome::NewerThanRecoveredData,
                 )
                 .map(Some);
         }
@@ -45,7 +45,7 @@ impl OldAndNewDb<'_> {
         if let Some(restored_revision) = comparison.new_db_restored_from_revision
             && restored_revision < last_old_write_revision
         {
-            let reason = LedgerReason::AfterRestoredRevision { revision: restored_revision };
+            let reason = LossCheckOutcome::AfterRestoredRevision { revision: restored_revision };
             let report = self.describe_old_writes_after(restored_revision, reason)?;
             return Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }));
         }
@@ -93,7 +93,7 @@ impl OldAndNewDb<'_> {
         let latest_possible_fork_revision = self.old_db.revision - 1;
         let diverged_after = last_equal_revision.min(latest_possible_fork_revision);
         let report =
-            self.describe_old_writes_after(diverged_after, LedgerReason::DivergedTimeline)?;
+            self.describe_old_writes_after(diverged_after, LossCheckOutcome::DivergedTimeline)?;
         Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }))
     }
 
@@ -169,9 +169,9 @@ impl OldAndNewDb<'_> {
         }
 
         let reason = if is_old_outnumbered {
-            LedgerReason::RecordDiffersFromMostFiles { revision }
+            LossCheckOutcome::RecordDiffersFromMostFiles { revision }
         } else {
-            LedgerReason::RecordDiffers { revision }
+            LossCheckOutcome::RecordDiffers { revision }
         };
         Ok(LedgerLine::new(reason).with_affected_keys(&comparison.differing_keys))
     }
@@ -182,7 +182,7 @@ impl OldAndNewDb<'_> {
     fn describe_old_writes_after(
         &self,
         revision: i64,
-        reason: LedgerReason,
+        reason: LossCheckOutcome,
     ) -> Result<LedgerLine, Error> {
         let mut written_keys = BTreeSet::new();
         let mut transaction_count = 0;

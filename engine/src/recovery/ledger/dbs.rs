@@ -6,7 +6,7 @@ use super::{
     line::LedgerLine,
     parts::{DbAndWal, InputWithDb},
     proof::{RecoveredWalPrefix, RecoveryEvidence},
-    reason::{LedgerReason, WalEvidence},
+    reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
 
@@ -54,7 +54,7 @@ impl RecoveryEvidence<'_, '_> {
         if is_db_evidence_for_wal && db_covers_more_entries {
             *recovered_wal_prefix = Some(RecoveredWalPrefix {
                 last_index: checked_index,
-                is_same_raft_log: report.shares_log_entries(),
+                is_same_raft_log: report.shares_raft_log_with_recovered_data(),
                 evidence: WalEvidence::AppliedToFullyRecoveredDb,
             });
         }
@@ -74,7 +74,7 @@ impl RecoveryEvidence<'_, '_> {
         recovered_wal_prefix: Option<RecoveredWalPrefix>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
-            return Ok(LedgerLine::new(LedgerReason::HasNoWrites));
+            return Ok(LedgerLine::new(LossCheckOutcome::HasNoWrites));
         }
         let pair = OldAndNewDb {
             new_db_evidence: self,
@@ -93,7 +93,7 @@ impl RecoveryEvidence<'_, '_> {
         let rebuilt_db_may_differ_from_real_one =
             input.is_rebuilt_from_wal && has_forced_new_cluster;
         if rebuilt_db_may_differ_from_real_one && pair.new_has_all_entries_of_old() {
-            return Ok(LedgerLine::new(LedgerReason::ProducedByRecoveredEntries));
+            return Ok(LedgerLine::new(LossCheckOutcome::ProducedByRecoveredEntries));
         }
 
         let report = pair.check_for_unrecovered_writes()?;
@@ -153,20 +153,21 @@ fn combine_comparisons(
     let seems_recovered = !against_recovered_db.is_possible_loss();
     if against_later_db.is_possible_loss() {
         if seems_recovered && against_later_db.has_diverged() {
-            return LedgerLine::new(LedgerReason::DivergesFrom { later_db });
+            return LedgerLine::new(LossCheckOutcome::DivergesFrom { later_db });
         }
         return against_recovered_db;
     }
 
-    let is_only_assumed_in_later_db = against_later_db.cause.deserves_note();
+    let is_only_assumed_in_later_db = against_later_db.cause.is_skipped_on_notable_assumption();
     if is_only_assumed_in_later_db {
         return if seems_recovered { against_recovered_db } else { against_later_db };
     }
 
-    let is_proven_directly = seems_recovered && !against_recovered_db.cause.deserves_note();
+    let is_proven_directly =
+        seems_recovered && !against_recovered_db.cause.is_skipped_on_notable_assumption();
     if is_proven_directly {
         against_recovered_db
     } else {
-        LedgerLine::new(LedgerReason::RecoveredThrough { later_db })
+        LedgerLine::new(LossCheckOutcome::RecoveredThrough { later_db })
     }
 }

@@ -5,22 +5,22 @@ use crate::input::{inventory::Entry, member::BackupFacts};
 
 /// A file of the folder that was not taken.
 #[derive(Clone, Debug)]
-pub struct SiblingFile {
+pub struct UnchosenBackupFile {
     pub entry: Entry,
-    pub role: SiblingRole,
+    pub why_not_chosen: WhyNotChosen,
 }
 
 /// Why a file was not taken. Unless it is skipped, the ledger compares it with the recovered data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SiblingRole {
+pub enum WhyNotChosen {
     /// It need not be read.
     Skipped(SkipCause),
     /// It might have been taken, but it is damaged or cannot be read.
     Unusable(BackupFacts),
     /// It is the last backup on one side of a fall of the revision.
-    RevisionDrop { from: i64, to: i64, cause: RevisionDropCause },
+    AtRevisionDropBetweenBackups { from: i64, to: i64, cause: RevisionDropCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
-    Unordered(BackupFacts),
+    LowerRevisionOfUnknownAge(BackupFacts),
     /// The `next` backup has at least its revision, and shows no restore. But the revision may have
     /// fallen and caught up.
     Earlier {
@@ -29,16 +29,19 @@ pub enum SiblingRole {
         next: Box<BackupFacts>,
     },
     /// It may be later.
-    Later,
+    PossiblyNewerThanChosen,
 }
 
-impl SiblingRole {
+impl WhyNotChosen {
     /// The revision, time and ids of a backup that merely seems older than the next one, whether
     /// their file times are trusted or not. Such backups can show past restores.
     pub fn facts_if_older_backup(&self) -> Option<&BackupFacts> {
         match self {
-            Self::Unordered(facts) | Self::Earlier { facts, .. } => Some(facts),
-            Self::Skipped(_) | Self::Unusable(_) | Self::RevisionDrop { .. } | Self::Later => None,
+            Self::LowerRevisionOfUnknownAge(facts) | Self::Earlier { facts, .. } => Some(facts),
+            Self::Skipped(_)
+            | Self::Unusable(_)
+            | Self::AtRevisionDropBetweenBackups { .. }
+            | Self::PossiblyNewerThanChosen => None,
         }
     }
 }
@@ -47,7 +50,7 @@ impl SiblingRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipCause {
     OtherCluster,
-    OtherProgram,
+    FileOfOtherProgram,
     Unfinished,
     /// It is a broken link to a file that the folder has under another path.
     LinkToListedFile,

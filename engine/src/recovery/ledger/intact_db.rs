@@ -188,8 +188,8 @@ impl<'a> IntactDb<'a> {
     /// Whether `kv`, a record of this db, has the `expected` value. The outline of a compressed
     /// snapshot does not hold the values themselves, so the bytes cannot be compared directly.
     pub fn value_equals(&self, kv: &KeyValueRef<'_>, expected: &[u8]) -> bool {
-        let value_encoding = self.key_space.value_form();
-        value_encoding.value(kv.value).is(expected)
+        let value_encoding = self.key_space.value_encoding();
+        value_encoding.decode(kv.value).matches_bytes(expected)
     }
 
     /// Like `record_equals`, for decoded records.
@@ -199,14 +199,14 @@ impl<'a> IntactDb<'a> {
         other_db: &Self,
         other_kv: KeyValueRef<'a>,
     ) -> bool {
-        let value_encoding = self.key_space.value_form();
-        let other_encoding = other_db.key_space.value_form();
-        value_encoding.comparable(kv) == other_encoding.comparable(other_kv)
+        let value_encoding = self.key_space.value_encoding();
+        let other_encoding = other_db.key_space.value_encoding();
+        value_encoding.decode_for_comparison(kv) == other_encoding.decode_for_comparison(other_kv)
     }
 
     pub fn value_checksum(&self, kv: &KeyValueRef<'_>) -> Option<u32> {
-        let value_encoding = self.key_space.value_form();
-        value_encoding.value(kv.value).crc32c()
+        let value_encoding = self.key_space.value_encoding();
+        value_encoding.decode(kv.value).crc32c()
     }
 
     pub fn record_equals(
@@ -215,8 +215,8 @@ impl<'a> IntactDb<'a> {
         other_db: &IntactDb<'_>,
         other_item: &Item<'_>,
     ) -> bool {
-        let value_encoding = self.key_space.value_form();
-        let other_encoding = other_db.key_space.value_form();
+        let value_encoding = self.key_space.value_encoding();
+        let other_encoding = other_db.key_space.value_encoding();
         value_encoding.are_records_equal(item.value, (other_encoding, other_item.value))
     }
 

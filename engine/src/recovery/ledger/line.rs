@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     leases_and_auth::{RecordId, describe_leases_and_auth},
-    reason::{LedgerReason, LedgerStatus},
+    reason::{LedgerStatus, LossCheckOutcome},
     sentences::explanation_of,
 };
 use crate::{keyspace::mvcc::KeyName, recovery::input_index::InputIndex};
@@ -16,7 +16,7 @@ pub(super) const MAX_LISTED: usize = 20;
 
 /// The kinds of parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum PartKind {
+pub(crate) enum ReportedFileKind {
     #[default]
     Db,
     Wal,
@@ -26,7 +26,7 @@ pub(crate) enum PartKind {
     File,
 }
 
-impl PartKind {
+impl ReportedFileKind {
     /// The name in the JSON report.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -42,20 +42,20 @@ impl PartKind {
 
 /// Where a part was found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum PartOrigin {
+pub(crate) enum ReportedFileOrigin {
     /// It is the input itself: its db, its log, or the history that was read from an archive.
     #[default]
-    Input,
+    InputItself,
     /// It is a delta that was applied to the input.
     Delta,
     /// In an archive or a chain, outside its state.
-    Unapplied,
+    UnappliedDeltaOrArchiverRun,
     /// In a data dir, where no server reads it.
-    UnusedFile,
+    UnusedFileInDataDir,
     /// In a data dir, and it could not be read.
     UnreadableFile,
     /// In the folder from which the input was taken.
-    Sibling,
+    UnchosenFileInBackupFolder,
 }
 
 /// How a part relates to the history of the recovered data.
@@ -115,9 +115,9 @@ pub struct LedgerLine {
     pub others: Vec<String>,
     /// What `part` names.
     #[serde(skip)]
-    pub(crate) kind: PartKind,
+    pub(crate) kind: ReportedFileKind,
     #[serde(skip)]
-    pub(crate) origin: PartOrigin,
+    pub(crate) origin: ReportedFileOrigin,
     /// Index of the input.
     #[serde(skip)]
     pub(crate) input_index: InputIndex,
@@ -125,14 +125,14 @@ pub struct LedgerLine {
     pub(crate) timeline: RelationToRecoveredData,
     /// What `status` and `reason` are derived from.
     #[serde(skip)]
-    pub(crate) cause: LedgerReason,
+    pub(crate) cause: LossCheckOutcome,
 }
 
 impl LedgerLine {
     /// A report whose status and explanation follow from `cause`. If the recovered data
     /// has all writes of the file, or that file has none, the counts of lacking writes and keys are
     /// zero. Otherwise they are unknown so far.
-    pub(super) fn new(cause: LedgerReason) -> Self {
+    pub(super) fn new(cause: LossCheckOutcome) -> Self {
         let mut report = Self::default();
         report.set_cause(cause);
         if report.are_all_writes_recovered() || report.is_file_without_etcd_data() {
@@ -143,7 +143,7 @@ impl LedgerLine {
         report
     }
 
-    pub(super) fn set_cause(&mut self, cause: LedgerReason) {
+    pub(super) fn set_cause(&mut self, cause: LossCheckOutcome) {
         self.status = cause.status();
         self.reason = explanation_of(&cause);
         self.cause = cause;
@@ -197,12 +197,12 @@ impl LedgerLine {
     /// Whether the file that this report is about has writes that the recovered data lacks, or data
     /// that suggests damage in the recovered data. A mere lack of evidence does not count.
     pub(super) fn contradicts_recovered_data(&self) -> bool {
-        self.cause.suggests_damaged_state() || self.is_proven_loss()
+        self.cause.suggests_damage_in_recovered_data() || self.is_proven_loss()
     }
 
     /// Whether the db or WAL that this report is about has entries of the recovered data's raft
     /// log, so that no restore lies between them.
-    pub(crate) fn shares_log_entries(&self) -> bool {
+    pub(crate) fn shares_raft_log_with_recovered_data(&self) -> bool {
         matches!(
             self.timeline,
             RelationToRecoveredData::SameRaftLog | RelationToRecoveredData::SameRaftLogThenDiverged
@@ -220,14 +220,15 @@ impl LedgerLine {
 
     pub(super) fn mark_as_diverged(&mut self) {
         let has_diverged = true;
-        self.timeline = RelationToRecoveredData::new(self.shares_log_entries(), has_diverged);
+        self.timeline =
+            RelationToRecoveredData::new(self.shares_raft_log_with_recovered_data(), has_diverged);
     }
 
     /// Replaces the explanation in this result, which is about one db or WAL, by saying that the
     /// members have diverged. Its status, which says whether the recovered data has those writes,
     /// stays, because it follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
-        self.set_cause(LedgerReason::Diverged(Box::new(self.cause.clone())));
+        self.set_cause(LossCheckOutcome::Diverged(Box::new(self.cause.clone())));
     }
 
     /// This report says whether a recovery kept the writes of some file. If the cluster which that
@@ -246,6 +247,6 @@ impl LedgerLine {
     /// Stops counting the reported file as a possible loss, because an earlier recovery has already
     /// left its writes out. The old reason stays in the explanation.
     pub(crate) fn excuse_by_earlier_recovery(&mut self) {
-        self.set_cause(LedgerReason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
+        self.set_cause(LossCheckOutcome::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
     }
 }

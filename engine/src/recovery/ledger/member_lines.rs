@@ -1,12 +1,12 @@
 //! Writes the reports on a db and its log, so that they do not tell the same loss twice.
 
 use super::{
-    account::Ledger,
+    account::DataLossLedger,
     damaged_db::DamagedDbScan,
     intact_db::DbPosition,
-    line::{LedgerLine, PartKind, RelationToRecoveredData},
+    line::{LedgerLine, RelationToRecoveredData, ReportedFileKind},
     log_entries::WalEntries,
-    parts::{DbAndWal, LedgerError, LedgerInput},
+    parts::{DbAndWal, LedgerError, RecoveryInput},
     proof::{RecoveredWalPrefix, RecoveryEvidence},
     requests::highest_revision_seen_by_clients,
 };
@@ -22,7 +22,7 @@ pub(super) struct EarlierResults {
     pub recovered_wal_prefix: Option<RecoveredWalPrefix>,
 }
 
-impl Ledger {
+impl DataLossLedger {
     /// Adds reports that say whether the recovered data, which `evidence` has, contains
     /// the writes in the db and in the WAL of `input`, the db first. Returns whether it is proven
     /// to have the whole WAL, and so all that this member ever applied.
@@ -46,7 +46,7 @@ impl Ledger {
 
         self.report_db(evidence, input, earlier_results, is_whole_wal_recovered)?;
         for report in wal_reports {
-            self.add_report(&input.path, PartKind::Wal, report);
+            self.add_report(&input.path, ReportedFileKind::Wal, report);
         }
         Ok(is_whole_wal_recovered)
     }
@@ -77,8 +77,9 @@ impl Ledger {
             is_any_entry_recovered,
         );
 
-        let has_db_applied_whole_wal =
-            input.replayed_db().is_some_and(|db| wal.last_known_index <= db.applied_index);
+        let has_db_applied_whole_wal = input
+            .replayed_db()
+            .is_some_and(|db| wal.last_index_including_lost_entries <= db.applied_index);
         // After a warning about this WAL, a second report must not call it contained.
         let has_earlier_warning = !wal_reports.is_empty();
         if let Some(db_report) = db_report
@@ -124,7 +125,7 @@ impl Ledger {
             if !already_reports_loss {
                 db_report = Some(report);
             } else if report.is_possible_loss() {
-                self.add_report(&input.path, PartKind::Db, report);
+                self.add_report(&input.path, ReportedFileKind::Db, report);
             }
         } else if input.is_rebuilt_from_wal {
             // This db was rebuilt from the WAL and is no file of the input, so only a possible loss
@@ -133,8 +134,11 @@ impl Ledger {
         }
 
         if let Some(report) = db_report {
-            let kind =
-                if input.is_continuous_archive { PartKind::ArchivedTimeline } else { report.kind };
+            let kind = if input.is_continuous_archive {
+                ReportedFileKind::ArchivedTimeline
+            } else {
+                report.kind
+            };
             self.add_report(&input.path, kind, report);
         }
         Ok(())
@@ -146,7 +150,7 @@ impl Ledger {
     pub(super) fn report_discovered_input(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
@@ -163,7 +167,7 @@ impl Ledger {
     fn read_and_report_input(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
-        input: &LedgerInput<'_>,
+        input: &RecoveryInput<'_>,
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
@@ -277,13 +281,15 @@ fn merge_into_db_report(
         db_report.mark_as_diverged();
     }
 
-    let are_entries_comparable =
-        wal_report.shares_log_entries() || (db_report.is_inconclusive() && is_any_entry_recovered);
+    let are_entries_comparable = wal_report.shares_raft_log_with_recovered_data()
+        || (db_report.is_inconclusive() && is_any_entry_recovered);
     let is_wal_report_more_precise = wal_report.is_proven_loss() && are_entries_comparable;
     if is_wal_report_more_precise {
-        let timeline =
-            RelationToRecoveredData::new(wal_report.shares_log_entries(), db_report.has_diverged());
+        let timeline = RelationToRecoveredData::new(
+            wal_report.shares_raft_log_with_recovered_data(),
+            db_report.has_diverged(),
+        );
         *db_report = LedgerLine { revisions: db_report.revisions, timeline, ..wal_report };
     }
-    db_report.kind = PartKind::DbAndWal;
+    db_report.kind = ReportedFileKind::DbAndWal;
 }

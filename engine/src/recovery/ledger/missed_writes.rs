@@ -67,7 +67,7 @@ impl RecoveryEvidence<'_, '_> {
             self.progress,
         )?;
 
-        for previous_revision in start_revision..simulation.revision {
+        for previous_revision in start_revision..simulation.final_revision {
             let record = db.first_record_at(previous_revision + 1)?;
             let is_tombstone = record.is_some_and(|record| record.key.tombstone);
             if !is_tombstone {

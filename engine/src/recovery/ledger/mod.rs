@@ -15,7 +15,7 @@
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `simulation`, `vanished` |
 //! | the recovered data lists its member as removed, or a bump follows its last revision | that an old log has nothing more | `old_wals` |
 //!
-//! Start at [`Ledger::check_inputs`]. `parts` reads the inputs, `applied_wals` checks the logs that
+//! Start at [`DataLossLedger::check_inputs`]. `parts` reads the inputs, `applied_wals` checks the logs that
 //! were applied, and `proof` collects what the recovered data is known to have. `dbs`,
 //! `damaged_db`, `wals`, `unused_parts`, `nearby_files` and `siblings` give each part a
 //! `LedgerReason`, from which its status follows. `abandoned` finds the histories that a restore
@@ -59,11 +59,11 @@ mod wal_match;
 mod wal_search;
 mod wals;
 
-pub use account::{Ledger, RecoveredData};
+pub use account::{DataLossLedger, RecoveredData};
 pub use applied_wals::AppliedWal;
-pub use folder::{RevisionDropCause, SiblingFile, SiblingRole, SkipCause};
+pub use folder::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen};
 pub use line::LedgerLine;
-pub(crate) use line::{PartKind, PartOrigin};
-pub use parts::{LedgerError, LedgerInput};
-pub(crate) use reason::LedgerReason;
+pub(crate) use line::{ReportedFileKind, ReportedFileOrigin};
+pub use parts::{LedgerError, RecoveryInput};
 pub use reason::LedgerStatus;
+pub(crate) use reason::LossCheckOutcome;

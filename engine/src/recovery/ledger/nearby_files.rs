@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use super::{
-    account::Ledger,
-    folder::{RevisionDropCause, SiblingFile},
-    line::{PartKind, PartOrigin},
-    parts::{LedgerError, LedgerInput},
+    account::DataLossLedger,
+    folder::{RevisionDropCause, UnchosenBackupFile},
+    line::{ReportedFileKind, ReportedFileOrigin},
+    parts::{LedgerError, RecoveryInput},
     proof::RecoveryEvidence,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
 };
 use crate::{
     base::limits::Limits,
     input::{
         archive::real_path,
-        inventory::{Entry, EntryKind, Needs, is_server_copy},
+        inventory::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db},
         member::{self, Opened, Options},
     },
     keyspace::{mvcc, snapshot::verify},
@@ -29,11 +29,11 @@ pub(super) struct UnusedFileChecker<'s> {
     pub evidence: &'s RecoveryEvidence<'s, 's>,
     pub main_input: &'s Opened,
     /// If the main input was taken from a folder: the other files there.
-    pub siblings: &'s [SiblingFile],
+    pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
     /// Whether the recovered data has all that the member of `main_input` ever applied.
     pub is_whole_wal_of_main_input_recovered: bool,
     /// The inputs that the caller gave.
-    pub given_inputs: &'s [LedgerInput<'s>],
+    pub given_inputs: &'s [RecoveryInput<'s>],
     pub options: &'s Options,
     /// In how many archives the main input lies.
     nesting_depth: usize,
@@ -44,16 +44,16 @@ pub(super) struct UnusedFileChecker<'s> {
 impl<'s> UnusedFileChecker<'s> {
     pub fn new(
         evidence: &'s RecoveryEvidence<'s, 's>,
-        input: &LedgerInput<'s>,
+        input: &RecoveryInput<'s>,
         main_input: &'s Opened,
         is_whole_wal_of_main_input_recovered: bool,
-        given_inputs: &'s [LedgerInput<'s>],
+        given_inputs: &'s [RecoveryInput<'s>],
         options: &'s Options,
     ) -> Self {
         Self {
             evidence,
             main_input,
-            siblings: input.siblings,
+            unchosen_files_in_backup_folder: input.unchosen_files_in_backup_folder,
             is_whole_wal_of_main_input_recovered,
             given_inputs,
             options,
@@ -74,10 +74,12 @@ impl<'s> UnusedFileChecker<'s> {
     /// out.
     pub fn report_files_in_data_dir_and_backup_folder(
         &self,
-        ledger: &mut Ledger,
+        ledger: &mut DataLossLedger,
     ) -> Result<(), LedgerError> {
-        let unused_files =
-            self.main_input.inventory(self.evidence.progress).map_err(mvcc::Error::from)?;
+        let unused_files = self
+            .main_input
+            .list_extra_files_in_data_dir(self.evidence.progress)
+            .map_err(mvcc::Error::from)?;
         for file in &unused_files {
             let is_checked_elsewhere = self.is_in_other_input(&file.path)
                 || self.is_in_backup_folder_of_nested_input(&file.path);
@@ -86,7 +88,7 @@ impl<'s> UnusedFileChecker<'s> {
             }
         }
 
-        for unchosen_file in self.siblings {
+        for unchosen_file in self.unchosen_files_in_backup_folder {
             let path = &unchosen_file.entry.path;
             let is_already_handled = unused_files.iter().any(|file| file.path == *path);
             if !is_already_handled && !self.is_in_other_input(path) {
@@ -96,25 +98,36 @@ impl<'s> UnusedFileChecker<'s> {
         Ok(())
     }
 
-    fn report_unused_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), LedgerError> {
-        let first_report_index = ledger.lines.len();
-        match self.siblings.iter().find(|unchosen_file| unchosen_file.entry == *file) {
+    fn report_unused_file(
+        &self,
+        ledger: &mut DataLossLedger,
+        file: &Entry,
+    ) -> Result<(), LedgerError> {
+        let first_report_index = ledger.reports.len();
+        match self
+            .unchosen_files_in_backup_folder
+            .iter()
+            .find(|unchosen_file| unchosen_file.entry == *file)
+        {
             Some(unchosen_file) => self.report_unchosen_file(ledger, unchosen_file)?,
             None => self.report_file_or_dir(ledger, file)?,
         }
 
         let needs_decryption_key = file.needs_to_open() == Some(Needs::Key);
         let is_unreadable = file.read_error().is_some() || needs_decryption_key;
-        for report in &mut ledger.lines[first_report_index..] {
-            report.origin =
-                if is_unreadable { PartOrigin::UnreadableFile } else { PartOrigin::UnusedFile };
+        for report in &mut ledger.reports[first_report_index..] {
+            report.origin = if is_unreadable {
+                ReportedFileOrigin::UnreadableFile
+            } else {
+                ReportedFileOrigin::UnusedFileInDataDir
+            };
         }
         Ok(())
     }
 
     /// The inputs that the user gave, except the one whose nearby files are being checked, and any
     /// directory that contains it.
-    fn other_inputs(&self) -> impl Iterator<Item = &LedgerInput<'_>> {
+    fn other_inputs(&self) -> impl Iterator<Item = &RecoveryInput<'_>> {
         let main_path = real_path(&self.main_input.located().path);
         self.given_inputs.iter().filter(move |input| !main_path.starts_with(real_path(input.path)))
     }
@@ -134,9 +147,12 @@ impl<'s> UnusedFileChecker<'s> {
         let main_path = real_path(&self.main_input.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&main_path));
-        nested_inputs.flat_map(|input| input.siblings).any(|SiblingFile { entry, .. }| {
-            entry.path.file_name() == path.file_name() && real_path(&entry.path) == real_path(path)
-        })
+        nested_inputs.flat_map(|input| input.unchosen_files_in_backup_folder).any(
+            |UnchosenBackupFile { entry, .. }| {
+                entry.path.file_name() == path.file_name()
+                    && real_path(&entry.path) == real_path(path)
+            },
+        )
     }
 
     /// Checks whether the recovered data has the writes in the file or folder `entry`, and reports
@@ -148,27 +164,31 @@ impl<'s> UnusedFileChecker<'s> {
     /// as a possible loss if it may hold etcd data.
     pub fn report_file_or_dir(
         &self,
-        ledger: &mut Ledger,
+        ledger: &mut DataLossLedger,
         entry: &Entry,
     ) -> Result<(), LedgerError> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
-            (EntryKind::SetAside, _) => ledger.add_report_with_reason(
+            (EntryKind::DirSetAsideOnRequest, _) => ledger.add_report_with_reason(
                 path,
-                PartKind::File,
-                LedgerReason::MovedAsideAtUserRequest,
+                ReportedFileKind::File,
+                LossCheckOutcome::MovedAsideAtUserRequest,
             ),
-            (EntryKind::Special, _) => {
-                ledger.add_report_with_reason(path, PartKind::File, LedgerReason::SpecialFile)
-            }
+            (EntryKind::Special, _) => ledger.add_report_with_reason(
+                path,
+                ReportedFileKind::File,
+                LossCheckOutcome::SpecialFile,
+            ),
             (_, Some(read_error)) if entry.may_hold_data() => {
                 ledger.report_unreadable(path, read_error)
             }
             (_, Some(error)) => {
-                let reason = LedgerReason::UnreadableSidecarFile { error: error.to_owned() };
-                ledger.add_report_with_reason(path, PartKind::File, reason);
+                let reason = LossCheckOutcome::UnreadableSidecarFile { error: error.to_owned() };
+                ledger.add_report_with_reason(path, ReportedFileKind::File, reason);
             }
-            (EntryKind::Member | EntryKind::Run, None) => match self.open_path(path)? {
+            (EntryKind::Member | EntryKind::ContinuousArchiveDir, None) => match self
+                .open_path(path)?
+            {
                 Ok(opened) => self.report_opened_input(ledger, &opened, self.is_intact(&opened))?,
                 Err(error) => ledger.report_unreadable(path, &error.to_string()),
             },
@@ -180,7 +200,7 @@ impl<'s> UnusedFileChecker<'s> {
     /// Checks whether the recovered data has the writes in `file`, and reports the result in
     /// `ledger`. If the file opens as an intact backup, or as a packed one, it is compared as a
     /// backup. Otherwise its raw bytes are searched.
-    fn report_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), LedgerError> {
+    fn report_file(&self, ledger: &mut DataLossLedger, file: &Entry) -> Result<(), LedgerError> {
         let path = &file.path;
         // An interrupted defragmentation leaves a db that looks intact, but lacks records.
         let is_unfinished_defrag =
@@ -188,7 +208,7 @@ impl<'s> UnusedFileChecker<'s> {
         let is_from_other_program = file.kind == EntryKind::Foreign;
         // A file without records is suspicious if it looks like etcd data, unless it is one of
         // etcd's temporary copies of a db.
-        let is_etcd_temp_db = is_server_copy(path);
+        let is_etcd_temp_db = is_named_like_etcd_temporary_db(path);
         let mut should_have_data =
             file.may_hold_data() && !is_etcd_temp_db && !is_from_other_program;
 
@@ -237,16 +257,21 @@ impl<'s> UnusedFileChecker<'s> {
     /// (`is_highest_revision_unknown`).
     fn report_opened_input(
         &self,
-        ledger: &mut Ledger,
+        ledger: &mut DataLossLedger,
         opened: &Opened,
         is_intact: bool,
     ) -> Result<(), LedgerError> {
         let path = &opened.located().path;
         let include_applied_entries = true;
         let archived_wal = opened.read_archived_wal(include_applied_entries, self.options)?;
-        let input = LedgerInput { path, opened: Ok(opened), is_intact, siblings: &[] };
+        let input = RecoveryInput {
+            path,
+            opened: Ok(opened),
+            is_intact,
+            unchosen_files_in_backup_folder: &[],
+        };
 
-        let first_report_index = ledger.lines.len();
+        let first_report_index = ledger.reports.len();
         let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
         let is_whole_wal_recovered = ledger.report_discovered_input(
             self.evidence,
@@ -263,8 +288,8 @@ impl<'s> UnusedFileChecker<'s> {
             ledger.replace_reports_from(
                 first_report_index,
                 path,
-                PartKind::File,
-                LedgerReason::SupersededByDeliberateRestore,
+                ReportedFileKind::File,
+                LossCheckOutcome::SupersededByDeliberateRestore,
             );
             ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
@@ -277,7 +302,11 @@ impl<'s> UnusedFileChecker<'s> {
         }
         if self.nesting_depth >= MAX_NESTING_DEPTH {
             ledger.is_highest_revision_unknown = true;
-            ledger.add_report_with_reason(path, PartKind::File, LedgerReason::NestedTooDeeply);
+            ledger.add_report_with_reason(
+                path,
+                ReportedFileKind::File,
+                LossCheckOutcome::NestedTooDeeply,
+            );
             return Ok(());
         }
 

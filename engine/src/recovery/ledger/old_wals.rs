@@ -47,7 +47,8 @@ impl RecoveryEvidence<'_, '_> {
         let is_same_raft_log = !may_predate_restore
             && highest_seen_revision <= recovered_db.revision
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
-        let has_cluster_continued = wal.last_known_index < recovered_db.applied_index
+        let has_cluster_continued = wal.last_index_including_lost_entries
+            < recovered_db.applied_index
             && self.first_conflicting_recovered_entry(wal).is_none();
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
@@ -62,7 +63,10 @@ impl RecoveryEvidence<'_, '_> {
             && has_cluster_continued
             && rules_out_force_new_cluster;
         has_raft_kept_all_acknowledged_entries.then(|| {
-            RecoveredWalPrefix::in_same_raft_log(wal.last_known_index, WalEvidence::MemberRemoved)
+            RecoveredWalPrefix::in_same_raft_log(
+                wal.last_index_including_lost_entries,
+                WalEvidence::MemberRemoved,
+            )
         })
     }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    folder::SiblingFile,
+    folder::UnchosenBackupFile,
     intact_db::{DbPosition, IntactDb},
     log_entries::WalEntries,
 };
@@ -31,7 +31,7 @@ impl From<bolt::Error> for LedgerError {
 }
 
 /// A path that the caller gave.
-pub struct LedgerInput<'a> {
+pub struct RecoveryInput<'a> {
     pub path: &'a Path,
     /// Its state with its own log, or why it cannot be read.
     pub opened: Result<&'a Opened, &'a str>,
@@ -39,7 +39,7 @@ pub struct LedgerInput<'a> {
     /// own log.
     pub is_intact: bool,
     /// If it was taken from a folder: the other files there.
-    pub siblings: &'a [SiblingFile],
+    pub unchosen_files_in_backup_folder: &'a [UnchosenBackupFile],
 }
 
 /// A db and the log that belongs to it. Either may be missing.
@@ -72,7 +72,7 @@ impl<'a> DbAndWal<'a> {
     /// A continuous archive stores raft entries in files of its own. These are passed as
     /// `archived_wal`, and stand in for a WAL.
     pub fn read(
-        input: &LedgerInput<'a>,
+        input: &RecoveryInput<'a>,
         archived_wal: Option<&'a ArchivedWal>,
     ) -> Result<Self, LedgerError> {
         let mut db_and_wal = Self { path: input.path.to_owned(), ..Self::default() };
@@ -83,7 +83,7 @@ impl<'a> DbAndWal<'a> {
         if let Some(archived_wal) = archived_wal {
             db_and_wal.wal = Some(WalEntries {
                 entries: archived_wal.entries(),
-                last_known_index: last_archived_index,
+                last_index_including_lost_entries: last_archived_index,
                 commit_index: last_archived_index,
                 ..WalEntries::default()
             });
@@ -94,7 +94,8 @@ impl<'a> DbAndWal<'a> {
             db_and_wal.read_replay_report(opened);
             db_and_wal.read_db(opened, input.is_intact)?;
             if let Some(mut wal) = db_and_wal.read_wal(opened) {
-                wal.last_known_index = wal.last_known_index.max(last_archived_index);
+                wal.last_index_including_lost_entries =
+                    wal.last_index_including_lost_entries.max(last_archived_index);
                 db_and_wal.wal = Some(wal);
             }
         }
@@ -147,7 +148,7 @@ impl<'a> DbAndWal<'a> {
         if has_db_file {
             // If the data was rebuilt, or read from a db that the leader sent, the member's
             // original db file may still hold writes that its replacement lacks.
-            self.damaged_db = opened.replaced_db();
+            self.damaged_db = opened.bypassed_db_file();
             if self.damaged_db.is_none() && may_have_writes_on_unreachable_pages {
                 self.damaged_db = Some(opened.bytes());
             }
@@ -181,9 +182,10 @@ impl<'a> DbAndWal<'a> {
             wal.voters = conf_state.voters.iter().copied().map(MemberId).collect_set();
         }
         let snapshots_beyond_wal_end =
-            raft_snapshots.iter().filter(|snapshot| snapshot.shows_lost_end(raw_wal));
+            raft_snapshots.iter().filter(|snapshot| snapshot.proves_wal_is_truncated(raw_wal));
         for snapshot in snapshots_beyond_wal_end {
-            wal.last_known_index = wal.last_known_index.max(snapshot.name.index);
+            wal.last_index_including_lost_entries =
+                wal.last_index_including_lost_entries.max(snapshot.name.index);
         }
 
         let proven_commit_index = replay.map_or(0, |replay| replay.target.known);
@@ -197,7 +199,7 @@ impl<'a> DbAndWal<'a> {
             let last_known_index = entries.last().map_or(0, |entry| entry.index);
             return Some(WalEntries {
                 entries,
-                last_known_index,
+                last_index_including_lost_entries: last_known_index,
                 owner: wal.owner,
                 ..WalEntries::default()
             });

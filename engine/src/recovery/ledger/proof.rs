@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     base::{
-        collections::{SharedSort, set_of},
+        collections::{StableSort, set_of},
         ids::MemberId,
         progress::Progress,
     },
@@ -185,7 +185,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         let mut contiguous_slices = Vec::from_iter(
             self.recovered_log_slices().flat_map(|slice| slice.chunk_by(are_consecutive)),
         );
-        contiguous_slices.shared_sort_by_key(|slice| slice.first().map(|entry| entry.index));
+        contiguous_slices.stable_sort_by_key(|slice| slice.first().map(|entry| entry.index));
 
         let mut entries: Vec<EntryRef<'a>> = Vec::new();
         for slice in contiguous_slices {
@@ -254,7 +254,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// could have acknowledged a write that none of these WALs has.
     fn count_voters_with_complete_wal(&self) -> usize {
         let wals = self.copies_of_recovered_log().map(|copy| copy.wal);
-        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_known_index));
+        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_index_including_lost_entries));
         let owners = set_of(complete_wals.filter_map(|wal| wal.owner));
         owners.intersection(&self.recovered_db.voters).count()
     }

@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use super::{
-    account::Ledger,
+    account::DataLossLedger,
     damaged_db::DamagedDbScan,
-    line::PartKind,
+    line::ReportedFileKind,
     log_entries::WalEntries,
     member_lines::EarlierResults,
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError},
     proof::RecoveredWalPrefix,
-    reason::{LedgerReason, WalEvidence},
+    reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::{
     formats::wal::{Log, LogEnd, Segment, SegmentName},
     input::{
         datadir,
-        inventory::{Entry, EntryKind, Needs, is_server_copy},
+        inventory::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db},
         member,
     },
 };
@@ -30,7 +30,7 @@ impl UnusedFileChecker<'_> {
     /// revision in the file is noted too, or that the file may hide a higher one.
     pub fn scan_raw_file(
         &self,
-        ledger: &mut Ledger,
+        ledger: &mut DataLossLedger,
         file: &Entry,
         should_have_data: bool,
     ) -> Result<(), LedgerError> {
@@ -69,20 +69,20 @@ impl UnusedFileChecker<'_> {
                 ledger.is_highest_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
-                    PartKind::File,
-                    LedgerReason::DamagedAndCompactedLater,
+                    ReportedFileKind::File,
+                    LossCheckOutcome::DamagedAndCompactedLater,
                 );
             } else if let Some(highest_revision) = page_scan.highest_revision {
                 let report = page_scan
                     .check_for_unrecovered_writes(self.evidence, is_copy_of_fully_recovered_db)?;
                 ledger.raise_highest_revision(highest_revision);
                 ledger.is_highest_revision_unknown |= report.is_possible_loss();
-                ledger.add_report(path, PartKind::File, report);
+                ledger.add_report(path, ReportedFileKind::File, report);
             } else if should_have_data && !is_copy_of_fully_recovered_db {
                 ledger.is_highest_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
-                    PartKind::File,
+                    ReportedFileKind::File,
                     reason_for_file_without_records(file),
                 );
             } else {
@@ -90,8 +90,8 @@ impl UnusedFileChecker<'_> {
                 // error.
                 ledger.add_report_with_reason(
                     path,
-                    PartKind::File,
-                    LedgerReason::HasNoRecordsOrEntries,
+                    ReportedFileKind::File,
+                    LossCheckOutcome::HasNoRecordsOrEntries,
                 );
                 return Ok(());
             }
@@ -112,8 +112,9 @@ impl UnusedFileChecker<'_> {
     fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
         let Some(files) = self.main_input.member_files() else { return false };
         let path = &entry.path;
-        let has_name_of_copy = is_server_copy(path) || path.ends_with("snap/db.aside");
-        let is_interrupted_snapshot_save = entry.kind == EntryKind::Unfinished;
+        let has_name_of_copy =
+            is_named_like_etcd_temporary_db(path) || path.ends_with("snap/db.aside");
+        let is_interrupted_snapshot_save = entry.kind == EntryKind::UnfinishedBackup;
         is_interrupted_snapshot_save || (has_name_of_copy && path.parent() == files.db.parent())
     }
 
@@ -122,7 +123,7 @@ impl UnusedFileChecker<'_> {
     /// writes that the recovered data's db should have but lacks, that db may be damaged.
     fn report_wal_segment(
         &self,
-        ledger: &mut Ledger,
+        ledger: &mut DataLossLedger,
         path: &Path,
         bytes: &[u8],
     ) -> Result<(), LedgerError> {
@@ -143,7 +144,7 @@ impl UnusedFileChecker<'_> {
         }
 
         let input = DbAndWal { path: path.to_owned(), wal: Some(wal), ..DbAndWal::default() };
-        let first_report_index = ledger.lines.len();
+        let first_report_index = ledger.reports.len();
         let earlier_results = EarlierResults { recovered_wal_prefix, ..EarlierResults::default() };
         let seems_recovered = ledger.report_db_and_wal(self.evidence, &input, earlier_results)?;
 
@@ -161,8 +162,8 @@ impl UnusedFileChecker<'_> {
                 ledger.replace_reports_from(
                     first_report_index,
                     path,
-                    PartKind::Wal,
-                    LedgerReason::SegmentContradictsDb,
+                    ReportedFileKind::Wal,
+                    LossCheckOutcome::SegmentContradictsDb,
                 );
             }
         }
@@ -210,15 +211,15 @@ impl UnusedFileChecker<'_> {
 /// The reason to report for a `file` that should have data, but in whose raw bytes no record
 /// and no WAL entry was found. If it is known to be a WAL segment, it must be a compressed one,
 /// because a plain one would have been read.
-fn reason_for_file_without_records(file: &Entry) -> LedgerReason {
+fn reason_for_file_without_records(file: &Entry) -> LossCheckOutcome {
     let is_compressed_wal_segment = file.kind == EntryKind::Segment;
     let needs_external_program = matches!(file.needs_to_open(), Some(Needs::Program { .. }));
 
     if is_compressed_wal_segment || needs_external_program {
-        LedgerReason::NeedsUnpacking
+        LossCheckOutcome::NeedsUnpacking
     } else if file.kind == EntryKind::Delta {
-        LedgerReason::DeltaWithoutSnapshot
+        LossCheckOutcome::DeltaWithoutSnapshot
     } else {
-        LedgerReason::NothingReadable
+        LossCheckOutcome::NothingReadable
     }
 }

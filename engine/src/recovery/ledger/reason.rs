@@ -52,7 +52,7 @@ pub enum WalEvidence {
 
 /// Why a part has its status. In the names, "it" is the part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum LedgerReason {
+pub enum LossCheckOutcome {
     // Any part.
     #[default]
     NoEvidence,
@@ -64,9 +64,9 @@ pub enum LedgerReason {
     /// A restore has left its history, and the cluster has been backed up since.
     SupersededByDeliberateRestore,
     /// The members have diverged, which explains the inner reason.
-    Diverged(Box<LedgerReason>),
+    Diverged(Box<LossCheckOutcome>),
     /// It is open for the inner reason, but an earlier recovery has gone on without it.
-    DroppedByEarlierRecovery(Box<LedgerReason>),
+    DroppedByEarlierRecovery(Box<LossCheckOutcome>),
 
     // An intact db.
     BaseOfRecoveredData,
@@ -177,7 +177,7 @@ pub enum LedgerReason {
     },
     /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision
     /// than the recovered data.
-    AssumedOlderByRevision(Box<LedgerReason>),
+    AssumedOlderByRevision(Box<LossCheckOutcome>),
     LaterBackupsHaveDiverged,
     DivergedBackupOfUnknownAge,
     BackupMayFollowLaterRestore,
@@ -187,7 +187,7 @@ pub enum LedgerReason {
     },
 }
 
-impl LedgerReason {
+impl LossCheckOutcome {
     /// Classifies this reason by what it means for the writes in the db, WAL or other file for
     /// which it was found.
     ///
@@ -200,7 +200,7 @@ impl LedgerReason {
     /// the file is passed over without proof, for example as an older backup or one of another
     /// cluster.
     pub fn status(&self) -> LedgerStatus {
-        use LedgerReason::*;
+        use LossCheckOutcome::*;
         match self {
             HasNoWrites
             | BaseOfRecoveredData
@@ -291,7 +291,7 @@ impl LedgerReason {
 
     /// Whether this reason says that an input and the recovered data disagree about data that
     /// should be equal, so that the recovered data itself may be damaged.
-    pub fn suggests_damaged_state(&self) -> bool {
+    pub fn suggests_damage_in_recovered_data(&self) -> bool {
         self.wal_replay_contradicts_recovered_data()
             || matches!(
                 self,
@@ -327,12 +327,12 @@ impl LedgerReason {
 
     /// Whether a file with this reason counts as no loss, but the user should still be told that it
     /// was not used.
-    pub fn deserves_note(&self) -> bool {
+    pub fn is_skipped_on_notable_assumption(&self) -> bool {
         match self {
             Self::SupersededByDeliberateRestore
             | Self::BeforeRestoredBackup
             | Self::UnusableButWalsComplete
-            | Self::Skipped(SkipCause::OtherProgram | SkipCause::LinkToListedFile) => true,
+            | Self::Skipped(SkipCause::FileOfOtherProgram | SkipCause::LinkToListedFile) => true,
             // An inconclusive comparison is normal for an old backup, unless it is damaged.
             Self::AssumedOlderByRevision(why_inconclusive) => {
                 why_inconclusive.is_lack_of_readable_data()

@@ -285,8 +285,8 @@ fn compare_record_pairs<'a>(
 ) -> impl Iterator<Item = (Result<RecordPair<'a>, bolt::Error>, bool)> {
     const BATCH_SIZE: usize = 4096;
 
-    let old_encoding = old_db.key_space.value_form();
-    let new_encoding = new_db.key_space.value_form();
+    let old_encoding = old_db.key_space.value_encoding();
+    let new_encoding = new_db.key_space.value_encoding();
     let are_equal = move |pair: &Result<RecordPair<'a>, bolt::Error>| match pair {
         Ok(RecordPair { in_old: Some(old_item), in_new: Some(new_item) }) => {
             old_encoding.are_records_equal(old_item.value, (new_encoding, new_item.value))

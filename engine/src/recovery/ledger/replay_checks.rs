@@ -2,14 +2,14 @@
 //! consistent index.
 
 use super::{
-    account::Ledger,
+    account::DataLossLedger,
     damaged_db::DamagedDbScan,
     intact_db::IntactDb,
-    line::PartKind,
+    line::ReportedFileKind,
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError},
     proof::RecoveryEvidence,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     wal_match::{WalMatch, match_wal_with_db},
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     input::member::{Opened, Options},
 };
 
-impl Ledger {
+impl DataLossLedger {
     /// Reports a possible loss if the db of `opened` has lost the bbolt meta page of its last
     /// commit, and that commit has writes which neither the WAL of `input` nor the recovered data
     /// has. etcd goes on from the older meta page, so only a scan of all pages finds these writes.
@@ -57,7 +57,7 @@ impl Ledger {
             let report =
                 page_scan.check_for_unrecovered_writes(evidence, does_wal_reach_lost_commit)?;
             self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-            self.add_report(&input.path, PartKind::Db, report);
+            self.add_report(&input.path, ReportedFileKind::Db, report);
         }
 
         db_file
@@ -92,7 +92,7 @@ impl Ledger {
             .is_before_first_write_since_restore(consistent_index)
             && db_has_writes_of_entries_after(
                 evidence.recovered_db,
-                replay.revision_before,
+                replay.revision_before_replay,
                 wal,
                 consistent_index,
             )?;
@@ -108,7 +108,8 @@ impl Ledger {
         let db_before_last_bolt_commit =
             bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
         let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
-            let is_from_same_raft_log = previous.applied_index <= wal.last_known_index
+            let is_from_same_raft_log = previous.applied_index
+                <= wal.last_index_including_lost_entries
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });
@@ -121,8 +122,8 @@ impl Ledger {
         if index_may_have_gone_backwards || is_raft_snapshot_ahead_of_db {
             self.add_report_with_reason(
                 &input.path,
-                PartKind::Wal,
-                LedgerReason::MayBeAppliedTwice,
+                ReportedFileKind::Wal,
+                LossCheckOutcome::MayBeAppliedTwice,
             );
         }
         Ok(())

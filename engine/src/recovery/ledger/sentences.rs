@@ -2,15 +2,15 @@
 
 use super::{
     folder::SkipCause,
-    line::{LedgerLine, MAX_LISTED, PartKind},
-    reason::{LedgerReason, WalEvidence},
+    line::{LedgerLine, MAX_LISTED, ReportedFileKind},
+    reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::base::finding::{counted, join_first_of_total};
 
 /// The text that tells a user why the recovered data has, lacks or may lack the writes of one db,
 /// WAL or other file. It is printed after the path of that file, to which "it" and "this db" refer.
-pub(super) fn explanation_of(reason: &LedgerReason) -> String {
-    use LedgerReason::*;
+pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
+    use LossCheckOutcome::*;
     const SET_BACK: &str =
         "which can happen when etcd starts with no data or a machine is rolled back";
     const WHICH_IS_WANTED: &str = "etcdsnap cannot determine which timeline you want";
@@ -258,7 +258,7 @@ fn describe_wal_evidence(evidence: WalEvidence) -> &'static str {
 fn describe_skip_cause(cause: SkipCause) -> &'static str {
     match cause {
         SkipCause::OtherCluster => "this backup belongs to another cluster",
-        SkipCause::OtherProgram => "it belongs to another program",
+        SkipCause::FileOfOtherProgram => "it belongs to another program",
         SkipCause::Unfinished => "it is unfinished",
         SkipCause::LinkToListedFile => {
             "this link is broken, but its target file is in this directory"
@@ -301,11 +301,11 @@ impl LedgerLine {
 
         let name_in_json_report = self.part;
         let part_name = match self.kind {
-            PartKind::File => return path.clone(),
-            PartKind::Wal => "WAL",
-            PartKind::DbAndWal => "db and WAL",
-            PartKind::ArchivedTimeline => "timeline",
-            PartKind::Db | PartKind::Delta => name_in_json_report,
+            ReportedFileKind::File => return path.clone(),
+            ReportedFileKind::Wal => "WAL",
+            ReportedFileKind::DbAndWal => "db and WAL",
+            ReportedFileKind::ArchivedTimeline => "timeline",
+            ReportedFileKind::Db | ReportedFileKind::Delta => name_in_json_report,
         };
         format!("the {part_name} of {path}")
     }

@@ -2,12 +2,12 @@
 
 use super::{
     abandoned::last_write_time,
-    account::Ledger,
-    folder::{RevisionDropCause, SiblingFile, SiblingRole},
-    line::{LedgerLine, PartKind, PartOrigin},
+    account::DataLossLedger,
+    folder::{RevisionDropCause, UnchosenBackupFile, WhyNotChosen},
+    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
     nearby_files::UnusedFileChecker,
     parts::LedgerError,
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
 };
 use crate::input::{
     inventory::{Entry, EntryKind},
@@ -33,10 +33,10 @@ impl UnusedFileChecker<'_> {
     /// backups (`MemberRollback`), it was rolled back, which is reported even without a loss.
     pub fn report_unchosen_file(
         &self,
-        ledger: &mut Ledger,
-        unchosen_file: &SiblingFile,
+        ledger: &mut DataLossLedger,
+        unchosen_file: &UnchosenBackupFile,
     ) -> Result<(), LedgerError> {
-        let first_report_index = ledger.lines.len();
+        let first_report_index = ledger.reports.len();
         let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
         self.compare_unchosen_file_as_needed(ledger, unchosen_file)?;
 
@@ -49,15 +49,17 @@ impl UnusedFileChecker<'_> {
             ledger.replace_reports_from(
                 first_report_index,
                 path,
-                PartKind::File,
-                LedgerReason::UnusableButWalsComplete,
+                ReportedFileKind::File,
+                LossCheckOutcome::UnusableButWalsComplete,
             );
             ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
 
-        for report in &mut ledger.lines[first_report_index..] {
-            report.origin = PartOrigin::Sibling;
-            let SiblingRole::RevisionDrop { from, to, cause } = unchosen_file.role else {
+        for report in &mut ledger.reports[first_report_index..] {
+            report.origin = ReportedFileOrigin::UnchosenFileInBackupFolder;
+            let WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause } =
+                unchosen_file.why_not_chosen
+            else {
                 continue;
             };
 
@@ -67,7 +69,7 @@ impl UnusedFileChecker<'_> {
             let may_be_state_of_rolled_back_member = cause == RevisionDropCause::MemberRollback
                 && self.evidence.recovered_db.revision <= revision_before_drop;
             if report.is_possible_loss() || may_be_state_of_rolled_back_member {
-                report.set_cause(LedgerReason::RevisionDropsInDirectory { from, to });
+                report.set_cause(LossCheckOutcome::RevisionDropsInDirectory { from, to });
             }
         }
         Ok(())
@@ -83,37 +85,41 @@ impl UnusedFileChecker<'_> {
     /// is searched unless the recovered data is past the revision that it claims.
     fn compare_unchosen_file_as_needed(
         &self,
-        ledger: &mut Ledger,
-        unchosen_file: &SiblingFile,
+        ledger: &mut DataLossLedger,
+        unchosen_file: &UnchosenBackupFile,
     ) -> Result<(), LedgerError> {
-        let SiblingFile { entry, role } = unchosen_file;
+        let UnchosenBackupFile { entry, why_not_chosen: role } = unchosen_file;
         let report = match role {
-            SiblingRole::Skipped(cause) => Some(LedgerLine::new(LedgerReason::Skipped(*cause))),
-            SiblingRole::Unusable(facts) if self.is_within_replayed_wal_range(facts) => {
-                Some(LedgerLine::new(LedgerReason::UnusableButSuperseded))
+            WhyNotChosen::Skipped(cause) => {
+                Some(LedgerLine::new(LossCheckOutcome::Skipped(*cause)))
             }
-            SiblingRole::Unusable(facts) if self.is_empty_file_of_later_backup(entry, facts) => {
+            WhyNotChosen::Unusable(facts) if self.is_within_replayed_wal_range(facts) => {
+                Some(LedgerLine::new(LossCheckOutcome::UnusableButSuperseded))
+            }
+            WhyNotChosen::Unusable(facts) if self.is_empty_file_of_later_backup(entry, facts) => {
                 ledger.raise_highest_revision(facts.revision.unwrap_or_default());
-                Some(LedgerLine::new(LedgerReason::UnusableAndLater))
+                Some(LedgerLine::new(LossCheckOutcome::UnusableAndLater))
             }
-            SiblingRole::Earlier { facts, next } => {
+            WhyNotChosen::Earlier { facts, next } => {
                 self.check_earlier_backup(entry, facts, next)?
             }
-            SiblingRole::Unordered(facts) => self.check_backup_of_unknown_order(entry, facts)?,
+            WhyNotChosen::LowerRevisionOfUnknownAge(facts) => {
+                self.check_backup_of_unknown_order(entry, facts)?
+            }
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
-            SiblingRole::RevisionDrop { cause, .. } => {
+            WhyNotChosen::AtRevisionDropBetweenBackups { cause, .. } => {
                 return self
                     .assuming_revision_drop_between_backups(*cause)
                     .report_file_or_dir(ledger, entry);
             }
-            SiblingRole::Unusable(_) | SiblingRole::Later => {
+            WhyNotChosen::Unusable(_) | WhyNotChosen::PossiblyNewerThanChosen => {
                 return self.report_file_or_dir(ledger, entry);
             }
         };
 
         if let Some(report) = report {
-            ledger.add_report(&entry.path, PartKind::File, report);
+            ledger.add_report(&entry.path, ReportedFileKind::File, report);
         }
         Ok(())
     }
@@ -149,11 +155,11 @@ impl UnusedFileChecker<'_> {
                 self.assuming_revision_drop_between_backups(RevisionDropCause::Unknown);
             return file_checker.check_backup_below_recovered_revision(
                 file,
-                LedgerReason::LaterBackupsHaveDiverged,
+                LossCheckOutcome::LaterBackupsHaveDiverged,
             );
         }
 
-        Ok(Some(LedgerLine::new(LedgerReason::EarlierBackup {
+        Ok(Some(LedgerLine::new(LossCheckOutcome::EarlierBackup {
             is_sampled: sample != SampleComparison::NotCompared,
         })))
     }
@@ -190,7 +196,7 @@ impl UnusedFileChecker<'_> {
     ) -> Result<Option<LedgerLine>, LedgerError> {
         let report = self.check_backup_below_recovered_revision(
             entry,
-            LedgerReason::DivergedBackupOfUnknownAge,
+            LossCheckOutcome::DivergedBackupOfUnknownAge,
         )?;
 
         let seems_recovered = report.as_ref().is_some_and(LedgerLine::are_all_writes_recovered);
@@ -198,7 +204,7 @@ impl UnusedFileChecker<'_> {
             self.evidence.recovered_db.first_record_at(facts.revision.unwrap_or_default())?;
         let has_last_write = seems_recovered && last_record.is_some();
         if !has_last_write && self.may_follow_restore_unknown_to_recovered_data(facts) {
-            return Ok(Some(LedgerLine::new(LedgerReason::BackupMayFollowLaterRestore)));
+            return Ok(Some(LedgerLine::new(LossCheckOutcome::BackupMayFollowLaterRestore)));
         }
         Ok(report)
     }
@@ -212,9 +218,9 @@ impl UnusedFileChecker<'_> {
     fn check_backup_below_recovered_revision(
         &self,
         file: &Entry,
-        reason_if_diverged: LedgerReason,
+        reason_if_diverged: LossCheckOutcome,
     ) -> Result<Option<LedgerLine>, LedgerError> {
-        let mut scratch_ledger = Ledger::default();
+        let mut scratch_ledger = DataLossLedger::default();
         self.report_file_or_dir(&mut scratch_ledger, file)?;
 
         let severity = |report: &LedgerLine| {
@@ -222,10 +228,11 @@ impl UnusedFileChecker<'_> {
                 report.is_possible_loss(),
                 report.has_diverged(),
                 report.contradicts_recovered_data(),
-                report.cause.deserves_note(),
+                report.cause.is_skipped_on_notable_assumption(),
             )
         };
-        let Some(worst_report) = scratch_ledger.lines.into_iter().rev().max_by_key(severity) else {
+        let Some(worst_report) = scratch_ledger.reports.into_iter().rev().max_by_key(severity)
+        else {
             return Ok(None);
         };
         if !worst_report.is_possible_loss() {
@@ -233,13 +240,13 @@ impl UnusedFileChecker<'_> {
         }
 
         let has_diverged = worst_report.has_diverged()
-            || worst_report.cause == LedgerReason::DamagedWithConflictingKeys;
+            || worst_report.cause == LossCheckOutcome::DamagedWithConflictingKeys;
         let report = if has_diverged {
             LedgerLine::new(reason_if_diverged)
         } else if worst_report.contradicts_recovered_data() {
             worst_report
         } else {
-            LedgerLine::new(LedgerReason::AssumedOlderByRevision(Box::new(worst_report.cause)))
+            LedgerLine::new(LossCheckOutcome::AssumedOlderByRevision(Box::new(worst_report.cause)))
         };
         Ok(Some(report))
     }
@@ -253,8 +260,8 @@ impl UnusedFileChecker<'_> {
     fn may_follow_restore_unknown_to_recovered_data(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let no_earlier_backups = &[];
-        let only_backup_shows_restore =
-            backup.follows_restore(no_earlier_backups) && !recovered_db.is_known_to_be_restored();
+        let only_backup_shows_restore = backup.shows_restore_since(no_earlier_backups)
+            && !recovered_db.is_known_to_be_restored();
         let is_backup_revision_compacted = backup.revision <= Some(recovered_db.compact_revision);
 
         only_backup_shows_restore
@@ -285,27 +292,27 @@ impl UnusedFileChecker<'_> {
     /// the recovered data lacks, because the recovered data has the complete WALs of the members.
     /// That does not hold if the file suggests that these WALs are old copies, or if a decryption
     /// key or a permission would open it.
-    fn do_member_wals_make_file_redundant(&self, unchosen_file: &SiblingFile) -> bool {
-        let SiblingFile { entry, role } = unchosen_file;
+    fn do_member_wals_make_file_redundant(&self, unchosen_file: &UnchosenBackupFile) -> bool {
+        let UnchosenBackupFile { entry, why_not_chosen: role } = unchosen_file;
         let may_matter_despite_wals = match role {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.
-            SiblingRole::Unusable(facts) => {
+            WhyNotChosen::Unusable(facts) => {
                 facts.revision.is_some()
                     || (entry.kind == EntryKind::Backup && self.is_later_than_member_wals(facts))
             }
             // Nothing is known about it, so it may be later. A single file or a broken link is
             // taken for debris, but a folder that cannot be listed may have any backup in it.
-            SiblingRole::Later => {
+            WhyNotChosen::PossiblyNewerThanChosen => {
                 let is_file = entry.bytes.is_some();
                 let is_debris = is_file || entry.missing_link_target().is_some();
                 !is_debris
             }
             // In any other role, its revision has shown that it matters.
-            SiblingRole::Skipped(_)
-            | SiblingRole::RevisionDrop { .. }
-            | SiblingRole::Unordered(_)
-            | SiblingRole::Earlier { .. } => true,
+            WhyNotChosen::Skipped(_)
+            | WhyNotChosen::AtRevisionDropBetweenBackups { .. }
+            | WhyNotChosen::LowerRevisionOfUnknownAge(_)
+            | WhyNotChosen::Earlier { .. } => true,
         };
 
         self.evidence.has_complete_wals_of_half_the_voters()

@@ -38,7 +38,7 @@ const READ_LATEST_REVISION: i64 = 0;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SimulationResult {
     /// The revision that the entries give.
-    pub revision: i64,
+    pub final_revision: i64,
     /// The keys that the recovered data lacks.
     pub missing_keys: BTreeSet<Vec<u8>>,
     /// The keys that it has, and should not have, or has with another revision or value.
@@ -168,7 +168,7 @@ impl SimulatedKeys<'_, '_> {
         progress: &dyn Progress,
     ) -> Result<SimulationResult, Error> {
         let mut result = SimulationResult {
-            revision: self.revision,
+            final_revision: self.revision,
             is_certain: self.is_certain,
             ..SimulationResult::default()
         };

@@ -223,7 +223,7 @@ fn entries_lead_from_the_keys_of_one_db_to_those_of_the_next() {
         .unwrap();
 
         let case = format!("{wal_requests} | {new_records}");
-        assert_eq!(result.revision, revision, "{case}");
+        assert_eq!(result.final_revision, revision, "{case}");
         assert_eq!(words(&result.missing_keys), missing_keys, "{case}");
         assert_eq!(words(&result.differing_keys), differing_keys, "{case}");
         assert_eq!(result.is_certain, is_certain, "{case}");

@@ -4,20 +4,20 @@
 use std::path::Path;
 
 use super::{
-    account::Ledger,
+    account::DataLossLedger,
     intact_db::IntactDb,
-    line::{LedgerLine, PartKind, PartOrigin},
+    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
     nearby_files::UnusedFileChecker,
-    parts::{LedgerError, LedgerInput},
-    reason::LedgerReason,
+    parts::{LedgerError, RecoveryInput},
+    reason::LossCheckOutcome,
 };
 use crate::input::{
     archive::{UnappliedSource, UnappliedSourceKind},
-    continuous::ArchiveRun,
+    continuous::GaplessArchiveSection,
     member::{ArchivedWal, Opened},
 };
 
-impl Ledger {
+impl DataLossLedger {
     /// Reports on everything that an input holds outside the data that was read from it: unused
     /// files in its data dir, the other backups of its folder, and deltas that were not applied. A
     /// continuous archive has one run for each start of its writer, and the runs that were not read
@@ -30,9 +30,9 @@ impl Ledger {
         let UnusedFileChecker { evidence, main_input, given_inputs, .. } = *file_checker;
         file_checker.report_files_in_data_dir_and_backup_folder(self)?;
 
-        let first_report_index = self.lines.len();
+        let first_report_index = self.reports.len();
         self.report_unused_archiver_runs(file_checker)?;
-        for unapplied_file in &main_input.unapplied {
+        for unapplied_file in &main_input.unapplied_files {
             let is_checked_elsewhere = given_inputs
                 .iter()
                 .any(|input| is_read_by_other_input(input, &unapplied_file.path, main_input));
@@ -42,8 +42,8 @@ impl Ledger {
         }
 
         // Other runs and deltas are parts of the input itself, unlike the files near it.
-        for report in &mut self.lines[first_report_index..] {
-            report.origin = PartOrigin::Unapplied;
+        for report in &mut self.reports[first_report_index..] {
+            report.origin = ReportedFileOrigin::UnappliedDeltaOrArchiverRun;
         }
         Ok(())
     }
@@ -56,7 +56,7 @@ impl Ledger {
         let Some(archive) = main_input.archived() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
-        let has_user_chosen_point_in_time = archive.moment.is_some();
+        let has_user_chosen_point_in_time = archive.requested_point_in_time.is_some();
         for run in main_input.other_archiver_runs() {
             let is_an_input = run.path == main_input.located().db
                 || given_inputs.iter().any(|input| input.path == run.path);
@@ -67,8 +67,8 @@ impl Ledger {
             if has_user_chosen_point_in_time {
                 self.add_report_with_reason(
                     &run.path,
-                    PartKind::ArchivedTimeline,
-                    LedgerReason::UserChoseOtherArchiverRun,
+                    ReportedFileKind::ArchivedTimeline,
+                    LossCheckOutcome::UserChoseOtherArchiverRun,
                 );
             } else {
                 self.report_unused_archiver_run(file_checker, run)?;
@@ -86,18 +86,18 @@ impl Ledger {
     fn report_unused_archiver_run(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
-        run: &ArchiveRun,
+        run: &GaplessArchiveSection,
     ) -> Result<(), LedgerError> {
         let UnusedFileChecker { evidence, main_input: archive, options, .. } = *file_checker;
-        let first_report_index = self.lines.len();
+        let first_report_index = self.reports.len();
         let (final_data, archived_wal) =
             ArchivedWal::read_with_final_state(run, options, evidence.progress)?;
         let no_error_message = "";
-        let input = LedgerInput {
+        let input = RecoveryInput {
             path: &run.path,
             opened: final_data.as_ref().ok_or(no_error_message),
             is_intact: true,
-            siblings: &[],
+            unchosen_files_in_backup_folder: &[],
         };
         let is_whole_wal_recovered =
             self.report_discovered_input(evidence, &input, Some(&archived_wal), options)?;
@@ -107,15 +107,15 @@ impl Ledger {
             // Raft indexes cannot order two timelines, because each counts from 1.
             let is_later_timeline = archive
                 .opened_archiver_run()
-                .is_some_and(|used_run| used_run.history_number < run.history_number);
+                .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
             let has_entries = archived_wal.expected_last_index > 0;
-            let has_base_snapshot = archived_wal.has_base;
+            let has_base_snapshot = archived_wal.has_base_snapshot;
             let may_have_writes = has_base_snapshot || (is_later_timeline && has_entries);
             if !is_whole_wal_recovered && may_have_writes {
                 self.add_report_with_reason(
                     &run.path,
-                    PartKind::ArchivedTimeline,
-                    LedgerReason::NoBaseSnapshotReadable,
+                    ReportedFileKind::ArchivedTimeline,
+                    LossCheckOutcome::NoBaseSnapshotReadable,
                 );
             }
             return Ok(());
@@ -128,8 +128,8 @@ impl Ledger {
             self.replace_reports_from(
                 first_report_index,
                 &run.path,
-                PartKind::ArchivedTimeline,
-                LedgerReason::SupersededByDeliberateRestore,
+                ReportedFileKind::ArchivedTimeline,
+                LossCheckOutcome::SupersededByDeliberateRestore,
             );
         }
 
@@ -144,14 +144,14 @@ impl Ledger {
             && next_run_revision < final_revision
             && !archive.is_restored_after(run, options)
         {
-            let reason = LedgerReason::RevisionDropsInArchive {
+            let reason = LossCheckOutcome::RevisionDropsInArchive {
                 from: final_revision,
                 to: next_run_revision,
             };
             self.replace_reports_from(
                 first_report_index,
                 &run.path,
-                PartKind::ArchivedTimeline,
+                ReportedFileKind::ArchivedTimeline,
                 reason,
             );
         }
@@ -166,40 +166,41 @@ impl Ledger {
     /// unknown, because a new cluster must begin above all earlier revisions.
     fn report_unapplied_file(&mut self, file: &UnappliedSource, recovered_revision: i64) {
         let cause = file.reason.clone();
-        let has_user_chosen_other_backup = file.kind == UnappliedSourceKind::Declined;
+        let has_user_chosen_other_backup = file.kind == UnappliedSourceKind::NotSelectedByUser;
         let report = if let Some(last_revision_of_delta) = file.last_revision
             && last_revision_of_delta > recovered_revision
         {
             let missing_revisions = (recovered_revision + 1, last_revision_of_delta);
             LedgerLine {
                 revisions: Some(missing_revisions),
-                ..LedgerLine::new(LedgerReason::LaterButNotApplied { cause })
+                ..LedgerLine::new(LossCheckOutcome::LaterButNotApplied { cause })
             }
         } else if has_user_chosen_other_backup {
-            LedgerLine::new(LedgerReason::UserChoseOtherBackup)
+            LedgerLine::new(LossCheckOutcome::UserChoseOtherBackup)
         } else {
-            LedgerLine::new(LedgerReason::NotApplied { cause })
+            LedgerLine::new(LossCheckOutcome::NotApplied { cause })
         };
 
         if let Some(last_revision_of_delta) = file.last_revision {
             self.raise_highest_revision(last_revision_of_delta);
-            self.add_report(&file.path, PartKind::Delta, report);
+            self.add_report(&file.path, ReportedFileKind::Delta, report);
         } else {
             self.is_highest_revision_unknown |= report.is_possible_loss();
-            self.add_report(&file.path, PartKind::File, report);
+            self.add_report(&file.path, ReportedFileKind::File, report);
         }
     }
 }
 
 /// Whether another `input` of the recovery covers `path`, which was found in `main_input` but not
 /// used there. It then need not be reported as unused.
-fn is_read_by_other_input(input: &LedgerInput<'_>, path: &Path, main_input: &Opened) -> bool {
+fn is_read_by_other_input(input: &RecoveryInput<'_>, path: &Path, main_input: &Opened) -> bool {
     let Ok(opened) = input.opened else { return false };
     if std::ptr::eq(opened, main_input) {
         return false;
     }
 
-    let mut archiver_runs = opened.archived().into_iter().flat_map(|archive| archive.runs.iter());
+    let mut archiver_runs =
+        opened.archived().into_iter().flat_map(|archive| archive.archiver_runs.iter());
     input.path == path
         || opened.applied_deltas().iter().any(|delta_path| delta_path == path)
         || archiver_runs.any(|run| path.starts_with(&run.path))

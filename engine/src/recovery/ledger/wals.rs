@@ -11,12 +11,12 @@ use super::{
     log_entries::{WalEntries, decode_request, entries_up_to, is_force_new_cluster_entry},
     parts::DbAndWal,
     proof::{RecoveredWalPrefix, RecoveryEvidence},
-    reason::LedgerReason,
+    reason::LossCheckOutcome,
     requests::{deletes_key, highest_revision_seen_by_clients},
     wal_match::find_last_applied_write,
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     formats::pb::{kvpb::DeleteRangeRequest, requestpb::KeyWrite, wire::EntryRef},
     keyspace::mvcc::{Error, View},
 };
@@ -147,7 +147,7 @@ impl RecoveryEvidence<'_, '_> {
             let missing_range = (self.recovered_db.applied_index + 1, tail.index_before_tail);
             return Ok(LedgerLine {
                 entries: Some(missing_range),
-                ..LedgerLine::new(LedgerReason::BeginsAfterRecoveredData)
+                ..LedgerLine::new(LossCheckOutcome::BeginsAfterRecoveredData)
             });
         }
 
@@ -156,11 +156,13 @@ impl RecoveryEvidence<'_, '_> {
         let is_recovered_db_past_tail = tail.continues_recovered_raft_log
             && !tail.follows_force_new_cluster
             && tail.conflicting_recovered_entry.is_none()
-            && wal.last_known_index <= self.recovered_db.applied_index;
+            && wal.last_index_including_lost_entries <= self.recovered_db.applied_index;
         if changes_nothing && (tail.is_readable || is_recovered_db_past_tail) {
             let reason = match recovered_prefix {
-                Some(recovered_prefix) => LedgerReason::EntriesRecovered(recovered_prefix.evidence),
-                None => LedgerReason::HasNoWrites,
+                Some(recovered_prefix) => {
+                    LossCheckOutcome::EntriesRecovered(recovered_prefix.evidence)
+                }
+                None => LossCheckOutcome::HasNoWrites,
             };
             let has_diverged = false;
             let timeline =
@@ -172,7 +174,7 @@ impl RecoveryEvidence<'_, '_> {
             && recovered_prefix.is_none()
             && tail.conflicting_recovered_entry.is_none()
         {
-            return Ok(LedgerLine::new(LedgerReason::NoEntryReadable));
+            return Ok(LedgerLine::new(LossCheckOutcome::NoEntryReadable));
         }
         self.describe_missing_tail(&tail, have_uncommitted_entries_diverged)
     }
@@ -187,15 +189,17 @@ impl RecoveryEvidence<'_, '_> {
         let reason = if !is_superseded {
             self.reason_for_missing_tail(tail)
         } else if self.is_recovered_entry_safe_from_elections(tail.first_differing_index()) {
-            LedgerReason::OverruledByLaterLeader
+            LossCheckOutcome::OverruledByLaterLeader
         } else {
-            LedgerReason::MaybeAcknowledgedButMissedByLaterLeader
+            LossCheckOutcome::MaybeAcknowledgedButMissedByLaterLeader
         };
         let has_diverged = tail.conflicting_recovered_entry.is_some() && !is_superseded;
 
         let mut report = self.describe_missing_writes(reason, tail.entries)?;
-        report.entries =
-            Some((tail.index_before_tail.saturating_add(1), tail.wal.last_known_index));
+        report.entries = Some((
+            tail.index_before_tail.saturating_add(1),
+            tail.wal.last_index_including_lost_entries,
+        ));
         report.timeline =
             RelationToRecoveredData::new(tail.continues_recovered_raft_log, has_diverged);
         if !tail.is_readable {
@@ -218,7 +222,8 @@ impl RecoveryEvidence<'_, '_> {
         };
 
         let entries = wal.after(index_before_tail);
-        let expected_entry_count = wal.last_known_index.saturating_sub(index_before_tail);
+        let expected_entry_count =
+            wal.last_index_including_lost_entries.saturating_sub(index_before_tail);
         let conflicting_recovered_entry =
             self.first_conflicting_recovered_entry_after(wal, index_before_tail);
         let follows_force_new_cluster =
@@ -272,7 +277,7 @@ impl RecoveryEvidence<'_, '_> {
     /// The recovered data's own raft log may have other entries at the same indexes, which is a
     /// `conflicting_recovered_entry`. Or the WAL goes on after the recovered data ends. Or only the
     /// revisions that its clients named show that it is ahead.
-    fn reason_for_missing_tail(&self, tail: &PossiblyLostWalTail<'_>) -> LedgerReason {
+    fn reason_for_missing_tail(&self, tail: &PossiblyLostWalTail<'_>) -> LossCheckOutcome {
         let recovered_db = self.recovered_db;
         if tail.conflicting_recovered_entry.is_some() {
             // A state whose raft log began above revision 1 comes from a restore. If the WAL's
@@ -281,25 +286,27 @@ impl RecoveryEvidence<'_, '_> {
             let is_before_restore = !tail.continues_recovered_raft_log
                 && revisions_before_restore.contains(&highest_revision_seen_by_clients(tail.wal));
             return if is_before_restore {
-                LedgerReason::FollowedByRestore
+                LossCheckOutcome::FollowedByRestore
             } else {
-                LedgerReason::DivergedTimeline
+                LossCheckOutcome::DivergedTimeline
             };
         }
 
         // Raft indexes can only be compared if no restore has begun to count them anew.
         let are_indexes_comparable =
             tail.continues_recovered_raft_log || !recovered_db.is_known_to_be_restored();
-        if are_indexes_comparable && tail.wal.last_known_index > recovered_db.applied_index {
+        if are_indexes_comparable
+            && tail.wal.last_index_including_lost_entries > recovered_db.applied_index
+        {
             if tail.is_readable {
-                LedgerReason::EntriesBeyondRecoveredData
+                LossCheckOutcome::EntriesBeyondRecoveredData
             } else {
-                LedgerReason::EntriesDamaged
+                LossCheckOutcome::EntriesDamaged
             }
         } else if highest_revision_seen_by_clients(tail.wal) > recovered_db.revision {
-            LedgerReason::ClientsSawHigherRevisions
+            LossCheckOutcome::ClientsSawHigherRevisions
         } else {
-            LedgerReason::EntriesNotFound
+            LossCheckOutcome::EntriesNotFound
         }
     }
 
@@ -343,7 +350,7 @@ impl RecoveryEvidence<'_, '_> {
                 .has_effect_of(&request, entries_since_force_new_cluster)
         });
         if self.would_leave_recovered_db_unchanged(&missing_entries) {
-            return Ok(Some(LedgerLine::new(LedgerReason::DiscardedButRecovered)));
+            return Ok(Some(LedgerLine::new(LossCheckOutcome::DiscardedButRecovered)));
         }
 
         // That the recovered data lacks them is only proven if it would show them otherwise.
@@ -353,9 +360,9 @@ impl RecoveryEvidence<'_, '_> {
         let is_loss_proven =
             self.is_rebuilt_from_wal || are_later_revisions_visible || was_never_compacted;
         let reason = if is_loss_proven {
-            LedgerReason::DiscardedByForceNewCluster
+            LossCheckOutcome::DiscardedByForceNewCluster
         } else {
-            LedgerReason::DiscardedAndCompacted
+            LossCheckOutcome::DiscardedAndCompacted
         };
 
         let mut report = self.describe_missing_writes(reason, &missing_entries)?;
@@ -368,7 +375,7 @@ impl RecoveryEvidence<'_, '_> {
     /// recovered data.
     fn describe_missing_writes(
         &self,
-        reason: LedgerReason,
+        reason: LossCheckOutcome,
         entries: &[EntryRef<'_>],
     ) -> Result<LedgerLine, Error> {
         let at_latest_revision = None;
@@ -427,7 +434,7 @@ fn insert_keys_in_ranges(
     keys: &[&[u8]],
     mut ranges: Vec<Range<usize>>,
 ) {
-    ranges.shared_sort_by_key(|range| range.start);
+    ranges.stable_sort_by_key(|range| range.start);
 
     let mut first_unvisited = 0;
     for range in ranges {

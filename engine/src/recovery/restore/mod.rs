@@ -37,7 +37,7 @@ pub(crate) use self::{
     execute::UnverifiedRestoreFiles,
     place::obstacle,
     start::start_with_quota,
-    warnings::{dropped_members, warnings_with_highest_revision},
+    warnings::{dropped_members, warnings_given_old_cluster_revision},
 };
 pub use self::{
     execute::Written,

@@ -113,7 +113,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of
     /// copying it. This changes its meta pages and its end. For an abridged input, the file has
     /// only leaves.
-    pub(crate) fn reusing_file_as_first_db(mut self, file: Option<&'a File>) -> Self {
+    pub(crate) fn reusing_file_as_db_of_first_member(mut self, file: Option<&'a File>) -> Self {
         if let Some(file) = file {
             for filesystem in &mut self.filesystems {
                 filesystem.count_as_free(file);
@@ -231,7 +231,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
 
 impl Plan {
     /// The path of the first member's db.
-    pub(crate) fn first_db(&self) -> Option<PathBuf> {
+    pub(crate) fn output_db_path_of_first_member(&self) -> Option<PathBuf> {
         Some(self.layout.final_path(&self.members.first()?.member_paths.snap_dir.join("db")))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Outcome, Plan};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::ClusterId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
@@ -15,7 +15,7 @@ use crate::{
         servers::{self, Server},
         small,
     },
-    recovery::voters::Decided,
+    recovery::voters::NewMembership,
 };
 
 const MAX_LISTED_MEMBERS: usize = 9;
@@ -33,12 +33,18 @@ pub fn warnings(
     outcome: &Outcome,
     old_cluster_id: Option<ClusterId>,
 ) -> Result<Vec<Finding>, bolt::Error> {
-    warnings_with_highest_revision(store, plan, outcome, old_cluster_id, outcome.source_revision)
+    warnings_given_old_cluster_revision(
+        store,
+        plan,
+        outcome,
+        old_cluster_id,
+        outcome.source_revision,
+    )
 }
 
 /// The same for a state that is not the newest: the old cluster may have reached the revision
 /// `highest`.
-pub(crate) fn warnings_with_highest_revision(
+pub(crate) fn warnings_given_old_cluster_revision(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,
@@ -92,9 +98,9 @@ pub(crate) fn warnings_with_highest_revision(
 
 /// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as
 /// `name=url,…`.
-pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, String)> {
+pub(crate) fn dropped_members(plan: &Plan, old: &NewMembership) -> Option<(Finding, String)> {
     let mut voters: Vec<&String> = old.members.iter().map(|member| &member.name).collect();
-    voters.shared_sort();
+    voters.stable_sort();
     if voters.len() <= plan.cluster.members.len() {
         return None;
     }

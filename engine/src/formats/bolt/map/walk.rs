@@ -7,7 +7,7 @@ use std::{
 
 use super::{BucketPages, Code, PageCounts, PageMap, PageUse};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::parallel,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
@@ -211,7 +211,7 @@ impl<'a> Walk<'a, '_> {
             let number = u16::try_from(done.len()).unwrap_or(u16::MAX).min(Code::LAST_BUCKET);
             let mut found = self.bucket(&bucket, number);
             // In a damaged tree, the order in which threads reach a leaf is random.
-            found.nested.shared_sort_by_key(|(name, bucket)| (*name, root_of(bucket)));
+            found.nested.stable_sort_by_key(|(name, bucket)| (*name, root_of(bucket)));
             let parent_of_nested = Some(done.len());
             pending.extend(found.nested.into_iter().map(|(name, bucket)| Pending {
                 bucket,

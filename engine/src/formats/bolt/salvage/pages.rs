@@ -9,7 +9,7 @@ use super::{
     found::{Found, element, table_end},
     page_size::{Guess, USUAL, guess},
 };
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::base::raw::Raw;
 
 /// Maximum length of the element table of a leaf that no tree reaches, in bytes. bbolt splits leaves at about one page.
@@ -125,7 +125,7 @@ impl<'a> Pages<'a> {
         {
             let mut metas: Vec<Meta> =
                 chosen.slots.iter().filter_map(|slot| slot.as_ref().ok()).copied().collect();
-            metas.shared_sort_by_key(|meta| (std::cmp::Reverse(meta.txid), meta.slot));
+            metas.stable_sort_by_key(|meta| (std::cmp::Reverse(meta.txid), meta.slot));
             let page_size = chosen.active.page_size as usize;
             return Self { file, page_size, guess: None, metas };
         }

@@ -10,7 +10,7 @@ use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
     formats::{bolt, pb::entry::Decoded},
     input::continuous::{
-        ArchiveRun, ArchivedLogError, ArchivedLogReader, BaseSnapshot, ClockCorrections,
+        ArchivedLogError, ArchivedLogReader, BaseSnapshot, ClockCorrections, GaplessArchiveSection,
         MIN_CLOCK_JUMP,
         block::{EntryBlock, TimedRaftEntry},
     },
@@ -35,25 +35,37 @@ use crate::{
 /// follows.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayStart {
-    pub run: ArchiveRun,
-    pub base: BaseSnapshot,
+    pub archiver_run: GaplessArchiveSection,
+    pub base_snapshot: BaseSnapshot,
     pub chunk_dirs: Arc<[u64]>,
     /// Corrects the times. Only a question about a time needs that.
-    pub clocks: Arc<ClockCorrections>,
+    pub clock_corrections: Arc<ClockCorrections>,
 }
 
 impl ReplayStart {
-    pub fn new(run: &ArchiveRun, base: BaseSnapshot, chunk_dirs: Arc<[u64]>) -> Self {
-        Self { run: run.clone(), base, chunk_dirs, clocks: Arc::default() }
+    pub fn new(run: &GaplessArchiveSection, base: BaseSnapshot, chunk_dirs: Arc<[u64]>) -> Self {
+        Self {
+            archiver_run: run.clone(),
+            base_snapshot: base,
+            chunk_dirs,
+            clock_corrections: Arc::default(),
+        }
     }
 
     /// The time of the base, which need not be that in its name.
     pub(super) fn clock_corrected_time(&self) -> Time {
-        self.clocks.corrected_upper_bound(&self.run, self.base.index, self.base.time)
+        self.clock_corrections.corrected_upper_bound(
+            &self.archiver_run,
+            self.base_snapshot.index,
+            self.base_snapshot.time,
+        )
     }
 
     /// The bases of `run`, the oldest first.
-    pub fn list_for_run(run: &ArchiveRun, options: &Options) -> Result<Vec<Self>, Error> {
+    pub fn list_for_run(
+        run: &GaplessArchiveSection,
+        options: &Options,
+    ) -> Result<Vec<Self>, Error> {
         let contents = run
             .contents(&options.unpacking)
             .map_err(|error| Error::from_archive_error(&run.path, error))?;
@@ -96,7 +108,10 @@ impl ReplayStart {
         }
         let db_file = self.lower_storage_version_if_downgraded(db_file)?;
 
-        let opened = Opened::without_wal(Located::file(&self.base.path(&self.run)), db_file);
+        let opened = Opened::without_wal(
+            Located::file(&self.base_snapshot.path(&self.archiver_run)),
+            db_file,
+        );
         Ok((opened, position))
     }
 
@@ -106,27 +121,30 @@ impl ReplayStart {
         member_and_cluster_id: Option<RaftIdentity>,
         base_compact_revision: i64,
     ) -> ArchivePosition {
-        let BaseSnapshot { index, revision, .. } = self.base;
-        let archiver_start_time =
-            self.clocks.corrected_lower_bound(&self.run, index, self.run.started);
+        let BaseSnapshot { index, revision, .. } = self.base_snapshot;
+        let archiver_start_time = self.clock_corrections.corrected_lower_bound(
+            &self.archiver_run,
+            index,
+            self.archiver_run.started,
+        );
 
         ArchivePosition {
-            moment: goal.moment,
+            requested_point_in_time: goal.point_in_time,
             identity: member_and_cluster_id,
             index,
             revision,
             highest_revision: revision,
             applied_entries: 0,
             base_compact_revision,
-            joined_history: None,
+            merged_key_history: None,
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
             has_all_writes_before: archiver_start_time.min(self.clock_corrected_time()),
             damage: None,
             backwards_clock_warning: None,
-            runs: Arc::from([self.run.clone()]),
-            time_is_in_wal: false,
+            archiver_runs: Arc::from([self.archiver_run.clone()]),
+            is_requested_time_in_unarchived_wal: false,
         }
     }
 
@@ -160,7 +178,7 @@ impl ReplayStart {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Source, Option<RaftIdentity>), Error> {
-        let path = self.base.path(&self.run);
+        let path = self.base_snapshot.path(&self.archiver_run);
         let damage_error = || self.unusable_base_error("this base snapshot is damaged".to_owned());
         let classify_error = |error| match error {
             Error::Archive { source, .. } if source.is_damage() => damage_error(),
@@ -184,9 +202,10 @@ impl ReplayStart {
         }
 
         let member_and_cluster_id = identity_in_metadata(&opened);
-        let has_expected_revision = opened.known_current_revision() == Some(self.base.revision);
+        let has_expected_revision =
+            opened.known_current_revision() == Some(self.base_snapshot.revision);
         let has_expected_cluster =
-            member_and_cluster_id.is_none_or(|ids| ids.cluster == self.run.cluster);
+            member_and_cluster_id.is_none_or(|ids| ids.cluster == self.archiver_run.cluster);
         if !has_expected_revision || !has_expected_cluster {
             return Err(damage_error());
         }
@@ -207,7 +226,7 @@ impl ReplayStart {
     }
 
     fn unusable_base_error(&self, why: String) -> Error {
-        Error::Unusable { path: self.base.path(&self.run), why }
+        Error::Unusable { path: self.base_snapshot.path(&self.archiver_run), why }
     }
 }
 
@@ -235,7 +254,7 @@ impl EntryReplayer<'_> {
         let start = self.start;
         let mut archived_wal = ArchivedLogReader::after(
             self.position.index,
-            &start.run,
+            &start.archiver_run,
             &start.chunk_dirs,
             &options.unpacking,
         );
@@ -265,9 +284,9 @@ impl EntryReplayer<'_> {
         state: &mut State<'_>,
         entry_batch: &EntryBlock,
     ) -> Result<ControlFlow<()>, Error> {
-        let ReplayStart { run, clocks, .. } = self.start;
+        let ReplayStart { archiver_run: run, clock_corrections: clocks, .. } = self.start;
         let etcd_release = entry_batch.line;
-        state.restart_as(etcd_release);
+        state.use_rules_of_release(etcd_release);
 
         let index_before_block = self.position.index;
         for entry in entry_batch.entries().filter(|entry| entry.index > index_before_block) {
@@ -293,7 +312,7 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, clock_corrected_time)?;
         }
 
-        let block_complete_until = entry_batch.complete_until;
+        let block_complete_until = entry_batch.earliest_time_of_next_commit;
         self.last_archiver_clock_reading =
             self.last_archiver_clock_reading.max(block_complete_until);
         self.position.has_all_writes_before =
@@ -305,7 +324,10 @@ impl EntryReplayer<'_> {
     fn has_clock_run_backwards(&self, reading: Time) -> bool {
         let backward_jump = self.last_archiver_clock_reading.since(reading);
         backward_jump > MIN_CLOCK_JUMP
-            && !self.start.clocks.has_backward_jump_after(&self.start.run, self.position.index)
+            && !self
+                .start
+                .clock_corrections
+                .has_backward_jump_after(&self.start.archiver_run, self.position.index)
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {

@@ -26,7 +26,7 @@ pub(crate) struct WantedChanges {
     pub key_filter: Option<Arc<KeyFilterFactory>>,
     /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no
     /// measured times, and other keys may show them.
-    pub keeps_time_evidence: bool,
+    pub needs_timestamps_in_other_keys: bool,
 }
 
 impl fmt::Debug for WantedChanges {
@@ -48,7 +48,7 @@ impl WantedChanges {
     }
 
     pub(super) fn begin_after_base(&self, start: &ReplayStart) -> bool {
-        start.base.revision < self.first_revision
+        start.base_snapshot.revision < self.first_revision
             || self.since.is_some_and(|since| start.clock_corrected_time() < since)
     }
 }
@@ -75,7 +75,7 @@ impl ArchivePosition {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
     /// base is.
     pub fn last_revision_before(&self, time: Time) -> Option<i64> {
-        let history = self.joined_history.as_ref()?;
+        let history = self.merged_key_history.as_ref()?;
         if history.base_received_at >= time {
             return None;
         }

@@ -9,7 +9,9 @@ use super::{
 use crate::{
     base::finding::{Code, Finding},
     base::progress::Progress,
-    input::continuous::{ArchiveRun, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections},
+    input::continuous::{
+        BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, GaplessArchiveSection,
+    },
     input::member::{Error, Opened, Options},
 };
 
@@ -22,7 +24,7 @@ pub(super) struct ReplayedBase {
 
 pub(super) struct BaseChooser<'c> {
     pub path: &'c Path,
-    pub archiver_runs: &'c [ArchiveRun],
+    pub archiver_runs: &'c [GaplessArchiveSection],
     pub clock_corrections: Arc<ClockCorrections>,
     pub goal: ReplayGoal,
     pub options: &'c Options,
@@ -39,10 +41,10 @@ impl BaseChooser<'_> {
         for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut damage = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
-                start.clocks = Arc::clone(&self.clock_corrections);
+                start.clock_corrections = Arc::clone(&self.clock_corrections);
                 if !self.goal.can_start_from(&BaseSnapshot {
                     time: start.clock_corrected_time(),
-                    ..start.base
+                    ..start.base_snapshot
                 }) {
                     first_base_after_goal = Some(start);
                     continue;
@@ -51,7 +53,7 @@ impl BaseChooser<'_> {
                 // The entries from an earlier base lead here too, unless they gave other keys than
                 // the member has.
                 let did_earlier_entries_diverge =
-                    start.base.origin == BaseSnapshotOrigin::SentAfterHashMismatch;
+                    start.base_snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch;
                 let can_use_earlier_base = !did_earlier_entries_diverge;
                 match self.replay_from(start) {
                     Ok(replayed) => {
@@ -81,14 +83,15 @@ impl BaseChooser<'_> {
         self.find_revision_in_later_base(oldest)?.ok_or_else(|| self.goal_too_early_error(oldest))
     }
 
-    fn may_contain_goal(&self, run: &ArchiveRun) -> bool {
+    fn may_contain_goal(&self, run: &GaplessArchiveSection) -> bool {
         let is_goal_valid_in_any_timeline = !self.goal.is_revision_or_index();
         is_goal_valid_in_any_timeline || self.is_in_newest_timeline(run)
     }
 
-    fn is_in_newest_timeline(&self, run: &ArchiveRun) -> bool {
-        let newest_timeline = self.archiver_runs.last().map(|newest_run| newest_run.history_number);
-        newest_timeline == Some(run.history_number)
+    fn is_in_newest_timeline(&self, run: &GaplessArchiveSection) -> bool {
+        let newest_timeline =
+            self.archiver_runs.last().map(|newest_run| newest_run.timeline_number);
+        newest_timeline == Some(run.timeline_number)
     }
 
     fn replay_from(&self, start: ReplayStart) -> Result<ReplayedBase, Error> {
@@ -112,10 +115,10 @@ impl BaseChooser<'_> {
         }
 
         if let Some(next) = first_base_after_goal
-            && next.base.origin == BaseSnapshotOrigin::SentAfterHashMismatch
+            && next.base_snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
             && position.applied_entries > 0
         {
-            remarks.push(mismatch_warning(next.base.time));
+            remarks.push(mismatch_warning(next.base_snapshot.time));
         }
         Ok(replayed)
     }
@@ -126,7 +129,8 @@ impl BaseChooser<'_> {
         first_base_after_goal: Option<&ReplayStart>,
     ) -> Result<Option<ReplayedBase>, Error> {
         let Some(start) = first_base_after_goal else { return Ok(None) };
-        let ReplayGoal { moment: Some(Moment::Revision(wanted_revision)), index: None } = self.goal
+        let ReplayGoal { point_in_time: Some(Moment::Revision(wanted_revision)), index: None } =
+            self.goal
         else {
             return Ok(None);
         };
@@ -140,7 +144,7 @@ impl BaseChooser<'_> {
     }
 
     fn goal_too_early_error(&self, oldest: Option<&ReplayStart>) -> Error {
-        let Some(ReplayStart { base, .. }) = oldest else {
+        let Some(ReplayStart { base_snapshot: base, .. }) = oldest else {
             let why = "the continuous archive has no base snapshot; the archiver saves the first base snapshot shortly after startup";
             return self.unavailable_error(why.to_owned());
         };
@@ -166,7 +170,7 @@ impl BaseChooser<'_> {
         }
 
         self.unavailable_error(match first_base_after_goal {
-            Some(ReplayStart { base, .. }) => format!(
+            Some(ReplayStart { base_snapshot: base, .. }) => format!(
                 "the continuous archive has a gap from {reached} to revision {} and entry {}",
                 base.revision, base.index
             ),

@@ -7,7 +7,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
     input::archive::UnappliedSource,
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::member::{Error, LogEnd, Opened, Options},
 };
 
@@ -25,7 +25,7 @@ impl<'o> WalDecision<'o> {
     pub fn decide(
         replayed: &mut ReplayedBase,
         goal: ReplayGoal,
-        archiver_runs: &[ArchiveRun],
+        archiver_runs: &[GaplessArchiveSection],
         options: &'o Options,
     ) -> Result<Self, Error> {
         let ReplayedBase { start, position, .. } = replayed;
@@ -41,18 +41,19 @@ impl<'o> WalDecision<'o> {
         // The WAL of a later timeline repeats the indexes of this one.
         let has_later_timeline = archiver_runs
             .last()
-            .is_some_and(|newest| newest.history_number != start.run.history_number);
+            .is_some_and(|newest| newest.timeline_number != start.archiver_run.timeline_number);
         if has_later_timeline {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
 
-        let member_files = options.unpacking.log_files(&start.run.path, wal_dir)?;
+        let member_files =
+            options.unpacking.member_files_for_db_and_wal(&start.archiver_run.path, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let wal = raft_files.as_log();
         // A replay may go on behind damage.
         let may_have_later_entries =
             wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
-        position.time_is_in_wal = may_have_later_entries;
+        position.is_requested_time_in_unarchived_wal = may_have_later_entries;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
         if goal.forbids_writes_after_time() && may_have_later_entries {
@@ -77,7 +78,9 @@ impl<'o> WalDecision<'o> {
                 let reason = "the continuous archive ends before the requested time, and the entries in this WAL cannot be selected by time; specify a revision instead";
                 let message = format!("not applied: {}: {reason}", wal_dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
-                opened.unapplied.push(UnappliedSource::with_unknown_revisions(wal_dir, reason));
+                opened
+                    .unapplied_files
+                    .push(UnappliedSource::with_unknown_revisions(wal_dir, reason));
             }
             Self::Apply(wal_dir) => return continue_with_wal(opened, wal_dir, options, progress),
         }
@@ -94,7 +97,7 @@ fn continue_with_wal(
     let last_lost_revision = archive_state.last_lost_revision;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
-    if opened.archived().is_some_and(|archived| archived.time_is_in_wal) {
+    if opened.archived().is_some_and(|archived| archived.is_requested_time_in_unarchived_wal) {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));

@@ -7,7 +7,7 @@ use super::{ReplayGoal, ReplayStart, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::member::{Error, Opened, Options},
     keyspace::mvcc::{self, KeySpace, View},
     keyspace::schema::Store,
@@ -29,18 +29,18 @@ impl TimelineComparison {
 
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedBase,
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
-    let selected_timeline = selected.start.run.history_number;
+    let selected_timeline = selected.start.archiver_run.timeline_number;
 
     let mut findings = Vec::new();
     for timeline_runs in
-        archiver_runs.chunk_by(|run, next| run.history_number == next.history_number).rev()
+        archiver_runs.chunk_by(|run, next| run.timeline_number == next.timeline_number).rev()
     {
         let Some(last_run) = timeline_runs.last() else { continue };
-        let timeline = last_run.history_number;
+        let timeline = last_run.timeline_number;
         if timeline >= selected_timeline {
             continue;
         }
@@ -65,7 +65,7 @@ pub(super) fn describe_earlier_timelines(
         };
         progress.go_on()?;
 
-        let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.run);
+        let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.archiver_run);
         let message = format!(
             "this data is from timeline {selected_timeline}. Timeline {} {}. To read that timeline, {}",
             timeline,
@@ -81,11 +81,11 @@ pub(super) fn describe_earlier_timelines(
     Ok(findings)
 }
 
-fn how_to_select_run(run: &ArchiveRun, options: &Options) -> String {
+fn how_to_select_run(run: &GaplessArchiveSection, options: &Options) -> String {
     let is_in_tar_or_zip = run
         .path
         .parent()
-        .is_some_and(|dir| options.unpacking.cached_multi_file_backup(dir).is_some());
+        .is_some_and(|dir| options.unpacking.multi_file_backup_unpacked_from(dir).is_some());
     if is_in_tar_or_zip {
         format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
     } else {

@@ -6,7 +6,7 @@ use super::{ArchivePosition, Moment, ReplayGoal, ReplayStart, position::TimeWind
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::time::Time,
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
 };
 
 /// A state that may be further from the requested time gets a warning.
@@ -16,7 +16,7 @@ pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
     goal: ReplayGoal,
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 
@@ -31,7 +31,7 @@ pub(super) fn describe_replay(
     {
         findings.push(warning(Code::ArchiveClock, message.clone()));
     } else if goal.index.is_none() {
-        let is_newest_run = archiver_runs.last() == Some(&start.run);
+        let is_newest_run = archiver_runs.last() == Some(&start.archiver_run);
         let gap = describe_gap_to_goal(position, goal, is_newest_run);
         findings.extend(gap.map(|message| warning(Code::ArchiveGap, message)));
     }
@@ -48,7 +48,7 @@ fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
 
     let message = format!(
         "read the continuous archive at revision {revision} (entry {index}, timeline {}) using the base snapshot from {} and {entries}{last_write}",
-        start.run.history_number, start.base.time
+        start.archiver_run.timeline_number, start.base_snapshot.time
     );
     Finding::note(Code::ArchiveMoment, Place::File, message)
 }
@@ -59,7 +59,7 @@ fn describe_gap_to_goal(
     is_newest_run: bool,
 ) -> Option<String> {
     let has_all_writes_before = position.has_all_writes_before;
-    let wants_newest_data = goal.moment.is_none();
+    let wants_newest_data = goal.point_in_time.is_none();
     if wants_newest_data && !is_newest_run {
         return Some(format!(
             "the newest archiver run has no base snapshot, so changes made after {has_all_writes_before} may be missing"
@@ -67,7 +67,7 @@ fn describe_gap_to_goal(
     }
 
     let requested_time = goal.time()?;
-    if matches!(goal.moment, Some(Moment::At(_)))
+    if matches!(goal.point_in_time, Some(Moment::At(_)))
         && let Some(last_entry) = position.last_entry_time
         && last_entry.latest.since(requested_time) > TIME_TOLERANCE
     {

@@ -20,26 +20,26 @@ pub enum Moment {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplayGoal {
     pub index: Option<u64>,
-    pub moment: Option<Moment>,
+    pub point_in_time: Option<Moment>,
 }
 
 impl ReplayGoal {
-    pub(super) const LAST_ARCHIVED_ENTRY: Self = Self { index: None, moment: None };
+    pub(super) const LAST_ARCHIVED_ENTRY: Self = Self { index: None, point_in_time: None };
 
     pub(super) fn time(&self) -> Option<Time> {
-        match self.moment? {
+        match self.point_in_time? {
             Moment::At(time) | Moment::Before(time) => Some(time),
             Moment::Revision(_) => None,
         }
     }
 
     pub(super) fn forbids_writes_after_time(&self) -> bool {
-        matches!(self.moment, Some(Moment::Before(_)))
+        matches!(self.point_in_time, Some(Moment::Before(_)))
     }
 
     /// Each timeline has its own revisions and raft indexes.
     pub(super) fn is_revision_or_index(&self) -> bool {
-        match self.moment {
+        match self.point_in_time {
             Some(moment) => matches!(moment, Moment::Revision(_)),
             None => self.index.is_some(),
         }
@@ -50,7 +50,7 @@ impl ReplayGoal {
             return false;
         }
 
-        match self.moment {
+        match self.point_in_time {
             Some(Moment::Revision(wanted_revision)) => {
                 // Like compactions, these change the db without raising its revision.
                 let may_have_later_leases_or_users = base.revision >= wanted_revision;
@@ -66,7 +66,7 @@ impl ReplayGoal {
             return true;
         }
 
-        match self.moment {
+        match self.point_in_time {
             Some(Moment::Revision(revision)) => position.revision >= revision,
             Some(Moment::At(include_all_writes_until)) => {
                 position.has_all_writes_before > include_all_writes_until

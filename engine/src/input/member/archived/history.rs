@@ -23,7 +23,7 @@ use crate::{
         write::{BucketOptions, WriteError, Writer},
     },
     formats::pb::mvccpb::KeyValue,
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::member::{Error, Opened, Options},
     keyspace::mvcc::{KeySpace, Record, View, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
@@ -34,7 +34,7 @@ type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 /// Gives the `newest` state the `changes`, from the nearest base before them.
 pub(super) fn merge_key_history_of_bases(
     newest: ReplayedBase,
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
     changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
@@ -46,15 +46,16 @@ pub(super) fn merge_key_history_of_bases(
         find_needed_bases(&last_start, archiver_runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
-    let has_earlier_timeline =
-        archiver_runs.iter().any(|run| run.history_number < last_start.run.history_number);
+    let has_earlier_timeline = archiver_runs
+        .iter()
+        .any(|run| run.timeline_number < last_start.archiver_run.timeline_number);
     let covers_requested_period = has_base_before_wanted_changes && changes.since.is_some();
     if has_earlier_timeline && !covers_requested_period {
         let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
     }
 
-    let run_dir = &last_start.run.path;
+    let run_dir = &last_start.archiver_run.path;
     let archive_error = |error| Error::from_archive_error(run_dir, error);
     let temp_file = options.unpacking.spool().map_err(|error| archive_error(error.into()))?;
     let mut writer = Writer::new(temp_file, Default::default())?;
@@ -62,8 +63,8 @@ pub(super) fn merge_key_history_of_bases(
     let key_filter =
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
-    if changes.keeps_time_evidence && !has_base_before_wanted_changes {
-        history_writer.last_undated_revision_to_keep = first_start.base.revision;
+    if changes.needs_timestamps_in_other_keys && !has_base_before_wanted_changes {
+        history_writer.last_undated_revision_to_keep = first_start.base_snapshot.revision;
     }
 
     let newest_store = Store::new(newest_state.database()?);
@@ -92,8 +93,8 @@ pub(super) fn merge_key_history_of_bases(
     let history_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
     position.revision_times = history_writer.revision_times.into();
-    position.joined_history = Some(MergedKeyHistory {
-        base_revision: first_start.base.revision,
+    position.merged_key_history = Some(MergedKeyHistory {
+        base_revision: first_start.base_snapshot.revision,
         base_received_at: first_start.clock_corrected_time(),
         unfiltered_state: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
@@ -109,20 +110,23 @@ struct NeededBases {
 
 fn find_needed_bases(
     last_start: &ReplayStart,
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
     changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
-    let last_run = &last_start.run;
+    let last_run = &last_start.archiver_run;
     let timeline_runs =
-        archiver_runs.iter().filter(|run| run.history_number == last_run.history_number);
+        archiver_runs.iter().filter(|run| run.timeline_number == last_run.timeline_number);
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
 
     let mut starts = Vec::new();
     for run in earlier_runs.chain([last_run]) {
         for start in ReplayStart::list_for_run(run, options)? {
-            if start.base.index < last_start.base.index {
-                starts.push(ReplayStart { clocks: Arc::clone(&last_start.clocks), ..start });
+            if start.base_snapshot.index < last_start.base_snapshot.index {
+                starts.push(ReplayStart {
+                    clock_corrections: Arc::clone(&last_start.clock_corrections),
+                    ..start
+                });
             }
         }
     }
@@ -196,7 +200,8 @@ impl<'j> KeyHistoryWriter<'j> {
         put: &mut PutRecord<'_>,
     ) -> Result<(), Error> {
         for (start, next) in starts.iter().zip(starts.iter().skip(1)) {
-            let up_to_next_base = ReplayGoal { index: Some(next.base.index), moment: None };
+            let up_to_next_base =
+                ReplayGoal { index: Some(next.base_snapshot.index), point_in_time: None };
             let damage = match start.replay(up_to_next_base, options, self.progress) {
                 Ok((state, position)) => {
                     self.append_new_records(start, &state, &position, put)?;

@@ -15,7 +15,7 @@ use crate::{
     base::progress::Progress,
     input::archive,
     input::continuous::{
-        ArchiveRun, ClockCorrections, describe_misordered_runs, list_archive_runs,
+        ClockCorrections, GaplessArchiveSection, describe_misordered_runs, list_archive_runs,
     },
     input::member::{Error, Opened, Options, origin::StateOrigin},
 };
@@ -27,7 +27,7 @@ pub(in crate::input::member) fn open_point_in_time(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let archive_error = |error| Error::from_archive_error(path, error);
-    let goal = ReplayGoal { index: options.to, moment: options.moment };
+    let goal = ReplayGoal { index: options.to, point_in_time: options.moment };
     let mut remarks = Vec::new();
 
     let archiver_runs = list_archive_runs(path, &options.unpacking).map_err(archive_error)?;
@@ -50,7 +50,7 @@ pub(in crate::input::member) fn open_point_in_time(
     remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &archiver_runs));
     let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
-    if let Some(mut changes) = options.changes.clone() {
+    if let Some(mut changes) = options.wanted_key_history.clone() {
         let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
         if may_wal_txns_read_any_key {
             changes.key_filter = None;
@@ -71,7 +71,7 @@ pub(in crate::input::member) fn open_point_in_time(
         .map_err(archive_error)?;
     let ReplayedBase { mut opened, mut position, .. } = replayed;
     position.highest_revision = highest_revision;
-    position.runs = archiver_runs.into();
+    position.archiver_runs = archiver_runs.into();
     if position.damage.is_some() {
         let first_lost_revision = position.revision.saturating_add(1);
         opened.last_lost_revision = Some(highest_revision.max(first_lost_revision));
@@ -84,7 +84,7 @@ pub(in crate::input::member) fn open_point_in_time(
 
 /// Only a question about a time needs the steps of the archiver's clock.
 fn read_clock_corrections(
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
     goal: ReplayGoal,
     options: &Options,
     remarks: &mut Vec<Finding>,
@@ -93,7 +93,7 @@ fn read_clock_corrections(
     let misordered_runs_message = describe_misordered_runs(archiver_runs);
     remarks.extend(misordered_runs_message.map(clock_warning));
 
-    let changes_since = options.changes.as_ref().and_then(|changes| changes.since);
+    let changes_since = options.wanted_key_history.as_ref().and_then(|changes| changes.since);
     let Some(requested_time) = changes_since.or(goal.time()) else {
         return Ok(ClockCorrections::default());
     };
@@ -115,7 +115,7 @@ fn read_clock_corrections(
 
 fn highest_revision_of_all_timelines(
     replayed: &ReplayedBase,
-    archiver_runs: &[ArchiveRun],
+    archiver_runs: &[GaplessArchiveSection],
     options: &Options,
 ) -> Result<i64, archive::Error> {
     let Options { moment: target_time_or_revision, to: target_index, .. } = options;
@@ -125,10 +125,10 @@ fn highest_revision_of_all_timelines(
 
     let mut highest_revision = replayed.position.highest_revision;
     for timeline_runs in
-        archiver_runs.chunk_by(|run, next| run.history_number == next.history_number)
+        archiver_runs.chunk_by(|run, next| run.timeline_number == next.timeline_number)
     {
         let Some(last_run) = timeline_runs.last() else { continue };
-        let is_known_from_replay = is_replayed_to_end && *last_run == replayed.start.run;
+        let is_known_from_replay = is_replayed_to_end && *last_run == replayed.start.archiver_run;
         if is_known_from_replay {
             continue;
         }

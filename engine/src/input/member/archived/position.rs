@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use super::{Moment, changes::MergedKeyHistory};
 use crate::{
     base::time::Time,
-    input::{continuous::ArchiveRun, datadir::RaftIdentity},
+    input::{continuous::GaplessArchiveSection, datadir::RaftIdentity},
 };
 
 /// The bounds of the time at which something was written.
@@ -24,7 +24,7 @@ pub(super) struct TimedRevisions {
 /// The point in time of a continuous archive that a state shows.
 #[derive(Clone, Debug)]
 pub(crate) struct ArchivePosition {
-    pub moment: Option<Moment>,
+    pub requested_point_in_time: Option<Moment>,
     pub identity: Option<RaftIdentity>,
     /// Raft index of its last entry.
     pub index: u64,
@@ -36,7 +36,7 @@ pub(crate) struct ArchivePosition {
     /// The compaction mark of the base. The state still has all later records.
     pub base_compact_revision: i64,
     /// Set if the state has the changes of several bases.
-    pub joined_history: Option<MergedKeyHistory>,
+    pub merged_key_history: Option<MergedKeyHistory>,
     pub(super) revision_times: Arc<Vec<TimedRevisions>>,
     /// When its last entry was written, unless that is in the base.
     pub(super) last_entry_time: Option<TimeWindow>,
@@ -49,10 +49,10 @@ pub(crate) struct ArchivePosition {
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
     pub backwards_clock_warning: Option<String>,
     /// All runs of the archive, the oldest first.
-    pub runs: Arc<[ArchiveRun]>,
+    pub archiver_runs: Arc<[GaplessArchiveSection]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
     /// measured times.
-    pub time_is_in_wal: bool,
+    pub is_requested_time_in_unarchived_wal: bool,
 }
 
 impl ArchivePosition {

@@ -2,11 +2,11 @@
 
 use super::{ReplayGoal, ReplayStart};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{finding::Code, progress::Progress},
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
-    input::continuous::{ArchiveRun, block::EntryBlock, list_archived_log_files},
+    input::continuous::{GaplessArchiveSection, block::EntryBlock, list_archived_log_files},
     input::member::{Error, Opened, Options, origin::StateOrigin, other_wal::without_member_dir},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
@@ -18,7 +18,7 @@ pub(crate) struct ArchivedWal {
     blocks: Vec<EntryBlock>,
     /// The last entry that the name of a file shows.
     pub expected_last_index: u64,
-    pub has_base: bool,
+    pub has_base_snapshot: bool,
 }
 
 struct ArchivedEntry<'b> {
@@ -28,7 +28,11 @@ struct ArchivedEntry<'b> {
 }
 
 impl ArchivedWal {
-    fn read_from(run: &ArchiveRun, first_index: u64, options: &Options) -> Result<Self, Error> {
+    fn read_from(
+        run: &GaplessArchiveSection,
+        first_index: u64,
+        options: &Options,
+    ) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
@@ -43,7 +47,7 @@ impl ArchivedWal {
             dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
         for index_before_dir in dir_start_indexes.iter().skip(dirs_before_first_index) {
             for chunk in
-                list_archived_log_files(&run.log_folder_after(*index_before_dir), unpacking)
+                list_archived_log_files(&run.folder_for_entries_after(*index_before_dir), unpacking)
                     .map_err(archive_error)?
             {
                 last_index_by_name = last_index_by_name.max(chunk.end.index);
@@ -57,13 +61,13 @@ impl ArchivedWal {
         Ok(Self {
             blocks,
             expected_last_index: last_index_by_name,
-            has_base: last_base_index.is_some(),
+            has_base_snapshot: last_base_index.is_some(),
         })
     }
 
     /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
     pub fn read_with_final_state(
-        run: &ArchiveRun,
+        run: &GaplessArchiveSection,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Option<Opened>, Self), Error> {
@@ -75,7 +79,7 @@ impl ArchivedWal {
                 };
 
             let final_state = Opened { origin: StateOrigin::from_archive(position), ..opened };
-            let entries_since_base = Self::read_from(run, start.base.index, options)?;
+            let entries_since_base = Self::read_from(run, start.base_snapshot.index, options)?;
             return Ok((Some(final_state), entries_since_base));
         }
 
@@ -99,7 +103,7 @@ impl ArchivedWal {
             }
         }
 
-        entries.shared_sort_by_key(|archived| archived.entry.index);
+        entries.stable_sort_by_key(|archived| archived.entry.index);
         entries.dedup_by_key(|archived| archived.entry.index);
         entries
     }
@@ -166,7 +170,7 @@ fn replay_into_changed_pages(
     let mut state = State::load(&Store::new(db), initial_etcd_release, progress)?;
     for ArchivedEntry { entry, writer_etcd_release } in entries {
         progress.go_on()?;
-        state.restart_as(*writer_etcd_release);
+        state.use_rules_of_release(*writer_etcd_release);
         let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
         state.apply(entry.index, entry.term, &decoded)?;
     }
@@ -184,7 +188,7 @@ impl Opened {
         let Some(position) = self.archived() else { return Ok(None) };
         let Some(run) = self.opened_archiver_run() else { return Ok(None) };
 
-        let wants_newest_data = position.moment.is_none();
+        let wants_newest_data = position.requested_point_in_time.is_none();
         let has_skipped_damaged_file =
             self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
         let is_archive_damaged =
@@ -193,7 +197,7 @@ impl Opened {
             let no_entries = ArchivedWal {
                 blocks: Vec::new(),
                 expected_last_index: position.index,
-                has_base: true,
+                has_base_snapshot: true,
             };
             return Ok(Some(no_entries));
         }

@@ -1,59 +1,66 @@
 //! How the archiver runs of a continuous archive relate to the opened state.
 
 use crate::input::{
-    continuous::ArchiveRun,
+    continuous::GaplessArchiveSection,
     member::{BackupFacts, Opened, Options},
 };
 
 impl Opened {
     /// The oldest first. Empty unless this is a continuous archive.
-    pub(in crate::input::member) fn archiver_runs(&self) -> &[ArchiveRun] {
-        self.archived().map_or(&[], |position| &position.runs)
+    pub(in crate::input::member) fn archiver_runs(&self) -> &[GaplessArchiveSection] {
+        self.archived().map_or(&[], |position| &position.archiver_runs)
     }
 
-    pub(crate) fn opened_archiver_run(&self) -> Option<&ArchiveRun> {
+    pub(crate) fn opened_archiver_run(&self) -> Option<&GaplessArchiveSection> {
         self.archiver_runs().iter().find(|run| self.comes_from_run(run))
     }
 
-    pub(crate) fn other_archiver_runs(&self) -> impl Iterator<Item = &ArchiveRun> {
+    pub(crate) fn other_archiver_runs(&self) -> impl Iterator<Item = &GaplessArchiveSection> {
         self.archiver_runs().iter().filter(|run| !self.comes_from_run(run))
     }
 
-    fn comes_from_run(&self, run: &ArchiveRun) -> bool {
+    fn comes_from_run(&self, run: &GaplessArchiveSection) -> bool {
         self.located.db.starts_with(&run.path)
     }
 
     /// Whether a restore began the timeline that follows that of `earlier_run`, and the state has
     /// that timeline or a later one.
-    pub(crate) fn is_restored_after(&self, earlier_run: &ArchiveRun, options: &Options) -> bool {
+    pub(crate) fn is_restored_after(
+        &self,
+        earlier_run: &GaplessArchiveSection,
+        options: &Options,
+    ) -> bool {
         let Some(opened_run) = self.opened_archiver_run() else { return false };
-        let opened_timeline = opened_run.history_number;
-        let earlier_timeline = earlier_run.history_number;
+        let opened_timeline = opened_run.timeline_number;
+        let earlier_timeline = earlier_run.timeline_number;
         let runs_up_to_opened =
-            self.archiver_runs().iter().filter(|run| run.history_number <= opened_timeline);
+            self.archiver_runs().iter().filter(|run| run.timeline_number <= opened_timeline);
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
-            runs_up_to_opened.partition(|run| run.history_number <= earlier_timeline);
+            runs_up_to_opened.partition(|run| run.timeline_number <= earlier_timeline);
 
         let first_base_of = |run| facts_of_first_base_snapshot(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
         let next_base = later_runs.into_iter().find_map(first_base_of);
-        next_base.is_some_and(|base| base.follows_restore(&Vec::from_iter(&earlier_bases)))
+        next_base.is_some_and(|base| base.shows_restore_since(&Vec::from_iter(&earlier_bases)))
     }
 
     /// The revision of the first base in the timeline that follows that of `earlier_run`.
     pub(crate) fn first_revision_of_next_timeline(
         &self,
-        earlier_run: &ArchiveRun,
+        earlier_run: &GaplessArchiveSection,
         options: &Options,
     ) -> Option<i64> {
-        let earlier_timeline = earlier_run.history_number;
+        let earlier_timeline = earlier_run.timeline_number;
         let mut later_runs =
-            self.archiver_runs().iter().filter(|run| run.history_number > earlier_timeline);
+            self.archiver_runs().iter().filter(|run| run.timeline_number > earlier_timeline);
         later_runs.find_map(|run| facts_of_first_base_snapshot(run, options)?.revision)
     }
 }
 
-fn facts_of_first_base_snapshot(run: &ArchiveRun, options: &Options) -> Option<BackupFacts> {
+fn facts_of_first_base_snapshot(
+    run: &GaplessArchiveSection,
+    options: &Options,
+) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.bases.first()?;
     Some(BackupFacts {

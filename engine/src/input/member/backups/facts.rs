@@ -15,7 +15,7 @@ use crate::{
     formats::bolt::Db,
     input::archive::{Archive, FORMAT_DETECTION_BYTES, is_database, is_local},
     input::container::{self, Container},
-    input::in_place::CompressedScanNeeds,
+    input::in_place::StreamingScanNeeds,
     input::inventory::Entry,
     input::member::{Error, Opened, Options, open},
     input::shelf::{GeneratedName, day_in_file_name, mask_varying_parts},
@@ -164,7 +164,7 @@ impl BackupFacts {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
-        let no_optional_parts = CompressedScanNeeds::default();
+        let no_optional_parts = StreamingScanNeeds::default();
         open(&self.path, &options.leaving_db_compressed(no_optional_parts), progress)
     }
 

@@ -45,7 +45,7 @@ impl BackupFacts {
             BackupOrder::Earlier
         } else if !self.is_known_to_be_after(other) {
             BackupOrder::Unknown
-        } else if self.follows_restore(&[other]) {
+        } else if self.shows_restore_since(&[other]) {
             BackupOrder::AfterRestore
         } else {
             BackupOrder::Later
@@ -82,7 +82,7 @@ impl BackupFacts {
     /// The lowest revision at which the raft log of this backup can have begun, because an entry
     /// makes at most one revision. Within one log, this number never rises. More than 1 shows a
     /// restore.
-    pub fn lowest_start_revision(&self) -> Option<i64> {
+    pub fn min_revision_at_raft_log_start(&self) -> Option<i64> {
         let current_revision = self.revision?;
         let max_revisions_added_by_raft_log = self.index?;
         Some(current_revision.saturating_sub_unsigned(max_revisions_added_by_raft_log))
@@ -95,8 +95,8 @@ impl BackupFacts {
     /// minus its index, which is `lowest_start_revision`. A new cluster starts at 1, so a higher
     /// start shows that there was a restore at some time. It was a new one only if the start is
     /// clearly above that of every earlier backup of this cluster.
-    pub fn follows_restore(&self, earlier_backups: &[&Self]) -> bool {
-        let Some(start_revision) = self.lowest_start_revision() else { return false };
+    pub fn shows_restore_since(&self, earlier_backups: &[&Self]) -> bool {
+        let Some(start_revision) = self.min_revision_at_raft_log_start() else { return false };
         let revision_of_empty_cluster = 1;
         let may_have_started_empty = start_revision <= revision_of_empty_cluster;
         if may_have_started_empty {
@@ -107,15 +107,18 @@ impl BackupFacts {
         let may_share_raft_log = |backup: &&Self| {
             backup.revision.is_some()
                 && backup.is_same_cluster_as(self) != Some(false)
-                && backup.lowest_start_revision() <= self.revision
+                && backup.min_revision_at_raft_log_start() <= self.revision
         };
         let candidates = earlier_backups.iter().copied().filter(may_share_raft_log);
-        let Some(closest) = candidates.max_by_key(|backup| backup.lowest_start_revision()) else {
+        let Some(closest) = candidates.max_by_key(|backup| backup.min_revision_at_raft_log_start())
+        else {
             return true;
         };
 
         // Without the numbers of the earlier backup, no restore is shown.
-        let Some(earlier_start_revision) = closest.lowest_start_revision() else { return false };
+        let Some(earlier_start_revision) = closest.min_revision_at_raft_log_start() else {
+            return false;
+        };
         let Some(earlier_index) = closest.index else { return false };
 
         // A restore keeps the revision and sets the index back to 1, so it raises the start by

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BackupFacts, is_clearly_later};
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::{ids::MemberId, time::Time},
     input::shelf::{DateOrder, day_in_path},
 };
@@ -14,10 +14,10 @@ use crate::{
 pub(crate) enum SeriesGrouping {
     /// For a recovery, which must not miss a backup of its cluster: a common cluster id or member.
     /// If the ids are unknown, the same job.
-    IdsOrElseJob,
+    ClusterOrMemberIdElsePathPattern,
     /// For `prune`, which must not let one backup replace that of another cluster: a common cluster
     /// id. Without one, the same job and members that do not contradict.
-    ClusterIdOrElseJobAndMembers,
+    ClusterIdElsePathPatternAndMembers,
     /// For a search through time: members that do not contradict.
     #[cfg(any(feature = "search", test))]
     Members,
@@ -40,7 +40,8 @@ pub(crate) fn group_into_series(
     grouping: SeriesGrouping,
 ) -> Vec<Vec<usize>> {
     // After a recovery, a backup without ids most likely continues the latest series.
-    let assumes_latest_cluster_if_ambiguous = grouping == SeriesGrouping::IdsOrElseJob;
+    let assumes_latest_cluster_if_ambiguous =
+        grouping == SeriesGrouping::ClusterOrMemberIdElsePathPattern;
 
     let mut all_series: Vec<GrowingSeries> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
@@ -75,7 +76,7 @@ impl GrowingSeries {
         let mut series_backups = self.positions.iter().map(|position| all_backups[*position]);
 
         match grouping {
-            SeriesGrouping::IdsOrElseJob => {
+            SeriesGrouping::ClusterOrMemberIdElsePathPattern => {
                 for backup in series_backups.clone().rev() {
                     if let Some(is_same_cluster) = backup.is_same_cluster_as(candidate) {
                         return is_same_cluster;
@@ -85,13 +86,13 @@ impl GrowingSeries {
                     .next_back()
                     .is_some_and(|last| last.path_pattern == candidate.path_pattern)
             }
-            SeriesGrouping::ClusterIdOrElseJobAndMembers => {
+            SeriesGrouping::ClusterIdElsePathPatternAndMembers => {
                 let Some(first) = series_backups.next() else { return false };
                 if first.cluster.is_some() && candidate.cluster.is_some() {
                     return first.cluster == candidate.cluster;
                 }
                 first.path_pattern == candidate.path_pattern
-                    && self.combined_facts.may_replace(candidate)
+                    && self.combined_facts.may_have_same_origin_as(candidate)
             }
             #[cfg(any(feature = "search", test))]
             SeriesGrouping::Members => {
@@ -113,7 +114,7 @@ impl BackupFacts {
     /// Whether this backup and `other` may have the same origin, so that `prune` may delete the
     /// older one because the newer one stays. The caller compares their ages. Copies of data dirs
     /// must come from the same member, because each can have writes that the others lack.
-    pub fn may_replace(&self, other: &Self) -> bool {
+    pub fn may_have_same_origin_as(&self, other: &Self) -> bool {
         let has_other_wal_owner = self.wal_owner.is_some()
             && other.wal_owner.is_some()
             && self.wal_owner != other.wal_owner;
@@ -160,7 +161,7 @@ fn unambiguous_days_in_paths(files: &[&mut BackupFacts]) -> Option<Vec<Time>> {
     };
     let chronological_order = |days: &[Time]| {
         let mut positions = Vec::from_iter(0..days.len());
-        positions.shared_sort_by_key(|position| days[*position]);
+        positions.stable_sort_by_key(|position| days[*position]);
         positions
     };
     let names_several_days = |days: &Vec<Time>| days.iter().any(|day| Some(day) != days.first());
@@ -197,9 +198,12 @@ mod tests {
         ];
         let groups = |grouping| group_into_series(&Vec::from_iter(&backups), grouping);
 
-        assert_eq!(groups(SeriesGrouping::IdsOrElseJob), [vec![0, 2], vec![1, 3]]);
         assert_eq!(
-            groups(SeriesGrouping::ClusterIdOrElseJobAndMembers),
+            groups(SeriesGrouping::ClusterOrMemberIdElsePathPattern),
+            [vec![0, 2], vec![1, 3]]
+        );
+        assert_eq!(
+            groups(SeriesGrouping::ClusterIdElsePathPatternAndMembers),
             [vec![0, 3], vec![1], vec![2]]
         );
         assert_eq!(groups(SeriesGrouping::Members), [vec![0, 2, 3], vec![1]]);

@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, collections::BTreeMap, ops::Bound as RangeBound};
 
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::formats::pb::authpb::{Permission, PermissionType};
 
 /// One end of a range of keys.
@@ -150,7 +150,7 @@ impl Coverage {
     ) {
         let mut spans: Vec<Span<&[u8]>> =
             permissions.filter_map(|permission| allowed(permission, wanted)).collect();
-        spans.shared_sort_by(|a, b| a.begin.compare(&b.begin));
+        spans.stable_sort_by(|a, b| a.begin.compare(&b.begin));
         let mut spans = spans.into_iter();
         let Some(mut last) = spans.next() else { return };
         let mut insert = |span: Span<&[u8]>| {

@@ -29,7 +29,7 @@ use crate::{
     base::collections::CollectTree,
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
-    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm},
+    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueEncoding},
     keyspace::schema::{RecordError, RecordKey},
 };
 
@@ -66,7 +66,7 @@ type Leased = HashMap<i64, LeaseKeys>;
 #[derive(Debug)]
 pub struct KeyValues<'a> {
     index: KeyIndex<'a>,
-    form: ValueForm,
+    form: ValueEncoding,
     /// Whether new records get their values.
     keeps_values: bool,
     /// The unchanged keys of the db, in order. Created when a range is first needed.
@@ -99,15 +99,20 @@ impl<'a> KeyValues<'a> {
     /// If a page or record is damaged.
     pub fn open(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-        Ok(Self::of(index, space.value_form(), space.current_revision(), space.compact_revision()))
+        Ok(Self::of(
+            index,
+            space.value_encoding(),
+            space.current_revision(),
+            space.compact_revision(),
+        ))
     }
 
     /// A key space without keys.
     pub(super) fn empty() -> Result<Self, Error> {
-        Ok(Self::of(KeyIndex::build(None, 0, &Silent)?, ValueForm::Bytes, 1, -1))
+        Ok(Self::of(KeyIndex::build(None, 0, &Silent)?, ValueEncoding::Bytes, 1, -1))
     }
 
-    fn of(index: KeyIndex<'a>, form: ValueForm, revision: i64, compact_revision: i64) -> Self {
+    fn of(index: KeyIndex<'a>, form: ValueEncoding, revision: i64, compact_revision: i64) -> Self {
         Self {
             index,
             form,
@@ -143,8 +148,8 @@ impl<'a> KeyValues<'a> {
     }
 
     /// The number of keys that a client can read.
-    pub(crate) fn readable_keys(&self) -> Result<u64, Error> {
-        Ok(self.index.readable_keys()?.saturating_add_signed(self.gained))
+    pub(crate) fn client_visible_key_count(&self) -> Result<u64, Error> {
+        Ok(self.index.client_visible_key_count()?.saturating_add_signed(self.gained))
     }
 
     /// The newest revision.
@@ -194,7 +199,7 @@ impl<'a> KeyValues<'a> {
     pub(super) fn require_values(&self, interval: Interval<'_>) -> Result<(), Error> {
         match interval.single() {
             _ if !self.keeps_values => Err(Error::Value { reason: "it was not kept".into() }),
-            _ if self.form == ValueForm::Bytes => Ok(()),
+            _ if self.form == ValueEncoding::Bytes => Ok(()),
             Some(key) if self.is_changed(key) || !self.exists(key)? => Ok(()),
             _ => Err(Error::Value {
                 reason: "the snapshot must be decompressed to apply the WAL".into(),

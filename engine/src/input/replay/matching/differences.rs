@@ -15,7 +15,7 @@ use prost::Message as _;
 use super::{
     asked::Asked,
     contents::{ContentId, ContentTable, EntryNumbers, LoggedContents},
-    outcomes::{Outcomes, PlainPut, Refused},
+    outcomes::{LostWriteFinder, PlainPut, Refused},
     writes::{digest, keeps, key_digest, may_refuse},
     zeroed::{has_zeros, is_zeroed},
 };
@@ -36,7 +36,7 @@ use crate::{
     },
     formats::wal::{Log, LoggedEntry},
     keyspace::mvcc::{
-        self, KeySpace, Record, ValueForm,
+        self, KeySpace, Record, ValueEncoding,
         log::{Revisions, scan},
     },
     keyspace::schema::{RecordKey, Store},
@@ -49,7 +49,7 @@ const REPEATED: usize = 8;
 
 /// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains, and
 /// `knows_leases` whether it has no lease of a later one.
-pub fn against_rest(
+pub fn find_wal_writes_missing_from_db(
     store: &Store<'_>,
     log: &Log<'_>,
     (applied_to, knows_leases): (u64, bool),
@@ -82,7 +82,7 @@ pub fn against_rest(
     }
     if findings.iter().all(|it| it.severity != Severity::Damage) {
         let current = LazyCell::new(|| writes.current_revisions(&records, &deletions));
-        let outcomes = Outcomes::new(store, knows_leases)?;
+        let outcomes = LostWriteFinder::new(store, knows_leases)?;
         let outcomes = writes.outcomes(outcomes, &pins, &entries, |id| current.get(id))?;
         let lost =
             outcomes.finding().or_else(|| writes.vanished(sure, &outcomes.refused, &entries));
@@ -461,11 +461,11 @@ impl Writes {
     /// Leads `outcomes` through all entries.
     fn outcomes<'s, 'a>(
         &self,
-        mut outcomes: Outcomes<'s, 'a>,
+        mut outcomes: LostWriteFinder<'s, 'a>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
         current_revision: impl Fn(ContentId) -> i64,
-    ) -> Result<Outcomes<'s, 'a>, mvcc::Error> {
+    ) -> Result<LostWriteFinder<'s, 'a>, mvcc::Error> {
         let mut pinned = Vec::from_iter(
             pins.iter().filter_map(|pin| Some((self.place(pin.number)?, pin.revision))),
         );
@@ -546,8 +546,9 @@ impl Writes {
         };
         let from =
             [&start].into_iter().chain(pins).find(|pin| pin.revision >= space.compact_revision());
-        let from =
-            from.filter(|_| !self.certain.is_empty() && space.value_form() == ValueForm::Bytes)?;
+        let from = from.filter(|_| {
+            !self.certain.is_empty() && space.value_encoding() == ValueEncoding::Bytes
+        })?;
         let mut stored = HashMap::<ContentId, usize>::new();
         for record in records.iter().filter(|it| it.revision() > from.revision) {
             if let Some(content) = record.content.filter(|id| self.contents.writers(*id).len() > 1)

@@ -18,7 +18,7 @@ use crate::{
     },
     formats::wal::{Log, LoggedEntry},
     input::replay::{BootError, Error, kv::Interval},
-    keyspace::mvcc::{KeySpace, Record, ValueForm, View},
+    keyspace::mvcc::{KeySpace, Record, ValueEncoding, View},
     keyspace::schema::{MetaRecords, Store, bucket},
 };
 
@@ -37,7 +37,7 @@ const ENOUGH: usize = 4;
 /// # Errors
 /// [`BootError::OtherTerm`] and [`BootError::NotKin`]. Also if the db is damaged or the work was interrupted.
 pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Result<(), Error> {
-    let (store, form) = (Store::new(*db), ValueForm::of(db));
+    let (store, form) = (Store::new(*db), ValueEncoding::of(db));
     let (meta, _) = MetaRecords::read(&store)?;
     let index = meta.consistent_index.unwrap_or_default();
     let entries = log.effective();
@@ -82,7 +82,7 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     }
     let mut found = 0;
     for (key, values) in &written {
-        let sum = view.get(key)?.and_then(|record| form.value(record.kv.value).crc32c());
+        let sum = view.get(key)?.and_then(|record| form.decode(record.kv.value).crc32c());
         found += usize::from(sum.is_some_and(|sum| values.contains(&sum)));
     }
     if found.saturating_mul(4) < written.len() {
@@ -92,8 +92,8 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     Ok(())
 }
 
-fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueForm) -> bool {
-    put.key == kv.key && (put.ignore_value || form.value(kv.value).is(&put.value))
+fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueEncoding) -> bool {
+    put.key == kv.key && (put.ignore_value || form.decode(kv.value).matches_bytes(&put.value))
 }
 
 /// Whether the oldest value in `db` is one that no entry of `log` has written.
@@ -101,7 +101,7 @@ pub(crate) fn has_record_predating_wal(db: &Db<'_>, log: &Log<'_>) -> bool {
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
     let mut records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
     let Some(oldest) = records.find(|record| !record.key.tombstone) else { return false };
-    let form = ValueForm::of(db);
+    let form = ValueEncoding::of(db);
     let wrote_oldest = |request: InternalRaftRequest| {
         request.writes().any(
             |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &oldest.kv, form)),
@@ -111,11 +111,11 @@ pub(crate) fn has_record_predating_wal(db: &Db<'_>, log: &Log<'_>) -> bool {
 }
 
 /// Whether `db` has a record with the key and the value of a put in `entry`.
-pub(crate) fn has_put_of(db: &Db<'_>, entry: &LoggedEntry<'_>) -> bool {
+pub(crate) fn db_contains_put_from_entry(db: &Db<'_>, entry: &LoggedEntry<'_>) -> bool {
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
     let Some(request) = entry.request() else { return false };
 
-    let form = ValueForm::of(db);
+    let form = ValueEncoding::of(db);
     bucket.items().map_while(|item| Record::decode(&item.ok()?).ok()).any(|record| {
         request.writes().any(
             |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &record.kv, form)),
@@ -139,7 +139,7 @@ pub fn unwritten(
     consistent_index: u64,
 ) -> Result<Option<u64>, bolt::Error> {
     let Some(bucket) = store.bucket(bucket::KEY)? else { return Ok(None) };
-    let (mut newest, form) = (Vec::new(), ValueForm::of(store.db()));
+    let (mut newest, form) = (Vec::new(), ValueEncoding::of(store.db()));
     for item in bucket.last_items(NEWEST)? {
         // Other checks report records that cannot be decoded.
         let Ok(record) = Record::decode(&item) else { return Ok(None) };

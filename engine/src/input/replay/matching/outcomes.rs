@@ -29,7 +29,7 @@ use crate::{
     },
     input::replay::kv::{Condition, Interval},
     input::replay::lease::Leases,
-    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm, is_readable_by_clients},
+    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueEncoding, is_readable_by_clients},
     keyspace::schema::{Store, bucket},
 };
 
@@ -42,7 +42,7 @@ const MANY: usize = 3;
 const PASSWORD_BYTES: usize = 72;
 
 /// The walk through a log, from the last entry that the db has.
-pub struct Outcomes<'s, 'a> {
+pub struct LostWriteFinder<'s, 'a> {
     store: &'s Store<'a>,
     space: KeySpace<'a>,
     /// Built on demand: a log of plain puts needs none of them.
@@ -95,7 +95,7 @@ pub(super) struct PlainPut {
     pub content: ContentId,
 }
 
-impl<'s, 'a> Outcomes<'s, 'a> {
+impl<'s, 'a> LostWriteFinder<'s, 'a> {
     pub fn new(store: &'s Store<'a>, knows_leases: bool) -> Result<Self, Error> {
         Ok(Self {
             store,
@@ -287,7 +287,8 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             Some(Some(kv)) => {
                 let is_its = kv.mod_revision >= least
                     && (put.ignore_lease || put.lease == kv.lease)
-                    && (put.ignore_value || self.space.value_form().value(kv.value).is(&put.value));
+                    && (put.ignore_value
+                        || self.space.value_encoding().decode(kv.value).matches_bytes(&put.value));
                 if is_its {
                     self.admission.confirm();
                 }
@@ -313,7 +314,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
                 for compare in &txn.compare {
                     let condition = Condition::new(compare);
                     let can_tell = compare.range_end.is_empty()
-                        && (self.space.value_form() == ValueForm::Bytes
+                        && (self.space.value_encoding() == ValueEncoding::Bytes
                             || !condition.compares_values());
                     let Some(kv) = self.before(&compare.key)?.filter(|_| can_tell) else {
                         return Ok(Vec::new());
@@ -399,7 +400,7 @@ mod tests {
     #[test]
     fn a_transaction_is_skipped_only_if_every_put_is_current_or_overwritten() {
         let store = Store::new(db("a=1 b=2"));
-        let mut outcomes = Outcomes::new(&store, true).unwrap();
+        let mut outcomes = LostWriteFinder::new(&store, true).unwrap();
         let mut contents = super::super::contents::LoggedContents::default();
         let puts = [key_digest(b"a"), key_digest(b"b")].map(|key| PlainPut {
             key,
@@ -440,7 +441,7 @@ mod tests {
             ("a=1 user:root auth", "root/b=1 x/c=1", "b (entry 5)"),
         ] {
             let store = Store::new(db(stored));
-            let mut outcomes = Outcomes::new(&store, true).unwrap();
+            let mut outcomes = LostWriteFinder::new(&store, true).unwrap();
             entries(5, log).iter().rev().for_each(|entry| outcomes.visit(entry, 0).unwrap());
             let message = outcomes.finding().map(|it| it.message).unwrap_or_default();
             assert_eq!(message.rsplit(": ").next(), Some(lost), "{stored} | {log}");

@@ -1,7 +1,7 @@
 //! Changes a backup as a restore does.
 
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::MemberId,
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, requestpb::AlarmAction},
@@ -31,7 +31,7 @@ pub(crate) fn patch_as_restored(
             conf.voters.push(change.node_id());
         }
     }
-    members.shared_sort();
+    members.stable_sort();
     members.dedup_by(|one, other| one.0 == other.0);
     let mut content = raise(backup, start)?;
     content.meta.push((meta::CONSISTENT_INDEX, last.to_be_bytes().to_vec()));

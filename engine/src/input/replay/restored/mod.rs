@@ -34,7 +34,7 @@ pub(crate) struct InferredRestore {
     /// The revision at which the restored cluster began.
     pub start_revision: i64,
     /// The bump, or `None` if nothing shows it. Then keys and values are right, but their revisions may not be.
-    pub bump: Option<u64>,
+    pub bump_if_known: Option<u64>,
     /// Whether the bump fits the backup: it is 0 or a round number.
     pub is_bump_zero_or_round: bool,
     /// Number of revisions in compares that neither the backup nor the log has for that key.
@@ -137,7 +137,7 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<InferredRestore, Uncertai
         bump_shown_by_wal: better.map(|one| one.start.bump().unsigned_abs()),
         backup_index: best.backup,
         start_revision: best.start.revision,
-        bump: given.or(is_known.then(|| best.start.bump().unsigned_abs())),
+        bump_if_known: given.or(is_known.then(|| best.start.bump().unsigned_abs())),
         is_bump_zero_or_round: given.is_some() || !is_known || best.start.usual() > 0,
         unexplained_revision_count: best.doubts,
         explained_revision_count: best.explained.len(),

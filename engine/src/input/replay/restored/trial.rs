@@ -9,7 +9,7 @@ use siphasher::sip::SipHasher13;
 
 use super::image::keeps_alarms;
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::{crc32c::crc32c, progress::Progress},
     formats::bolt::Db,
     formats::pb::{
@@ -161,7 +161,7 @@ fn likely(suggested: &[i64]) -> impl Iterator<Item = i64> {
         first.extend((*count == 1 && first.len() < FIRST).then_some(*start));
     }
     let mut frequent: Vec<(i64, usize)> = counts.into_iter().collect();
-    frequent.shared_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    frequent.stable_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     first.into_iter().chain(frequent.into_iter().take(FREQUENT).map(|(start, _)| start))
 }
 

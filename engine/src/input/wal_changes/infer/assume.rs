@@ -73,7 +73,7 @@ impl Solver<'_, '_> {
             }
             for (key, _) in model.possible_puts(step) {
                 let compared = std::mem::take(&mut next_compared[key]);
-                if compared > 0 && Some(compared) != step.compared_revision {
+                if compared > 0 && Some(compared) != step.required_mod_revision {
                     *probable = Some(compared);
                 }
             }

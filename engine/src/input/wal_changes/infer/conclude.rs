@@ -12,7 +12,7 @@ use crate::{
     base::parallel,
     input::replay::kv::Interval,
     input::wal_changes::{
-        BATCH, Branch, Effect, Outcome, RemovedKey, WriteKind,
+        BATCH, Branch, EffectOnKeys, Outcome, RemovedKey, WriteKind,
         committed::Entries,
         parse::{Operation, Parsed},
         proofs::{Details, Proofs, RequestProof, WriteProof},
@@ -111,10 +111,14 @@ impl<'r, 'a> WriteReader<'r, 'a> {
         });
         let is_only_cause = may_run == 1 && step.creates_revision == Some(true);
         let proof = |operation: &Operation<'a>| match (has_run(operation), operation.kind) {
-            (Some(false), _) => WriteProof::of(Effect::Unchanged),
+            (Some(false), _) => WriteProof::of(EffectOnKeys::Unchanged),
             (None, _) => {
                 self.next_sub = None;
-                WriteProof::of(if is_only_cause { Effect::Changed } else { Effect::Unknown })
+                WriteProof::of(if is_only_cause {
+                    EffectOnKeys::Changed
+                } else {
+                    EffectOnKeys::Unknown
+                })
             }
             (Some(true), WriteKind::Put) => self.put(operation),
             (Some(true), _) => self.delete(operation, tombstones, is_only_cause),
@@ -138,7 +142,8 @@ impl<'r, 'a> WriteReader<'r, 'a> {
     }
 
     fn put(&mut self, put: &Operation<'a>) -> WriteProof<'a> {
-        let mut proof = WriteProof { sub: self.take_subs(1), ..WriteProof::of(Effect::Changed) };
+        let mut proof =
+            WriteProof { sub: self.take_subs(1), ..WriteProof::of(EffectOnKeys::Changed) };
         let touch = self.only_touch(put.key);
         if let Some(fields) = touch.and_then(|touch| self.solver.model.states[touch.after].fields) {
             proof.version = fields.version.exact().unwrap_or_default();
@@ -173,20 +178,20 @@ impl<'r, 'a> WriteReader<'r, 'a> {
         let is_complete = is_in_db || self.add_removed_by_states(operation, keys, &mut removed);
         removed.sort_unstable_by_key(|removed| removed.key);
         let effect = match removed.is_empty() {
-            false => Effect::Changed,
-            true if is_only_cause => Effect::Changed,
-            true if is_complete => Effect::Unchanged,
-            true => Effect::Unknown,
+            false => EffectOnKeys::Changed,
+            true if is_only_cause => EffectOnKeys::Changed,
+            true if is_complete => EffectOnKeys::Unchanged,
+            true => EffectOnKeys::Unknown,
         };
         let mut proof = WriteProof::of(effect);
         if operation.kind == WriteKind::Delete {
             match effect {
-                Effect::Changed => {
+                EffectOnKeys::Changed => {
                     let stored = removed.first().and_then(|it| u32::try_from(it.sub?).ok());
                     proof.sub = self.take_subs(1).or(stored);
                 }
-                Effect::Unchanged => {}
-                Effect::Unknown => self.next_sub = None,
+                EffectOnKeys::Unchanged => {}
+                EffectOnKeys::Unknown => self.next_sub = None,
             }
             return proof;
         }

@@ -119,7 +119,7 @@ pub(super) struct Step {
     /// Whether it creates a revision, if that is proven.
     pub creates_revision: Option<bool>,
     /// Set if it is a transaction as Kubernetes writes them: one write, which needs this `mod_revision` of its key.
-    pub compared_revision: Option<i64>,
+    pub required_mod_revision: Option<i64>,
 }
 
 /// A run of entries.
@@ -203,7 +203,7 @@ impl<'a> Model<'a> {
 
     /// The key of a step with [`Step::compared_revision`], and that revision.
     pub fn guard(&self, step: &Step) -> Option<(KeyId, i64)> {
-        Some((self.touches_of(step).first()?.key, step.compared_revision?))
+        Some((self.touches_of(step).first()?.key, step.required_mod_revision?))
     }
 }
 
@@ -274,7 +274,7 @@ impl<'a> Builder<'a> {
             (&parsed.operations[..], &parsed.comparisons[..], &parsed.txns[..])
             && operation.kind != WriteKind::DeleteRange
         {
-            step.compared_revision = parsed.compared_revision(operation);
+            step.required_mod_revision = parsed.required_mod_revision(operation);
         }
         self.push(step)
     }
@@ -414,7 +414,7 @@ impl Step {
             has_direct_put: false,
             is_anonymous: false,
             creates_revision: None,
-            compared_revision: None,
+            required_mod_revision: None,
         }
     }
 }

@@ -223,7 +223,7 @@ impl<'a> Task<'_, 'a> {
     fn servers_disagree_on(&self, index: u64) -> bool {
         self.stored.and_then(|stored| stored.report).is_some_and(|report| {
             report
-                .divergent_transactions
+                .txns_writing_on_some_members_only
                 .binary_search_by_key(&index, |divergent| divergent.index)
                 .is_ok()
         })

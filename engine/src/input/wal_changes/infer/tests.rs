@@ -20,7 +20,7 @@ use crate::{
     formats::wal::{Encoder, Log, Segment, SegmentName},
     input::replay::{Line, State},
     input::wal_changes::{
-        self, Effect, Outcome, WalChanges,
+        self, EffectOnKeys, Outcome, WalChanges,
         stored::{Revisions, StoredState},
     },
     keyspace::mvcc::sketch,
@@ -140,7 +140,7 @@ fn agrees(truth: &wal_changes::Request<'_>, inferred: &wal_changes::Request<'_>)
         let is_removed = |key: &wal_changes::RemovedKey<'_>| {
             truth.removed.iter().any(|real| real.key == key.key && fits(real.sub, key.sub))
         };
-        [Effect::Unknown, truth.effect].contains(&it.effect)
+        [EffectOnKeys::Unknown, truth.effect].contains(&it.effect)
             && fits(truth.sub, it.sub)
             && fits(truth.version, it.version)
             && fits(truth.create_revision, it.create_revision)

@@ -2,13 +2,13 @@
 
 use super::{Bombs, Item, Role};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::MemberId,
     base::progress::{Progress, Silent},
     base::time::Time,
     error::Error,
     input::archive::is_local,
-    input::in_place::CompressedScanNeeds,
+    input::in_place::StreamingScanNeeds,
     input::member::{self, BackupFacts},
     jobs::{Input, ask_without_decompressing},
 };
@@ -31,7 +31,7 @@ pub(in crate::jobs) fn describe_items<'i>(
 /// The positions of `backups`, from the oldest to the newest. If a copy has given two files the same time, their revisions decide.
 pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
     let mut positions = Vec::from_iter(0..backups.len());
-    positions.shared_sort_by_key(|position| {
+    positions.stable_sort_by_key(|position| {
         let backup = &backups[*position];
         (backup.time.map(Time::whole), backup.revision.unwrap_or(i64::MAX))
     });
@@ -69,7 +69,7 @@ pub(in crate::jobs) fn read_item(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<BackupFacts, Error> {
-    let reading = item.reading(reading).leaving_db_compressed(CompressedScanNeeds::default());
+    let reading = item.reading(reading).leaving_db_compressed(StreamingScanNeeds::default());
     let input = Input::open(&item.file.path, &reading, progress)?;
     let mut facts = facts_of_name(item);
     facts.add_db(input.file_db()?)?;

@@ -13,8 +13,8 @@ use crate::{
     base::staging::{final_name, in_use},
     input::archive::{FolderListing, Stored},
     input::shelf::{
-        ChainFileName, DeltaChain, GroupedChainFiles, backup_of, group_into_chains, is_node_files,
-        is_unfinished,
+        DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, backup_of, group_into_chains,
+        is_certs_and_config_bundle, is_unfinished,
     },
 };
 
@@ -68,7 +68,7 @@ impl Sieve<'_> {
             }
         }
         folder.files.retain(|file| {
-            let is_in_chain = ChainFileName::parse(&file.path).is_some();
+            let is_in_chain = FullOrDeltaSnapshotName::parse(&file.path).is_some();
             if is_in_chain {
                 return false;
             }
@@ -96,7 +96,9 @@ impl Sieve<'_> {
     /// Removes from `folder` the bundles of certificates and configuration that `save` writes beside backups. If the caller wants the
     /// backup that a bundle is named after, the bundle is listed in `taken` as a companion, which says whether that backup is still there.
     fn take_node_files(&self, folder: &mut FolderListing, taken: &mut Sifted) {
-        let bundles = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
+        let bundles = Vec::from_iter(
+            folder.files.extract_if(.., |file| is_certs_and_config_bundle(&file.path)),
+        );
         let others = set_of(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in bundles {
             let backup = backup_of(&path).unwrap_or_default();
@@ -138,7 +140,7 @@ impl Sieve<'_> {
         // A member at the last level has its own folders below it.
         let max_level = LEVELS
             + usize::from(self.depth == Depth::Everything && (name == "snap" || name == "wal"));
-        if ChainFileName::parse_chunk_dir(path).is_some() {
+        if FullOrDeltaSnapshotName::parse_chunk_dir(path).is_some() {
             return Some(Skip { reason: "the chunks of an upload", may_hold_data: false });
         }
         let reason = if self.depth == Depth::Top {

@@ -11,18 +11,18 @@ use serde::Serialize;
 
 use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED};
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::os::FlattenedError,
     base::progress::Progress,
     base::staging::IoError,
     base::time::Time,
     error::Error,
     input::archive::{self, FolderListing, Stored, is_local},
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::datadir::{Located, locate, size_bytes},
     input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member,
-    input::shelf::{self, ChainFileName, DeltaChain, GeneratedName},
+    input::shelf::{self, DeltaChain, FullOrDeltaSnapshotName, GeneratedName},
     jobs::reading::{input::archive_error_at, json, sibling_backups},
 };
 
@@ -84,7 +84,7 @@ pub(in crate::jobs) struct Item {
 impl Item {
     /// The options `reading`, extended so that opening this backup also applies its delta snapshots.
     pub fn reading(&self, reading: &member::Options) -> member::Options {
-        member::Options { chain: self.chain.clone(), ..reading.clone() }
+        member::Options { preselected_delta_chain: self.chain.clone(), ..reading.clone() }
     }
 
     /// The delta snapshots of etcd-backup-restore that follow this full snapshot. Other backups have none.
@@ -99,7 +99,7 @@ impl Item {
         let of_chain = self.chain.as_ref().map(|chain| chain.time);
         of_chain
             .or_else(|| {
-                ChainFileName::parse(path)
+                FullOrDeltaSnapshotName::parse(path)
                     .map(|gardener_name| Time::from_seconds(gardener_name.created))
             })
             .or_else(|| GeneratedName::of(path).map(|own_name| own_name.time))
@@ -166,8 +166,8 @@ impl Shelf {
             }
         }
         let mut shelf = survey.shelf;
-        shelf.items.shared_sort_by(|one, other| one.file.path.cmp(&other.file.path));
-        shelf.companions.shared_sort_by(|one, other| one.path.cmp(&other.path));
+        shelf.items.stable_sort_by(|one, other| one.file.path.cmp(&other.file.path));
+        shelf.companions.stable_sort_by(|one, other| one.path.cmp(&other.path));
         Ok(shelf)
     }
 }
@@ -182,8 +182,8 @@ fn list_entries(
     sifted: &mut Sifted,
 ) -> Result<Vec<Entry>, Error> {
     let Sieve { top, depth, progress, .. } = *sieve;
-    if ArchiveRun::format_of(top).is_some() {
-        return Ok(vec![Entry::new(top.to_owned(), EntryKind::Run)]);
+    if GaplessArchiveSection::format_of(top).is_some() {
+        return Ok(vec![Entry::new(top.to_owned(), EntryKind::ContinuousArchiveDir)]);
     }
     let mut sift = |folder: &mut FolderListing| sieve.sift(folder, sifted);
     let with_subfolders = depth != Depth::Top;
@@ -221,12 +221,12 @@ impl Survey<'_> {
         }
         match (&entry.kind, entry.read_error()) {
             // A folder of a continuous archive. Its snapshots look like backups, but the WAL entries stored with them need them.
-            (EntryKind::Run, _) => {
+            (EntryKind::ContinuousArchiveDir, _) => {
                 self.shelf.archives.extend(path.parent().map(Path::to_owned));
                 let reason = "a part of a continuous archive, which is verified on its own";
                 self.add_companion(path, reason, false);
             }
-            (EntryKind::SetAside, _) => {
+            (EntryKind::DirSetAsideOnRequest, _) => {
                 self.add_companion(path, "data that etcdsnap moved away", true)
             }
             (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {
@@ -288,7 +288,7 @@ impl Survey<'_> {
         let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
         // The snapshots of etcd-backup-restore all get one placeholder name, because their suffixes change with its settings.
         let shape = shelf::mask_varying_parts(
-            &ChainFileName::parse(below)
+            &FullOrDeltaSnapshotName::parse(below)
                 .map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
         );
         let chain = self.chains.get(&file.path).cloned();
@@ -312,8 +312,8 @@ fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
         | EntryKind::Unread(_)
         | EntryKind::Locked(Needs::Program { is_unexpected: true }) => Ok(Role::Corrupt),
         EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
-        EntryKind::Unfinished => Err(UNFINISHED),
-        EntryKind::UnreadCompanion { .. } => Err(UNREAD),
+        EntryKind::UnfinishedBackup => Err(UNFINISHED),
+        EntryKind::UnreadableWithoutBackupName { .. } => Err(UNREAD),
         _ => Err("contains no database"),
     }
 }

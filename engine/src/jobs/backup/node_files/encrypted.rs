@@ -9,7 +9,7 @@ use crate::{
     base::progress::Progress,
     formats::bolt::Bucket,
     jobs::Input,
-    keyspace::mvcc::{Record, ValueForm, abridged::Value},
+    keyspace::mvcc::{Record, ValueEncoding, abridged::Value},
     keyspace::schema::{Store, bucket},
     kubernetes::kube::Encrypted,
 };
@@ -18,8 +18,12 @@ const NAMED: usize = 8;
 
 /// The value in `field` if it is at hand, or else what an outline has noted: the start of an encrypted value, and nothing of another.
 /// `None` if the outline has other notes.
-pub(super) fn start_of<'f>(input: &Input, form: ValueForm, field: &'f [u8]) -> Option<&'f [u8]> {
-    match form.value(field) {
+pub(super) fn start_of<'f>(
+    input: &Input,
+    form: ValueEncoding,
+    field: &'f [u8],
+) -> Option<&'f [u8]> {
+    match form.decode(field) {
         Value::Bytes(bytes) => Some(bytes),
         Value::Located(it) => {
             input.still_compressed_db()?.scan_needs.value_annotator.is_none().then_some(it.note)
@@ -28,10 +32,13 @@ pub(super) fn start_of<'f>(input: &Input, form: ValueForm, field: &'f [u8]) -> O
 }
 
 /// The note for a verified store with encrypted objects, whose backup has no node files.
-pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> Option<Finding> {
+pub(in crate::jobs) fn missing_encryption_keys_note(
+    input: &Input,
+    progress: &dyn Progress,
+) -> Option<Finding> {
     let db = input.db().ok()?;
-    let (form, records) = (ValueForm::of(&db), Store::new(db).bucket(bucket::KEY).ok()??);
-    if form == ValueForm::Bytes && !has_objects(&records) {
+    let (form, records) = (ValueEncoding::of(&db), Store::new(db).bucket(bucket::KEY).ok()??);
+    if form == ValueEncoding::Bytes && !has_objects(&records) {
         return None;
     }
     let key = |value: &[u8]| {

@@ -19,7 +19,7 @@ use crate::{
     error::Error,
     input::member,
     jobs::{Input, ask},
-    keyspace::mvcc::{ValueForm, View},
+    keyspace::mvcc::{ValueEncoding, View},
     kubernetes::kube::{
         Encrypted, Object, ObjectKey,
         certs::in_pem,
@@ -143,7 +143,7 @@ impl Keys {
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
         const MOST_REASONS: usize = 20;
-        let (form, mut records) = (ValueForm::of(&input.db()?), Vec::new());
+        let (form, mut records) = (ValueEncoding::of(&input.db()?), Vec::new());
         for key in view.keys(self.prefix.as_bytes()) {
             let record = view.get(key)?.map(|record| record.kv);
             records.extend(record.filter(|kv| {

@@ -13,9 +13,9 @@ mod pair;
 mod place;
 mod settings;
 
-pub(super) use encrypted::lacking_keys;
+pub(super) use encrypted::missing_encryption_keys_note;
 pub use files::NodeFiles;
 pub(in crate::jobs) use fit::Keys;
 pub use pair::Kept;
-pub(super) use pair::{check, is_beside, keep, require_output};
+pub(super) use pair::{check, is_beside, keep, require_encrypted_file_if_requested};
 pub use place::{Change, Placement, Step};

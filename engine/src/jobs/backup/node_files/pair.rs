@@ -20,7 +20,7 @@ use crate::{
     base::progress::Progress,
     error::{Error, ErrorKind, Hint},
     input::archive::{self, Unpacking, is_url},
-    input::{container::ReadAt, shelf::node_files_of},
+    input::{container::ReadAt, shelf::certs_and_config_bundle_of},
     jobs::{
         Input, Output,
         backup::{
@@ -55,7 +55,10 @@ pub struct Kept {
 }
 
 /// Refuses an output beside which the node files of `options` cannot lie.
-pub(in crate::jobs) fn require_output(output: &Output, options: &Options) -> Result<(), Error> {
+pub(in crate::jobs) fn require_encrypted_file_if_requested(
+    output: &Output,
+    options: &Options,
+) -> Result<(), Error> {
     match options.node_files {
         Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
         Some(_) if output.file.is_none() && !is_url(&output.path) => Err(refused(
@@ -73,7 +76,7 @@ pub(in crate::jobs) fn keep(
     input: &Input,
     findings: &mut Vec<Finding>,
 ) -> Kept {
-    let path = node_files_of(&order.outlet.output.path);
+    let path = certs_and_config_bundle_of(&order.destination.output.path);
     let mut attempt = || -> Result<Kept, Error> {
         let files = NodeFiles::collect(root)?;
         let found = files.findings(Some(input), order.progress)?;
@@ -99,7 +102,7 @@ pub(in crate::jobs) fn keep(
 
 /// Whether `backup` has node files.
 pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result<bool, Error> {
-    let path = node_files_of(backup);
+    let path = certs_and_config_bundle_of(backup);
     if !is_url(backup) {
         return Ok(path.symlink_metadata().is_ok());
     }
@@ -138,7 +141,7 @@ pub(in crate::jobs) fn check(
                 "the certificate and configuration bundle was not checked because no identity was specified for decryption",
             );
             checks.add_skipped_check(NODE_FILES_CHECK, "not read");
-            checks.add_findings([finding]);
+            checks.add_findings_outside_checks([finding]);
             return Ok(checks);
         }
         Err(error) => {
@@ -165,7 +168,7 @@ impl NodeFiles {
         unpacking: &Unpacking,
         progress: &dyn Progress,
     ) -> Result<(Self, Digest), Error> {
-        let path = &node_files_of(backup);
+        let path = &certs_and_config_bundle_of(backup);
         if !is_beside(backup, unpacking)? {
             return Err(refused(
                 path,
@@ -191,7 +194,9 @@ impl NodeFiles {
         let recipients = packing.recipients.as_ref().ok_or_else(|| refused(path, UNENCRYPTED))?;
         let mut stored = Vec::new();
         recipients
-            .encrypt(&mut stored, |out| out.write_all(&packed::pack(self, packing.time())?))
+            .encrypt(&mut stored, |out| {
+                out.write_all(&packed::pack(self, packing.creation_time_or_now())?)
+            })
             .map_err(archive_error_at(path))?;
         match new_object(path, &reading.unpacking)? {
             Some(stores) => {

@@ -15,17 +15,17 @@ use crate::{
     jobs::{
         Input, StateRead,
         backup::{
-            convert::compress_unhashed, empty::empty_store_warning,
+            convert::try_compress_while_verifying_checksum, empty::empty_store_warning,
             replaced::refuse_replacing_kept_backup,
         },
-        writing::{Outlet, findings, manifest_facts::SnapshotProvenance},
+        writing::{SnapshotDestination, findings, manifest_facts::SnapshotProvenance},
     },
     keyspace::snapshot::Verification,
 };
 
 /// The checked output and options of a snapshot.
 pub(crate) struct SaveJob<'o> {
-    pub outlet: Outlet<'o>,
+    pub destination: SnapshotDestination<'o>,
     /// `None` for a plain snapshot.
     pub zstd_level: Option<i32>,
     /// Has the free space from before the job.
@@ -33,14 +33,14 @@ pub(crate) struct SaveJob<'o> {
     /// Whether the output is a directory, in which the snapshot must still get a name.
     pub is_output_a_directory: bool,
     /// The mark in the generated name.
-    pub suspect: Option<Suspect>,
+    pub distrust_mark_in_file_name: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
 }
 
 /// Describes an input for its manifest. This reads all records, so it is only called after they
 /// were verified.
-pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<SnapshotProvenance, Error>;
+pub(crate) type ReadProvenance<'f> = &'f dyn Fn() -> Result<SnapshotProvenance, Error>;
 
 impl<'o> SaveJob<'o> {
     pub fn new(
@@ -50,13 +50,18 @@ impl<'o> SaveJob<'o> {
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
         let zstd_level = options.packing.level_for(out)?;
-        let destination =
-            Outlet::find(input_paths, out, &options.reading.unpacking, options.dry_run, progress)?;
+        let destination = SnapshotDestination::validate_and_prepare(
+            input_paths,
+            out,
+            &options.reading.unpacking,
+            options.dry_run,
+            progress,
+        )?;
         Self::for_destination(destination, zstd_level, options, progress)
     }
 
     pub(super) fn for_destination(
-        mut destination: Outlet<'o>,
+        mut destination: SnapshotDestination<'o>,
         zstd_level: Option<i32>,
         options: &'o Options,
         progress: &'o dyn Progress,
@@ -65,11 +70,11 @@ impl<'o> SaveJob<'o> {
 
         let must_keep_plaintext_off_disk = options.packing.recipients.is_some();
         if must_keep_plaintext_off_disk {
-            options.reading.unpacking.plaintext.keep_secret();
+            options.reading.unpacking.temp_file_policy.keep_in_memory();
         }
 
         #[cfg(feature = "kube")]
-        node_files::require_output(&destination.output, options)?;
+        node_files::require_encrypted_file_if_requested(&destination.output, options)?;
 
         if options.read_back {
             destination.read_back = ReadBack::All;
@@ -77,10 +82,10 @@ impl<'o> SaveJob<'o> {
 
         Ok(Self {
             output_filesystem: destination.filesystem(),
-            outlet: destination,
+            destination,
             zstd_level,
             is_output_a_directory: false,
-            suspect: None,
+            distrust_mark_in_file_name: None,
             options,
             progress,
         })
@@ -104,7 +109,7 @@ impl<'o> SaveJob<'o> {
         }
 
         let placeholder_name = GeneratedName {
-            time: options.packing.time(),
+            time: options.packing.creation_time_or_now(),
             cluster: ClusterId(0),
             revision: 0,
             suspect: None,
@@ -114,16 +119,16 @@ impl<'o> SaveJob<'o> {
 
         let mut job = Self::new(input_paths, &placeholder_path, options, progress)?;
         job.is_output_a_directory = true;
-        job.outlet.output.path = out.to_owned();
+        job.destination.output.path = out.to_owned();
         Ok(job)
     }
 
     pub fn verify_and_write(
         &self,
         input: &Input,
-        read_provenance: FindOrigin<'_>,
+        read_provenance: ReadProvenance<'_>,
     ) -> Result<Saved, Error> {
-        let Self { outlet: destination, options, progress, .. } = self;
+        let Self { destination, options, progress, .. } = self;
         let writer =
             SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
 
@@ -133,7 +138,7 @@ impl<'o> SaveJob<'o> {
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
         } else if let Some(zstd_level) = self.zstd_level {
-            match compress_unhashed(self, input, read_provenance)? {
+            match try_compress_while_verifying_checksum(self, input, read_provenance)? {
                 Some(compressed) => compressed,
                 None => writer.write_compressed(zstd_level, read_provenance)?,
             }
@@ -153,7 +158,8 @@ impl<'o> SaveJob<'o> {
         written: &WrittenSnapshot,
         verification: Verification,
     ) -> Result<Saved, Error> {
-        let required_space = self.outlet.planned(self.output_filesystem.as_ref(), written.bytes);
+        let required_space =
+            self.destination.space_requirement(self.output_filesystem.as_ref(), written.bytes);
         let revision = input.revisions()?.current;
 
         if self.options.dry_run {
@@ -168,13 +174,13 @@ impl<'o> SaveJob<'o> {
         let state = StateRead::of(input);
         let packing = &self.options.packing;
         let mut saved = Saved {
-            output: self.outlet.output.clone(),
+            output: self.destination.output.clone(),
             bytes: written.bytes,
             packed: self.zstd_level.map(|level| packing.packed(level, written.snapshot_bytes)),
-            digest: written.digest,
+            digest: written.db_digest,
             file_digest: written.file_digest,
             revision,
-            suspect: self.suspect,
+            suspect: self.distrust_mark_in_file_name,
             kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: state.report.is_some(),
@@ -200,7 +206,7 @@ impl<'o> SaveJob<'o> {
         if let Some(node_root) = &self.options.node_files {
             saved.node_files = Some(node_files::keep(node_root, self, input, &mut saved.findings));
         } else {
-            saved.findings.extend(node_files::lacking_keys(input, self.progress));
+            saved.findings.extend(node_files::missing_encryption_keys_note(input, self.progress));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use super::{FindOrigin, Options};
+use super::{Options, ReadProvenance};
 use crate::{
     base::progress::Progress,
     error::Error,
@@ -11,7 +11,7 @@ use crate::{
     jobs::{
         Input,
         reading::input::archive_error_at,
-        writing::{Outlet, scratch, verified, write_while_verifying},
+        writing::{SnapshotDestination, scratch, verified, write_while_verifying},
     },
     keyspace::rewrite::Rewrite,
     keyspace::snapshot::{self, Digest, Form, Verification},
@@ -22,13 +22,13 @@ pub(crate) struct WrittenSnapshot {
     pub bytes: u64,
     /// The same before compression.
     pub snapshot_bytes: u64,
-    pub digest: Option<Digest>,
+    pub db_digest: Option<Digest>,
     pub file_digest: Option<Digest>,
 }
 
 impl WrittenSnapshot {
-    pub fn plain(bytes: u64, digest: Option<Digest>, file_digest: Option<Digest>) -> Self {
-        Self { bytes, snapshot_bytes: bytes, digest, file_digest }
+    pub fn uncompressed(bytes: u64, digest: Option<Digest>, file_digest: Option<Digest>) -> Self {
+        Self { bytes, snapshot_bytes: bytes, db_digest: digest, file_digest }
     }
 }
 
@@ -41,7 +41,7 @@ struct CompactedCopy {
 pub(super) struct SnapshotWriter<'s> {
     pub input: &'s Input,
     pub db: Db<'s>,
-    pub destination: &'s Outlet<'s>,
+    pub destination: &'s SnapshotDestination<'s>,
     pub options: &'s Options,
     pub progress: &'s dyn Progress,
 }
@@ -70,7 +70,7 @@ impl SnapshotWriter<'_> {
         let measured = WrittenSnapshot {
             bytes: snapshot_bytes,
             snapshot_bytes,
-            digest: None,
+            db_digest: None,
             file_digest: None,
         };
         Ok((measured, verification))
@@ -85,11 +85,11 @@ impl SnapshotWriter<'_> {
             if options.compact {
                 let (compacted, file_digest) =
                     snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
-                Ok(WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest))
+                Ok(WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest))
             } else {
                 let no_known_digest = None;
                 let (copy, file_digest) = snapshot::copy(&db, no_known_digest, stream, progress)?;
-                Ok(WrittenSnapshot::plain(copy.bytes, Some(copy.digest), file_digest))
+                Ok(WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest))
             }
         })?;
 
@@ -101,7 +101,7 @@ impl SnapshotWriter<'_> {
     pub fn write_compressed(
         &self,
         zstd_level: i32,
-        read_provenance: FindOrigin<'_>,
+        read_provenance: ReadProvenance<'_>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
         let Self { destination, options, progress, .. } = *self;
         let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
@@ -139,7 +139,7 @@ impl SnapshotWriter<'_> {
         let written = WrittenSnapshot {
             bytes: compressed.bytes,
             snapshot_bytes: snapshot::length(&db),
-            digest: compressed.trailer.or(reusable_trailer_digest),
+            db_digest: compressed.trailer.or(reusable_trailer_digest),
             file_digest: compressed.file_digest,
         };
         Ok((written, verification))
@@ -175,7 +175,7 @@ impl SnapshotWriter<'_> {
         &self,
         verification_spill_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Outlet { output, read_back: read_back_extent, .. } = self.destination;
+        let SnapshotDestination { output, read_back: read_back_extent, .. } = self.destination;
         let rewrite = Rewrite::new(self.db);
 
         let write = |progress: &dyn Progress| {
@@ -193,14 +193,17 @@ impl SnapshotWriter<'_> {
         let (compacted, file_digest) =
             self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
-        Ok((WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest), verification))
+        Ok((
+            WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest),
+            verification,
+        ))
     }
 
     fn copy_to_output_file(
         &self,
         verification_spill_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Outlet { output, read_back: read_back_extent, .. } = self.destination;
+        let SnapshotDestination { output, read_back: read_back_extent, .. } = self.destination;
         let db = &self.db;
 
         let image = self.input.image();
@@ -225,6 +228,9 @@ impl SnapshotWriter<'_> {
 
         // With a known digest, the output equals the input.
         let file_digest = file_digest.or(verification.file_digest);
-        Ok((WrittenSnapshot::plain(copy.bytes, Some(copy.digest), file_digest), verification))
+        Ok((
+            WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest),
+            verification,
+        ))
     }
 }

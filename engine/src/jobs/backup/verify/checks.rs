@@ -64,7 +64,7 @@ impl InputVerifier<'_> {
             && is_backup
             && let Ok(revisions) = input.revisions()
         {
-            verification.add_findings(empty_store_warning(revisions.current));
+            verification.add_findings_outside_checks(empty_store_warning(revisions.current));
         }
 
         let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);
@@ -127,7 +127,7 @@ impl InputVerifier<'_> {
         let _openable_db = input.db_even_if_wal_is_unapplied()?;
 
         let scratch_file = scratch_for(input);
-        let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: None };
+        let storage = ScanStorage { scratch: scratch_file.as_ref(), records_dropped_by_bump: None };
         snapshot::verify_with_read_passes(
             page_cache_policy,
             &input.image(),
@@ -182,7 +182,7 @@ impl InputVerifier<'_> {
         }
 
         if let Some(read_error) = self.first_read_error_in_data_dir()? {
-            verification.add_findings(warnings);
+            verification.add_findings_outside_checks(warnings);
             return Ok(Some(read_error));
         }
 
@@ -192,7 +192,8 @@ impl InputVerifier<'_> {
     }
 
     fn first_read_error_in_data_dir(&self) -> Result<Option<IoError>, Error> {
-        let files = self.input.inventory(self.progress).map_err(member::Error::from)?;
+        let files =
+            self.input.list_extra_files_in_data_dir(self.progress).map_err(member::Error::from)?;
 
         for file in files.iter().filter(|file| file.may_hold_data()) {
             if let Some(message) = file.read_error() {
@@ -227,14 +228,16 @@ pub(in crate::jobs::backup) fn check_node_files(
     let is_worth_looking_for_tar = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
 
     if is_worth_looking_for_tar && node_files::is_beside(backup_path, &reading.unpacking)? {
-        let tar_path = shelf::node_files_of(backup_path);
+        let tar_path = shelf::certs_and_config_bundle_of(backup_path);
         let tar_verification =
             node_files::check(&tar_path, usable_input, &reading.unpacking, progress)?;
         verification.append(tar_verification);
     } else if let Some(backup) = usable_input
         && backup.located().member.is_none()
     {
-        verification.add_findings(node_files::lacking_keys(backup, progress));
+        verification.add_findings_outside_checks(node_files::missing_encryption_keys_note(
+            backup, progress,
+        ));
     }
     Ok(())
 }

@@ -10,10 +10,10 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::archive::{self, is_local, is_url},
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     input::datadir::{self, locate},
     input::member,
-    input::shelf::{DeltaChain, series_pattern},
+    input::shelf::{DeltaChain, backup_job_pattern},
     jobs::backup::catalog::{Companion, Depth, Role, Shelf},
 };
 
@@ -92,7 +92,7 @@ impl InputFinder<'_> {
 
         for file in backup_dir.companions {
             let is_verified_with_archive =
-                ArchiveRun::format_of(&file.path).is_some() && includes_archives;
+                GaplessArchiveSection::format_of(&file.path).is_some() && includes_archives;
             if !is_verified_with_archive && !file.is_paired {
                 sidecar_files.push(file);
             }
@@ -158,8 +158,8 @@ impl InputFinder<'_> {
 /// Directories such as `cluster-1` and `cluster-2` are not two backups of one series.
 fn series_of(path_on_disk: &Path, name: &Path) -> PathBuf {
     if path_on_disk.is_dir() {
-        series_pattern(&name.join("member")).with_file_name("")
+        backup_job_pattern(&name.join("member")).with_file_name("")
     } else {
-        series_pattern(name)
+        backup_job_pattern(name)
     }
 }

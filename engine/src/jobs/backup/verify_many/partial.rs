@@ -116,7 +116,7 @@ fn verify_partly(
             else {
                 return Ok(None);
             };
-            verification.add_findings(empty_store_warning(metadata.revision));
+            verification.add_findings_outside_checks(empty_store_warning(metadata.revision));
             Ok(Some((verification, file_kind)))
         })?;
     let Some(Answered { answer: (mut verification, file_kind), committed, state }) = answered

@@ -106,7 +106,7 @@ impl Saved {
             records_supplied: filled.join_report.records_only_in_wal,
             ..LogUse::default()
         };
-        let committed = Some(filled.committed).filter(|it| it.entries_uncommitted > 0);
+        let committed = Some(filled.commit_status).filter(|it| it.entries_uncommitted > 0);
         Self { source, patched: None, log, committed, named: None }
     }
 

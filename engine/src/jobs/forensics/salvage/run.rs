@@ -23,8 +23,8 @@ use crate::{
     jobs::reading::memory::fail_if_memory_ran_out,
     jobs::{
         Input, Planned,
-        reading::salvage::{MemberWal, SalvageContext, SurveyResult, WalRepair},
-        recovery::restore::{ClusterHandover, KnownInputFacts, separate_wal_dir_warning},
+        reading::salvage::{MemberWal, PlannedSalvage, SalvageContext, WalRepair},
+        recovery::restore::{ClusterStartupAdvisor, KnownInputFacts, separate_wal_dir_warning},
         writing::{file_or_object, restore_error},
     },
     keyspace::schema::Store,
@@ -92,7 +92,7 @@ fn salvage_here(
         unpacking: options.unpacking.tolerating_damage(),
         ..member::Options::new(options.access)
     };
-    Input::open_and_run_once(path, &alone, progress, |input| {
+    Input::open_and_run_without_retry(path, &alone, progress, |input| {
         Salvaging { input, destination, options, progress }.run(&place)
     })
 }
@@ -112,8 +112,8 @@ impl Salvaging<'_> {
         let wal = files.as_ref().map(|(files, raft)| MemberWal {
             files,
             raft_files: raft,
-            commit: options.commit,
-            last_index: None,
+            commit_policy: options.commit,
+            last_index_to_apply: None,
         });
         let reading = member::Options {
             wal_dir: options.wal_dir.clone(),
@@ -123,8 +123,8 @@ impl Salvaging<'_> {
         };
         let (image, limits) = (input.image(), options.limits);
         let steps = SalvageContext { input, image, wal, reading: &reading, limits, progress };
-        let SurveyResult { plan, plan_options: wanted, wal_alignment: log } =
-            steps.survey(options.include_freed)?;
+        let PlannedSalvage { plan, plan_options: wanted, wal_alignment: log } =
+            steps.scan_pages_and_plan(options.include_freed)?;
         let (file, saved, report) = self.save(&steps, plan, place)?;
         let from_wal = match options.include_freed {
             true => None,
@@ -138,13 +138,13 @@ impl Salvaging<'_> {
         };
         let (file, saved, report) = match &from_wal {
             None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
-            Some(WalRepair::Rebuilt { db, replay }) => {
+            Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(db.bytes())?;
                 db.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
-            Some(WalRepair::Filled(filled)) => {
+            Some(WalRepair::GapsFilledFromWal(filled)) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(filled.db.bytes())?;
                 filled.db.check()?;
@@ -156,7 +156,7 @@ impl Salvaging<'_> {
             raft.check()?;
         }
         let mut judged = Judged::new(&saved, report, options, progress)?;
-        if let Some(WalRepair::Filled(filled)) = &from_wal {
+        if let Some(WalRepair::GapsFilledFromWal(filled)) = &from_wal {
             judged.add_doubts(filled, options, progress)?;
         }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
@@ -240,7 +240,7 @@ impl Salvaging<'_> {
             wal_dir: self.options.wal_dir.clone(),
             ..member::Options::new(self.options.access)
         };
-        let handover = ClusterHandover::new(
+        let handover = ClusterStartupAdvisor::new(
             self.input,
             &reading,
             &store,
@@ -263,7 +263,7 @@ impl Salvaging<'_> {
             cluster_id: Some(plan.cluster.id),
             restored,
             is_unraised_kubernetes: handover.is_kubernetes_without_revision_bump()?,
-            old_cluster: handover.old_cluster,
+            old_cluster: handover.old_initial_cluster,
             revisions: Some((outcome.revision, outcome.compact_revision)),
             planned: Planned::new(outcome.files, planned.space),
             findings,

@@ -1,9 +1,9 @@
 //! Names the keys of a request in a few words.
 
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::text::visible,
-    input::wal_changes::{Effect, Request, WriteKind},
+    input::wal_changes::{EffectOnKeys, Request, WriteKind},
 };
 
 /// The first write of the branch that ran, such as `put /a and 2 more`. If that branch has no write, only the key that the
@@ -12,7 +12,7 @@ pub(super) fn written_keys(request: &Request<'_>) -> String {
     let may_have_run =
         request.writes.iter().filter(|it| request.branch.is_none_or(|ran| it.branch == Some(ran)));
     let mut writes = Vec::from_iter(may_have_run);
-    writes.shared_sort_by_key(|write| write.effect == Effect::Unchanged);
+    writes.stable_sort_by_key(|write| write.effect == EffectOnKeys::Unchanged);
     let Some(first) = writes.first() else {
         return request.writes.first().map(|write| visible(write.key)).unwrap_or_default();
     };

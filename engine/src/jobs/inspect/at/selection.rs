@@ -49,7 +49,7 @@ pub fn select_past(
     let (Moment::At(time) | Moment::Before(time)) = moment else {
         return select(path, reading, moment, progress);
     };
-    if matches!(InputKind::of(path, reading), Ok(InputKind::Continuous)) {
+    if matches!(InputKind::of(path, reading), Ok(InputKind::ContinuousArchive)) {
         return select(path, reading, moment, progress);
     }
     let is_before = matches!(moment, Moment::Before(_));
@@ -64,7 +64,8 @@ pub fn select_past(
         });
     };
     let moment = Some(Moment::Revision(at.revision));
-    let reading = Options { moment, time_warnings: at.findings(time), ..reading.clone() };
+    let reading =
+        Options { moment, time_to_revision_warnings: at.findings(time), ..reading.clone() };
     Ok(Selected { reading, revision: at.revision, at: Some(at) })
 }
 
@@ -131,7 +132,7 @@ pub(crate) fn select_as(
     let with = |moment| Options { moment: Some(moment), ..reading.clone() };
     let measured = Selected { reading: with(moment), revision: 0, at: None };
     if reading.wal_dir.is_none()
-        && matches!(InputKind::of(path, reading), Ok(InputKind::Continuous))
+        && matches!(InputKind::of(path, reading), Ok(InputKind::ContinuousArchive))
     {
         return Ok(measured);
     }
@@ -141,7 +142,7 @@ pub(crate) fn select_as(
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {
         reading: Options {
-            time_warnings: at.findings(time),
+            time_to_revision_warnings: at.findings(time),
             ..with(Moment::Revision(at.revision))
         },
         revision: at.revision,
@@ -160,7 +161,10 @@ fn by_evidence(
         return choose(input, time, wanted, progress).map(Some);
     };
     match (
-        archived.time_is_in_wal.then(|| choose(input, time, wanted, progress)).transpose(),
+        archived
+            .is_requested_time_in_unarchived_wal
+            .then(|| choose(input, time, wanted, progress))
+            .transpose(),
         wanted,
     ) {
         (found, Wanted::Possible) => found,
@@ -181,7 +185,7 @@ fn by_revision(
     // The newest full snapshot may have compacted what an earlier chain still has.
     if revision > 0
         && reading.to.is_none()
-        && let Ok(InputKind::Chains(links)) = InputKind::of(path, &reading)
+        && let Ok(InputKind::DirOfSnapshotsAndDeltas(links)) = InputKind::of(path, &reading)
         && let Some((newest, earlier)) = links.chains.split_last()
         && earlier
             .iter()

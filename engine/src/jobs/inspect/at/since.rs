@@ -127,7 +127,9 @@ fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
     let Some(archived) = input.archived() else { return evident };
     // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.
     match archived.last_revision_before(time) {
-        None => evident.min(archived.joined_history.as_ref().map(|joined| joined.base_revision)),
+        None => {
+            evident.min(archived.merged_key_history.as_ref().map(|joined| joined.base_revision))
+        }
         Some(all) if all == archived.revision => evident.max(Some(all)),
         measured => measured,
     }

@@ -90,7 +90,7 @@ pub(crate) fn exactly(
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
         let clock = input.report().map(|_| Clock::read(input, progress)).transpose()?;
-        match clock.and_then(|clock| clock.made_by(revision)) {
+        match clock.and_then(|clock| clock.entry_that_created_revision(revision)) {
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
             None => refused(format!(
@@ -98,7 +98,7 @@ pub(crate) fn exactly(
             )),
         }
     })?;
-    Ok(Options { to: entry.answer.or(reading.to), kept_inputs: None, ..reading.clone() })
+    Ok(Options { to: entry.answer.or(reading.to), open_input_cache: None, ..reading.clone() })
 }
 
 /// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.

@@ -150,7 +150,7 @@ fn without_db(input: &Input, reading: &Options) -> Info {
 
 fn checksum_state(input: &Input) -> &'static str {
     let has_checksum_on_disk =
-        matches!(input.db_on_disk(), DbOnDisk::Continued(file) if file.sha256.is_some());
+        matches!(input.db_on_disk(), DbOnDisk::BaseOfReplay(file) if file.sha256.is_some());
     match input.image().trailer() {
         Trailer::Present(_) => "present",
         // An outline has no digest of its own.
@@ -196,8 +196,8 @@ fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     // In a damaged tree, many branches may share a page, which a parallel scan would read each time.
     let scan = if db.has_intact_pages { Scan::Parallel } else { Scan::InOrder };
     let space = KeySpace::open(&db.store)?;
-    info.total_key =
-        KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, db.progress)?.readable_keys()?;
+    info.total_key = KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, db.progress)?
+        .client_visible_key_count()?;
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    base::collections::SharedSort as _,
+    base::collections::StableSort as _,
     base::os::MetadataExt as _,
     input::datadir::MemberFiles,
     input::member::{Opened, Options},
@@ -82,7 +82,7 @@ impl DiskUsage {
             }
         }
 
-        usage.other_files.shared_sort_by(|a, b| b.bytes.cmp(&a.bytes).then(a.path.cmp(&b.path)));
+        usage.other_files.stable_sort_by(|a, b| b.bytes.cmp(&a.bytes).then(a.path.cmp(&b.path)));
         usage.other_files.truncate(limit);
         usage.total = usage.db + usage.wal + usage.raft_snapshots + usage.other + dir_bytes;
         usage.unreadable = counter.unreadable;

@@ -213,7 +213,7 @@ pub fn deleted<T: Send, S: Sink<T>>(
     };
     let answered =
         ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
-            let wal = WalChanges::read_keeping_extent(store.input, progress)?;
+            let wal = WalChanges::read_and_cache_extent(store.input, progress)?;
             if store.input.is_wal_only() {
                 let found = wal_only::with_sources(&wal, options, |it| list(store, it, None))?;
                 return Ok((found, Since::default()));

@@ -3,7 +3,7 @@
 use std::{cmp::Ordering, collections::HashSet};
 
 use super::lives::{Found, Life};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// Identifies an object, as far as it can be read. All versions of an object have the same uid, and all copies of a
 /// version have the same revision and content.
@@ -54,7 +54,7 @@ pub(super) fn settle<'a>(
             None => objects.push(Object { identity, life, exists }),
         }
     }
-    objects.shared_sort_by_key(|one| {
+    objects.stable_sort_by_key(|one| {
         (one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX), one.life.deleted_by)
     });
     deletions.sort_unstable();
@@ -128,7 +128,7 @@ fn add_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
     }
     let lost = lost.into_iter();
     objects.extend(lost.map(|life| Object { identity: Identity::default(), life, exists: false }));
-    objects.shared_sort_by_key(|one| one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX));
+    objects.stable_sort_by_key(|one| one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX));
 }
 
 #[cfg(test)]

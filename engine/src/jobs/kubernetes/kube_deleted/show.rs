@@ -8,7 +8,7 @@ use super::{
     search::{Objects, Search},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::parallel,
     error::Error,
     input::clock::{Bounds, Clock},
@@ -67,7 +67,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
         .into_iter()
         .filter(|item| options.includes(item.key, &asked) && shower.is_recent(&item.life))
         .collect();
-    chosen.shared_sort_by_key(|item| item.key.apply_order());
+    chosen.stable_sort_by_key(|item| item.key.apply_order());
     let mut summary = Summary {
         missing: missing(search, options, &asked, &chosen),
         events_left_out: objects.lacks_events,
@@ -249,7 +249,8 @@ impl Shower<'_, '_> {
             object.clean();
         }
         let resource = self.resources.of(key.group, key.resource);
-        let entry = life.deleted.and_then(|revision| self.clock.made_by(revision));
+        let entry =
+            life.deleted.and_then(|revision| self.clock.entry_that_created_revision(revision));
         let committed = self.search.input.committed();
         let exists_again = self.search.exists_again(self.objects, item.etcd_key)?;
         let deleted = Deleted {

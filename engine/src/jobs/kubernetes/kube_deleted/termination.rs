@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::time::Time,
     error::Error,
-    input::wal_changes::Effect,
+    input::wal_changes::EffectOnKeys,
     jobs::kubernetes::{
         kube::{decode, read},
         kube_read::Stored,
@@ -162,7 +162,9 @@ impl<'i> Shower<'_, 'i> {
     fn find_in_log(&self, all: &mut Terminations<'_>) -> Result<(), Error> {
         for request in self.search.wal.requests() {
             self.search.progress.go_on()?;
-            for write in request.writes.iter().filter(|write| write.effect != Effect::Unchanged) {
+            for write in
+                request.writes.iter().filter(|write| write.effect != EffectOnKeys::Unchanged)
+            {
                 if let Some(one) = all.get_mut(write.key)
                     && one.revision.is_none()
                     && let Some(version) =

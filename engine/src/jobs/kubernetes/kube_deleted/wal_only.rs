@@ -32,7 +32,7 @@ pub(super) fn ask_wal<T>(
     let answered = ask(path, reading, progress, |input| {
         is_open.set(true);
         let Some(finding) = unusable_db(input, &error, CONSEQUENCE) else { return Ok(None) };
-        let wal = WalChanges::read_keeping_extent(input, progress)?;
+        let wal = WalChanges::read_and_cache_extent(input, progress)?;
         let (answer, _) = with_store(&empty_input(input)?, &options.objects, progress, |store| {
             with_sources(&wal, options, |sources| question(store, sources))
         })?;

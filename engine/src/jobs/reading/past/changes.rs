@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WalChangeDetails<'a> {
     pub index: u64,
-    pub written: Bounds,
+    pub write_time: Bounds,
     /// The number of entries before this one that have the same earliest time.
     #[cfg_attr(
         not(feature = "kube"),
@@ -31,13 +31,13 @@ pub(crate) struct WalChangeDetails<'a> {
     /// Whether the end of a lease deleted the key.
     pub revokes_lease: bool,
     /// The `mod_revision` that the request required of the key.
-    pub compared_revision: Option<i64>,
+    pub mod_revision_required_by_txn: Option<i64>,
     /// See [`FromWal::branch`](crate::jobs::FromWal::branch).
     pub branch: Option<Branch>,
     /// See [`FromWal::nested_transaction`](crate::jobs::FromWal::nested_transaction).
     pub nested_transaction: Option<usize>,
     /// The revision of the change lies strictly between these two.
-    pub after_revision: i64,
+    pub exclusive_min_revision: i64,
     pub exclusive_max_revision: i64,
     /// An index into [`WalHistory::entry_ranges`].
     pub entry_range: usize,
@@ -48,12 +48,12 @@ pub(crate) struct WalChangeDetails<'a> {
 }
 
 impl WalChangeDetails<'_> {
-    pub(crate) fn took_effect(&self) -> bool {
+    pub(crate) fn certainly_took_effect(&self) -> bool {
         self.outcome != Outcome::Unknown
     }
 
     pub(super) fn lowest_possible_revision(&self) -> i64 {
-        self.after_revision.saturating_add(1)
+        self.exclusive_min_revision.saturating_add(1)
     }
 
     pub(super) fn highest_possible_revision(&self) -> i64 {
@@ -124,7 +124,7 @@ impl<'a> WalHistory<'a> {
         is_key_wanted: &(dyn Fn(&'a [u8]) -> bool + Sync),
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let wal = WalChanges::read_keeping_extent(input, progress)?;
+        let wal = WalChanges::read_and_cache_extent(input, progress)?;
         let (mut history, first_entry) =
             collect_changes(&wal, last_index_of_requested_state(input), is_key_wanted, progress)?;
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::is_complete);
@@ -158,7 +158,7 @@ impl<'a> WalHistory<'a> {
     /// An intact db has every change after its compaction, with a revision.
     fn drop_changes_stored_in_db(&mut self, compact_revision: i64, applied_index: u64) {
         self.changes.retain(|change| {
-            let may_be_compacted = change.wal_details.after_revision < compact_revision;
+            let may_be_compacted = change.wal_details.exclusive_min_revision < compact_revision;
             let is_unapplied = change.wal_details.index > applied_index;
             may_be_compacted || is_unapplied
         });
@@ -183,8 +183,8 @@ impl<'a> WalHistory<'a> {
 
         for change in &mut self.changes {
             newest_revision_seen_by_clients =
-                newest_revision_seen_by_clients.max(change.wal_details.after_revision);
-            if let Some(compared_revision) = change.wal_details.compared_revision
+                newest_revision_seen_by_clients.max(change.wal_details.exclusive_min_revision);
+            if let Some(compared_revision) = change.wal_details.mod_revision_required_by_txn
                 && compared_revision < db_revision
             {
                 newest_revision_seen_by_clients =

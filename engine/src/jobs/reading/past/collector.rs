@@ -16,7 +16,9 @@ use crate::{
     formats::pb::wire::KeyValueRef,
     input::{
         clock::Bounds,
-        wal_changes::{BATCH, Branch, Effect, Outcome, Request, WalChanges, Write, WriteKind},
+        wal_changes::{
+            BATCH, Branch, EffectOnKeys, Outcome, Request, WalChanges, Write, WriteKind,
+        },
     },
     keyspace::{
         mvcc::Record,
@@ -57,7 +59,7 @@ pub(super) fn collect_changes<'a>(
             if !was_replaced_by_later_leader && !is_after_last_index {
                 first_entry.get_or_insert(FirstEntry {
                     index: request.index,
-                    write_time: request.written,
+                    write_time: request.write_time_bounds,
                 });
                 collector.add_request(&request);
             }
@@ -72,7 +74,7 @@ fn retain_relevant_writes<'a>(request: &mut Request<'a>, is_key_wanted: &dyn Fn(
         write.removed.retain(|removed| is_key_wanted(removed.key));
 
         let affects_single_key = matches!(write.kind, WriteKind::Put | WriteKind::Delete);
-        write.effect != Effect::Unchanged && (!affects_single_key || is_key_wanted(write.key))
+        write.effect != EffectOnKeys::Unchanged && (!affects_single_key || is_key_wanted(write.key))
     });
 }
 
@@ -123,7 +125,7 @@ impl<'a> ChangeCollector<'a> {
         }
         self.last_index = Some(request.index);
 
-        let time = request.written.not_before.map(|bound| bound.time);
+        let time = request.write_time_bounds.not_before.map(|bound| bound.time);
         if time == self.last_entry_time {
             self.earlier_entries_with_same_time += 1;
         } else {
@@ -140,7 +142,9 @@ impl<'a> ChangeCollector<'a> {
         {
             earlier_change.wal_details.exclusive_max_revision = revision;
         }
-        history.revision_times.push(RevisionTime { revision, write_time: request.written });
+        history
+            .revision_times
+            .push(RevisionTime { revision, write_time: request.write_time_bounds });
 
         if let Some(write) = request.writes.first() {
             history.requests.push(RevisionRequest {
@@ -163,11 +167,11 @@ impl<'a> ChangeCollector<'a> {
         write: &Write<'a>,
         may_txn_write_in_failure_branch: bool,
     ) -> WalChangeDetails<'a> {
-        let has_certainly_changed_store = write.effect == Effect::Changed;
+        let has_certainly_changed_store = write.effect == EffectOnKeys::Changed;
         let outcome = if has_certainly_changed_store { request.outcome } else { Outcome::Unknown };
 
         let undecided_nested_txn =
-            if write.effect == Effect::Unknown { write.nested } else { None };
+            if write.effect == EffectOnKeys::Unknown { write.nested } else { None };
         let branch_if_undecided = match undecided_nested_txn {
             Some(nested) => Some(nested.branch),
             None if may_txn_write_in_failure_branch => write.branch,
@@ -176,15 +180,15 @@ impl<'a> ChangeCollector<'a> {
 
         WalChangeDetails {
             index: request.index,
-            written: request.written,
+            write_time: request.write_time_bounds,
             earlier_entries_with_same_time: self.earlier_entries_with_same_time,
             outcome,
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,
-            compared_revision: write.compared_revision,
+            mod_revision_required_by_txn: write.required_mod_revision,
             branch: branch_if_undecided,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
-            after_revision: request
+            exclusive_min_revision: request
                 .revision
                 .map_or(self.last_proven_revision, |revision| revision.saturating_sub(1)),
             exclusive_max_revision: request
@@ -205,13 +209,13 @@ impl<'a> ChangeCollector<'a> {
             WriteKind::Put => self.add_put(write, revision_with(write.sub), details),
             WriteKind::Delete => self.add_deletion(write.key, revision_with(write.sub), details),
             WriteKind::DeleteRange | WriteKind::RevokeLease => {
-                let details = WalChangeDetails { compared_revision: None, ..details };
+                let details = WalChangeDetails { mod_revision_required_by_txn: None, ..details };
                 for removed in &write.removed {
                     self.add_deletion(removed.key, revision_with(removed.sub), details);
                 }
 
                 let may_delete_further_keys =
-                    write.may_remove_others || write.effect == Effect::Unknown;
+                    write.may_remove_others || write.effect == EffectOnKeys::Unknown;
                 if may_delete_further_keys {
                     let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
                     let unknown_sub_revision = None;
@@ -226,13 +230,13 @@ impl<'a> ChangeCollector<'a> {
     }
 
     fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: WalChangeDetails<'a>) {
-        let certain_lease = if details.took_effect() { write.lease } else { None };
+        let certain_lease = if details.certainly_took_effect() { write.lease } else { None };
         self.lease_by_possibly_live_key.insert(write.key, certain_lease);
         if write.lease != Some(NO_LEASE) {
             self.keys_by_lease.entry(write.lease).or_default().push(write.key);
         }
 
-        let creates_key = write.compared_revision == Some(0);
+        let creates_key = write.required_mod_revision == Some(0);
         let kv = KeyValueRef {
             key: write.key,
             create_revision: write.create_revision.unwrap_or_default(),
@@ -254,7 +258,7 @@ impl<'a> ChangeCollector<'a> {
     }
 
     fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: WalChangeDetails<'a>) {
-        if details.took_effect() {
+        if details.certainly_took_effect() {
             self.lease_by_possibly_live_key.remove(key);
         }
 

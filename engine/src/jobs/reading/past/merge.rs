@@ -23,8 +23,8 @@ impl<'p, 'a> MergedChange<'p, 'a> {
         if self.is_in_db { None } else { self.wal_details }
     }
 
-    pub(crate) fn took_effect(&self) -> bool {
-        self.wal_details_if_not_in_db().is_none_or(WalChangeDetails::took_effect)
+    pub(crate) fn certainly_took_effect(&self) -> bool {
+        self.wal_details_if_not_in_db().is_none_or(WalChangeDetails::certainly_took_effect)
     }
 
     /// When the change was written. For compacted revisions, the WAL has closer bounds than the db.
@@ -33,13 +33,13 @@ impl<'p, 'a> MergedChange<'p, 'a> {
         db_bounds_of_revision: impl FnOnce(i64) -> Bounds,
     ) -> Bounds {
         if let Some(wal_details) = self.wal_details_if_not_in_db() {
-            return wal_details.written;
+            return wal_details.write_time;
         }
 
         let db_bounds = db_bounds_of_revision(self.record.key.revision.main);
         match self.wal_details {
             Some(wal_details) => {
-                intersect_time_bounds(db_bounds, wal_details.written).unwrap_or(db_bounds)
+                intersect_time_bounds(db_bounds, wal_details.write_time).unwrap_or(db_bounds)
             }
             None => db_bounds,
         }
@@ -171,7 +171,7 @@ fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
 
     let has_same_content =
         record.key.tombstone == db_record.key.tombstone && record.kv.value == db_record.kv.value;
-    let is_revision_possible =
-        wal_details.after_revision < revision && revision < wal_details.exclusive_max_revision;
-    has_same_content && wal_details.took_effect() && is_revision_possible
+    let is_revision_possible = wal_details.exclusive_min_revision < revision
+        && revision < wal_details.exclusive_max_revision;
+    has_same_content && wal_details.certainly_took_effect() && is_revision_possible
 }

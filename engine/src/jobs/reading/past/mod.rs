@@ -15,4 +15,6 @@ pub(crate) use changes::{
 };
 pub(crate) use merge::{ChangeMerger, MergedChange};
 pub use period::WalPeriod;
-pub(crate) use period::{ChangeFilter, SearchedRevisions, TimeCutoff, revision_to_read_from_db};
+pub(crate) use period::{
+    ChangeFilter, SearchedRevisions, TimeCutoff, nearest_revision_readable_from_db,
+};

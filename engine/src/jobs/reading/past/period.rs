@@ -65,7 +65,7 @@ impl SearchedRevisions {
 ///
 /// # Errors
 /// If the revision is compacted or in the future.
-pub(crate) fn revision_to_read_from_db(
+pub(crate) fn nearest_revision_readable_from_db(
     input: &Input,
     key_space: &KeySpace<'_>,
     revision: i64,
@@ -147,9 +147,9 @@ impl TimeCutoff {
         };
 
         if self.excludes_possibly_later_changes {
-            wal_details.written.not_after.is_some_and(|latest| latest.time <= self.time)
+            wal_details.write_time.not_after.is_some_and(|latest| latest.time <= self.time)
         } else {
-            wal_details.written.not_before.is_none_or(|earliest| earliest.time <= self.time)
+            wal_details.write_time.not_before.is_none_or(|earliest| earliest.time <= self.time)
         }
     }
 }
@@ -171,7 +171,8 @@ impl ChangeFilter {
 
     fn may_be_in_time_range(&self, change: &MergedChange<'_, '_>) -> bool {
         if let Some(since) = self.since
-            && let Some(latest) = change.wal_details.and_then(|details| details.written.not_after)
+            && let Some(latest) =
+                change.wal_details.and_then(|details| details.write_time.not_after)
             && latest.time < since
         {
             return false;

@@ -41,7 +41,7 @@ impl<'a> WalHistory<'a> {
             self.changes.iter().filter(|change| affects_key(change, key)).collect();
 
         let last_certain_position = changes_of_key.iter().rposition(|change| {
-            change.wal_details.took_effect()
+            change.wal_details.certainly_took_effect()
                 && change.wal_details.highest_possible_revision() <= revision
         });
         let (earlier_changes, later_changes) =
@@ -114,7 +114,8 @@ impl<'a> WalHistory<'a> {
             return false;
         };
 
-        let creates_key = change.wal_details.took_effect() && change.record.kv.version == 1;
+        let creates_key =
+            change.wal_details.certainly_took_effect() && change.record.kv.version == 1;
         let has_all_entries_since_revision =
             entries.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
         creates_key && has_all_entries_since_revision && !entries.may_delete_unknown_keys
@@ -124,7 +125,7 @@ impl<'a> WalHistory<'a> {
 fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Result<(), String> {
     let Some(first_change) = changes.first() else { return Ok(()) };
     let Some(last_ambiguous_change) =
-        changes.iter().rfind(|change| change.wal_details.after_revision < revision)
+        changes.iter().rfind(|change| change.wal_details.exclusive_min_revision < revision)
     else {
         return Ok(());
     };
@@ -137,7 +138,8 @@ fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Res
         ));
     }
 
-    let unknown_fact = if first_change.wal_details.took_effect() { "revision" } else { "outcome" };
+    let unknown_fact =
+        if first_change.wal_details.certainly_took_effect() { "revision" } else { "outcome" };
     Err(format!("the {unknown_fact} of WAL entry {first_index} is unknown"))
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct DbFilledFromWal {
     pub replay_start_index: u64,
     /// Number of entries that were applied after it.
     pub replayed_entry_count: u64,
-    pub committed: Committed,
+    pub commit_status: Committed,
     /// Such a member commits every entry that it has.
     pub is_sole_voter_with_readable_wal: bool,
     pub join_report: JoinReport,
@@ -45,7 +45,7 @@ impl DbFilledFromWal {
         progress.go_on()?;
 
         let commit_index = readable_copies.first().map_or(0, ReadableCopy::commit_index);
-        let applies_only_committed_entries = wal.commit == Commit::Known;
+        let applies_only_committed_entries = wal.commit_policy == Commit::Known;
         if applies_only_committed_entries {
             for copy in &mut readable_copies {
                 copy.drop_entries_after(commit_index);
@@ -90,7 +90,7 @@ impl DbFilledFromWal {
             db: merged.db,
             replay_start_index: merged.replay_start_index,
             replayed_entry_count: count_entries_after(merged.replay_start_index),
-            committed,
+            commit_status: committed,
             is_sole_voter_with_readable_wal: is_wal_fully_readable && is_only_voter(wal),
             join_report: merged.join_report,
         }

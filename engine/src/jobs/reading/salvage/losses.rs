@@ -163,10 +163,10 @@ impl LossTracker {
         self.is_complete_unless_warned = true;
 
         let guessed_versions = &mut self.losses.guessed_versions;
-        guessed_versions.records.clone_from(&repair.guessed_records);
+        guessed_versions.records.clone_from(&repair.unverified_wal_records);
         guessed_versions.keys =
             set_of(repair.unverified_keys.iter().map(|KeyName(key)| key.clone()));
-        guessed_versions.replayed_after = repair.replay_start_revision;
+        guessed_versions.replay_start_revision = repair.replay_start_revision;
 
         for unresolved in repair.missing_data.iter().chain(&repair.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
@@ -179,9 +179,9 @@ impl LossTracker {
             self.note_replay_start(repair.replay_start_revision, filled.replay_start_index);
         }
 
-        let uncommitted_count = filled.committed.entries_uncommitted;
+        let uncommitted_count = filled.commit_status.entries_uncommitted;
         if uncommitted_count > 0 && !filled.is_sole_voter_with_readable_wal {
-            self.losses.committed = Some(filled.committed);
+            self.losses.committed = Some(filled.commit_status);
             let entries = counted(uncommitted_count, "WAL entry is", "WAL entries are");
             self.warn_and_mark_incomplete(format!("{entries} included, but possibly uncommitted"));
         }

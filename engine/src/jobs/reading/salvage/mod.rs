@@ -21,5 +21,5 @@ mod wal;
 
 pub(crate) use filled::DbFilledFromWal;
 pub(super) use open::open_or_salvage;
-pub(crate) use steps::{SalvageContext, SurveyResult, WalRepair};
+pub(crate) use steps::{PlannedSalvage, SalvageContext, WalRepair};
 pub(crate) use wal::{ApplicableWal, MemberWal, WalMismatch};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    ApplicableWal, DbFilledFromWal, MemberWal, SalvageContext, SurveyResult, WalMismatch,
+    ApplicableWal, DbFilledFromWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch,
     WalRepair, damage::InputDamage, history::MergedHistory, losses::LossTracker,
     tail::position_before_first_unreliable_entry,
 };
@@ -42,7 +42,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
     let default_unpack_dir = None;
     let reading = Options {
         unpacking: options.unpacking.tolerating_damage(),
-        needed_content: NeededContent::Pages(default_unpack_dir),
+        needed_content: NeededContent::UnpackedDbFile(default_unpack_dir),
         depth: Depth::All,
         ..options.clone()
     };
@@ -120,8 +120,8 @@ fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberWal<'i>> 
     Some(MemberWal {
         files: input.member_files()?,
         raft_files: input.raft_files()?,
-        commit: reading.commit,
-        last_index: up_to_end_of_wal,
+        commit_policy: reading.commit,
+        last_index_to_apply: up_to_end_of_wal,
     })
 }
 
@@ -130,7 +130,8 @@ fn build_replacement_db_if_needed(
     losses: &mut LossTracker,
 ) -> Result<Option<RecoveredData>, Error> {
     let include_freed_pages = false;
-    let SurveyResult { plan, wal_alignment: wal, .. } = salvage.survey(include_freed_pages)?;
+    let PlannedSalvage { plan, wal_alignment: wal, .. } =
+        salvage.scan_pages_and_plan(include_freed_pages)?;
 
     let (db_file_before_wal, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
@@ -144,7 +145,7 @@ fn build_replacement_db_if_needed(
     }
 
     // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
-    let lists_changes_by_revision = salvage.reading.changes.is_some();
+    let lists_changes_by_revision = salvage.reading.wanted_key_history.is_some();
     if lists_changes_by_revision {
         let recovered =
             add_data_from_wal(salvage, db_file_before_wal.try_clone()?, &report, wal, losses)?;
@@ -191,7 +192,7 @@ fn save_readable_records(
     write_temporary_file(salvage, |file| {
         let txid = plan.txid();
         let (db_without_meta_pages, report) =
-            plan.keeping_history().write(file, salvage.progress)?;
+            plan.keeping_all_revisions_readable().write(file, salvage.progress)?;
         db_without_meta_pages.seal(txid)?;
         Ok(report)
     })
@@ -226,11 +227,11 @@ fn add_data_from_wal(
     losses.note_lost_pages(report);
 
     match salvage.recover_lost_records_from_wal(db_file_before_wal.bytes(), report, wal.as_ref())? {
-        Some(WalRepair::Rebuilt { db, replay }) => {
+        Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
-        Some(WalRepair::Filled(filled)) => {
+        Some(WalRepair::GapsFilledFromWal(filled)) => {
             add_back_compacted_key_versions(salvage, &filled, &db_file_before_wal, losses)
         }
         None => {
@@ -340,7 +341,7 @@ fn write_history_as_db(
     let page_scan = Survey::read(db_file.bytes(), salvage.progress)
         .map_err(|error| salvage.explain_error(error))?;
     let wal = match salvage.wal {
-        Some(wal) => MemberWal { last_index: last_applied_index, ..wal }
+        Some(wal) => MemberWal { last_index_to_apply: last_applied_index, ..wal }
             .align_with_db(&page_scan, salvage.limits)?,
         None => Err(WalMismatch::NoWal),
     };

@@ -26,7 +26,7 @@ pub(crate) struct SalvageContext<'s> {
 }
 
 /// What to save of the db, and whether the WAL continues from it.
-pub(crate) struct SurveyResult<'s> {
+pub(crate) struct PlannedSalvage<'s> {
     pub plan: Plan<'s>,
     /// The options of that plan.
     pub plan_options: salvage::Options,
@@ -36,14 +36,17 @@ pub(crate) struct SurveyResult<'s> {
 /// A db that has records which only the WAL still had.
 pub(crate) enum WalRepair {
     /// The WAL has every entry since the first, and replaces the db.
-    Rebuilt { db: Source, replay: Box<replay::Report> },
+    RebuiltFromWalAlone { db: Source, replay: Box<replay::Report> },
     /// The WAL fills holes of the db.
-    Filled(Box<DbFilledFromWal>),
+    GapsFilledFromWal(Box<DbFilledFromWal>),
 }
 
 impl<'s> SalvageContext<'s> {
     /// Surveys the db and decides what to save of it.
-    pub fn survey(&self, include_freed_pages: bool) -> Result<SurveyResult<'s>, Error> {
+    pub fn scan_pages_and_plan(
+        &self,
+        include_freed_pages: bool,
+    ) -> Result<PlannedSalvage<'s>, Error> {
         let page_scan = Survey::read(self.image.database(), self.progress)
             .map_err(|error| self.explain_error(error))?;
 
@@ -62,7 +65,7 @@ impl<'s> SalvageContext<'s> {
         let plan = Plan::new(page_scan, options, self.progress)
             .map_err(|error| self.explain_error(error))?;
 
-        Ok(SurveyResult { plan, plan_options: options, wal_alignment })
+        Ok(PlannedSalvage { plan, plan_options: options, wal_alignment })
     }
 
     fn classify_zeros_as_data_or_damage(&self) -> Zeros {
@@ -95,7 +98,7 @@ impl<'s> SalvageContext<'s> {
         if let Some(rebuilt) = rebuild_from_complete_wal(self, salvaged_db, report)?
             && let Some(replay) = rebuilt.wal_replay().cloned()
         {
-            return Ok(Some(WalRepair::Rebuilt {
+            return Ok(Some(WalRepair::RebuiltFromWalAlone {
                 db: rebuilt.into_source(),
                 replay: Box::new(replay),
             }));
@@ -104,7 +107,7 @@ impl<'s> SalvageContext<'s> {
         let is_consistent_index_lost =
             matches!(wal_alignment, Some(Err(WalMismatch::ConsistentIndexLost)));
         let filled = DbFilledFromWal::fill_from_wal(self, wal, is_consistent_index_lost)?;
-        Ok(filled.map(|filled| WalRepair::Filled(Box::new(filled))))
+        Ok(filled.map(|filled| WalRepair::GapsFilledFromWal(Box::new(filled))))
     }
 
     /// Adds the input's path to an error of the salvage. If the input is another kind of file, says

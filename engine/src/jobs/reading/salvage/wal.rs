@@ -17,9 +17,9 @@ pub(crate) struct MemberWal<'r> {
     pub files: &'r MemberFiles,
     pub raft_files: &'r RaftFiles,
     /// Which of its entries to apply.
-    pub commit: Commit,
+    pub commit_policy: Commit,
     /// Raft index of the last entry to apply.
-    pub last_index: Option<u64>,
+    pub last_index_to_apply: Option<u64>,
 }
 
 impl<'r> MemberWal<'r> {
@@ -51,7 +51,7 @@ impl<'r> MemberWal<'r> {
                 Err(error) => return Ok(Err(WalMismatch::Refused(error.to_string()))),
             };
 
-        let until = Until { commit: self.commit, to: self.last_index };
+        let until = Until { commit: self.commit_policy, to: self.last_index_to_apply };
         let replay_end =
             replay::target(&store, db_with_intact_meta_bucket.revision, &wal, &replay_start, until);
         if let Err(error) = replay_end {

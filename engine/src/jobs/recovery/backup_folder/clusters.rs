@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::{ids::MemberId, progress::Progress},
-    input::in_place::CompressedScanNeeds,
+    input::in_place::StreamingScanNeeds,
     input::member::{self, BackupFacts, Opened, Options, SeriesGrouping, group_into_series},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{Store, members::members},
@@ -22,11 +22,14 @@ pub(super) type Series = Vec<BackupFacts>;
 /// series is sorted by time, and the one with the latest backup comes last.
 pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let mut sorted = Vec::from_iter(backups);
-    sorted.shared_sort_by_key(|backup| backup.sort_key());
+    sorted.stable_sort_by_key(|backup| backup.sort_key());
     let backups_at = |positions: Vec<usize>| {
         positions.into_iter().map(|position| sorted[position].clone()).collect()
     };
-    group_into_series(&sorted, SeriesGrouping::IdsOrElseJob).into_iter().map(backups_at).collect()
+    group_into_series(&sorted, SeriesGrouping::ClusterOrMemberIdElsePathPattern)
+        .into_iter()
+        .map(backups_at)
+        .collect()
 }
 
 /// Whether `backup` has the cluster id or a member of one of the `inputs`.
@@ -97,9 +100,9 @@ fn ends_before(earlier: &Series, later: &Series) -> bool {
 /// the values, which are enough to compare it with another db.
 fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> Option<Opened> {
     let latest = series.iter().rfind(|backup| backup.revision.is_some())?;
-    let options = options.leaving_db_compressed(CompressedScanNeeds {
+    let options = options.leaving_db_compressed(StreamingScanNeeds {
         needs_value_checksums: true,
-        ..CompressedScanNeeds::default()
+        ..StreamingScanNeeds::default()
     });
     member::open(&latest.path, &options, progress).ok()
 }
@@ -109,7 +112,7 @@ fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> O
 fn ran_side_by_side(one: &Series, other: &Series) -> bool {
     const TURNS: usize = 6;
     let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));
-    both.shared_sort_by_key(|backup| backup.sort_key());
+    both.stable_sort_by_key(|backup| backup.sort_key());
     both.chunk_by(|backup, next| backup.cluster == next.cluster).count() >= TURNS
 }
 
@@ -126,7 +129,9 @@ fn have_common_past(one: &Opened, other: &Opened) -> Option<bool> {
         let Some(twin) = other.bucket()?.item(item.key).ok()? else { continue };
         let (own, twin) = (Record::decode(&item).ok()?.kv, Record::decode(&twin).ok()?.kv);
         if own.key == twin.key
-            && one.value_form().are_records_equal(own.value, (other.value_form(), twin.value))
+            && one
+                .value_encoding()
+                .are_records_equal(own.value, (other.value_encoding(), twin.value))
         {
             equal += 1;
         } else {

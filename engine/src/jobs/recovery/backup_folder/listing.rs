@@ -59,7 +59,8 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let has_ruin = opened.unapplied.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
+        let has_ruin =
+            opened.unapplied_files.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
         if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
@@ -103,13 +104,13 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let mut entries = member.inventory(progress).ok()?;
+        let mut entries = member.list_extra_files_in_data_dir(progress).ok()?;
         entries.retain(|entry| {
             let may_name_backup =
-                NameHint::of(&entry.path) != NameHint::Other && !entry.path.ends_with("db");
+                NameHint::of(&entry.path) != NameHint::NotBackup && !entry.path.ends_with("db");
             (entry.is_backup_of_folder() || entry.missing_link_target().is_some())
                 && may_name_backup
-                && entry.kind != EntryKind::Unfinished
+                && entry.kind != EntryKind::UnfinishedBackup
                 && !is_given(&entry.path)
         });
         let folder = Self::of_entries(
@@ -119,7 +120,10 @@ impl BackupFolder {
             progress,
         )?;
         // If the member was unpacked from an archive, keep its files for as long as the folder lives.
-        Some(Self { _tree: reading.unpacking.tree(member.root_dir()), ..folder })
+        Some(Self {
+            _tree: reading.unpacking.unpacked_tree_containing(member.root_dir()),
+            ..folder
+        })
     }
 
     /// Builds the folder at `path` from the `entries` of its inventory. It describes each backup as far as that is cheap, and unpacks
@@ -131,7 +135,7 @@ impl BackupFolder {
         progress: &dyn Progress,
     ) -> Option<Self> {
         let is_backup = |entry: &Entry| {
-            matches!(entry.kind, EntryKind::Backup | EntryKind::Unfinished)
+            matches!(entry.kind, EntryKind::Backup | EntryKind::UnfinishedBackup)
                 || entry.needs_to_open() == Some(Needs::Key)
         };
         if !entries.iter().any(|entry| entry.is_standalone_file() && is_backup(entry)) {
@@ -147,8 +151,8 @@ impl BackupFolder {
             } else if entry.is_backup_of_folder() {
                 let facts = BackupFacts::from_file(entry, &options);
                 if facts.is_of_other_program || entry.kind == EntryKind::Foreign {
-                    skipped_files.insert(facts.path, SkipCause::OtherProgram);
-                } else if facts.revision.is_some() || entry.kind != EntryKind::Unfinished {
+                    skipped_files.insert(facts.path, SkipCause::FileOfOtherProgram);
+                } else if facts.revision.is_some() || entry.kind != EntryKind::UnfinishedBackup {
                     backups.push(facts);
                 }
             }
@@ -189,7 +193,7 @@ impl BackupFolder {
             }
         }
         for other in backups.extract_if(.., |backup| backup.is_of_other_program) {
-            self.skipped_files.insert(other.path, SkipCause::OtherProgram);
+            self.skipped_files.insert(other.path, SkipCause::FileOfOtherProgram);
         }
         self.series = clusters::series_of(&backups);
         has_read

@@ -18,14 +18,14 @@ use std::{
 pub(super) use self::naming::with_newest_backup;
 use self::{clusters::Series, timeline::Timeline};
 use crate::{
-    base::collections::{SharedSort, map_of, set_of},
+    base::collections::{StableSort, map_of, set_of},
     base::{finding, progress::Progress},
     error::Error,
     input::archive::PackedTree,
     input::inventory::{Entry, EntryKind},
     input::member::{BackupFacts, Options},
     recovery::diagnose::cluster::Examined,
-    recovery::ledger::{RevisionDropCause, SiblingFile, SiblingRole, SkipCause},
+    recovery::ledger::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen},
 };
 
 /// Which backup to take. The first three differ only if the revision has fallen, or the cluster has new ids.
@@ -56,7 +56,7 @@ pub(super) struct BackupFolder {
 /// An input, with the other files of the folder that it was taken from.
 pub(super) struct WithSiblings {
     pub examined: Examined,
-    pub siblings: Vec<SiblingFile>,
+    pub siblings: Vec<UnchosenBackupFile>,
 }
 
 /// The result of a choice among the backups.
@@ -121,7 +121,7 @@ impl BackupFolder {
         &self,
         member: &Examined,
         progress: &dyn Progress,
-    ) -> Vec<SiblingFile> {
+    ) -> Vec<UnchosenBackupFile> {
         let is_unreadable = |path: &Path| {
             self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())
         };
@@ -135,13 +135,13 @@ impl BackupFolder {
         );
         let Ok(chosen) = chosen else { return Vec::new() };
         let mut siblings = self.siblings_of(&chosen.timeline, chosen.position);
-        siblings.retain(|SiblingFile { entry, role }| match role {
-            SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } | SiblingRole::Unordered(_) => {
-                true
-            }
+        siblings.retain(|UnchosenBackupFile { entry, why_not_chosen: role }| match role {
+            WhyNotChosen::Skipped(_)
+            | WhyNotChosen::Earlier { .. }
+            | WhyNotChosen::LowerRevisionOfUnknownAge(_) => true,
             // These have another history than the next backup for certain, which their role explains better than their records.
             // In a `RevisionDrop`, the revision goes down from one backup to the next.
-            SiblingRole::RevisionDrop {
+            WhyNotChosen::AtRevisionDropBetweenBackups {
                 cause: RevisionDropCause::Restore | RevisionDropCause::Unknown,
                 ..
             } => true,
@@ -197,13 +197,13 @@ impl BackupFolder {
         }
         let own = self.series.iter().zip(related).filter(|(_, is_related)| *is_related);
         let mut backups = Vec::from_iter(own.flat_map(|(series, _)| series));
-        backups.shared_sort_by_key(|backup| backup.sort_key());
+        backups.stable_sort_by_key(|backup| backup.sort_key());
         Ok(Timeline { backups, unusable: BTreeSet::new() })
     }
 
     /// Every entry of this folder with the reason why it was not taken, except the backup at the position `taken` of `timeline`. An
     /// entry that is no known backup, such as a copy of a member, cannot be ordered, so it counts as possibly later.
-    fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<SiblingFile> {
+    fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<UnchosenBackupFile> {
         let positions = map_of(timeline.backups.iter().map(|it| &it.path).zip(0..));
         let all_backups = set_of(self.backups().map(|backup| &backup.path));
         let mut siblings = Vec::new();
@@ -212,15 +212,15 @@ impl BackupFolder {
                 (Some(position), _) if *position == taken => continue,
                 (Some(position), _) => timeline.role_of(*position, taken),
                 _ if all_backups.contains(&entry.path) => {
-                    SiblingRole::Skipped(SkipCause::OtherCluster)
+                    WhyNotChosen::Skipped(SkipCause::OtherCluster)
                 }
-                _ if entry.kind == EntryKind::Unfinished => {
-                    SiblingRole::Skipped(SkipCause::Unfinished)
+                _ if entry.kind == EntryKind::UnfinishedBackup => {
+                    WhyNotChosen::Skipped(SkipCause::Unfinished)
                 }
-                (None, Some(cause)) => SiblingRole::Skipped(*cause),
-                (None, None) => SiblingRole::Later,
+                (None, Some(cause)) => WhyNotChosen::Skipped(*cause),
+                (None, None) => WhyNotChosen::PossiblyNewerThanChosen,
             };
-            siblings.push(SiblingFile { entry: entry.clone(), role });
+            siblings.push(UnchosenBackupFile { entry: entry.clone(), why_not_chosen: role });
         }
         siblings
     }

@@ -14,7 +14,7 @@ use crate::{
     input::member::Options,
     input::shelf::Suspect,
     jobs::verify::{self, verify},
-    recovery::ledger::{SiblingFile, SiblingRole},
+    recovery::ledger::{UnchosenBackupFile, WhyNotChosen},
 };
 
 /// What an error says about the backups of a folder.
@@ -53,7 +53,8 @@ pub(in crate::jobs::recovery) fn with_newest_backup(
     if let Err(interrupted) = progress.go_on() {
         return interrupted.into();
     }
-    let nearby = Box::new(Nearby { judged: Some((backup, phrase)), ..Nearby::clone(nearby) });
+    let nearby =
+        Box::new(Nearby { backup_recommendation: Some((backup, phrase)), ..Nearby::clone(nearby) });
     let error = Error::from(datadir::Error::NoDatabase { path: path.clone(), nearby });
     if has_rivals { error.hint(Hint::RecoverFolder) } else { error }
 }
@@ -90,7 +91,8 @@ impl BackupFolder {
         let mut phrase = format!("it contains {count}");
         if let Some(description) = &description {
             phrase += &format!(", and {description}");
-            let unusable = siblings.iter().filter(|it| matches!(it.role, SiblingRole::Unusable(_)));
+            let unusable =
+                siblings.iter().filter(|it| matches!(it.why_not_chosen, WhyNotChosen::Unusable(_)));
             let paths = Vec::from_iter(unusable.rev().map(|it| it.entry.path.display()));
             if !paths.is_empty() {
                 phrase += &format!(". Newer, but unusable: {}", comma_list_up_to(paths, NAMED));
@@ -138,19 +140,20 @@ impl BackupFolder {
     /// fails.
     fn paths_with_other_writes(
         &self,
-        siblings: &[SiblingFile],
+        siblings: &[UnchosenBackupFile],
         unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
     ) -> Vec<PathBuf> {
         // Only their records show whether backups without an order have one history, and comparing them takes long.
         let unaccounted = LazyCell::new(|| unaccounted_paths(&self.path));
         let mut paths = Vec::from_iter(self.archives());
-        for SiblingFile { entry, role } in siblings.iter().rev() {
+        for UnchosenBackupFile { entry, why_not_chosen: role } in siblings.iter().rev() {
             let may_have_other_writes = match role {
                 // It borders on a fall of the revision, or may be later. It is named unless a folder above it is named already.
-                SiblingRole::RevisionDrop { .. } | SiblingRole::Later => {
+                WhyNotChosen::AtRevisionDropBetweenBackups { .. }
+                | WhyNotChosen::PossiblyNewerThanChosen => {
                     !paths.iter().any(|known| entry.path.starts_with(known))
                 }
-                SiblingRole::Unordered(_) => {
+                WhyNotChosen::LowerRevisionOfUnknownAge(_) => {
                     unaccounted.as_ref().is_none_or(|all| all.contains(&entry.path))
                 }
                 _ => false,

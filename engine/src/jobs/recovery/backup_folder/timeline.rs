@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     input::member::BackupFacts,
     input::shelf::{Suspect, day_in_file_name},
-    recovery::ledger::{RevisionDropCause, SiblingRole, SkipCause},
+    recovery::ledger::{RevisionDropCause, SkipCause, WhyNotChosen},
 };
 
 /// Backups in the order in which they were taken. The methods name a backup by its position.
@@ -27,7 +27,7 @@ impl Timeline<'_> {
         is_reliable(backup)
             && backup.revision < previous.revision
             && backup.order_to(previous).is_later()
-            && backup.follows_restore(earlier)
+            && backup.shows_restore_since(earlier)
     }
 
     /// The position of the first backup after the last restore that lowered the revision, or 0 if there was none.
@@ -74,10 +74,10 @@ impl Timeline<'_> {
     /// next one, or its revision is unknown, it is judged by the one that was taken. `RevisionDrop`
     /// means that the revision goes down. `Later` is the role when nothing else applies: it may be
     /// newer, and must be compared in full.
-    pub fn role_of(&self, position: usize, taken: usize) -> SiblingRole {
+    pub fn role_of(&self, position: usize, taken: usize) -> WhyNotChosen {
         let (backup, chosen) = (self.backups[position], self.backups[taken]);
         if self.unusable.contains(&position) {
-            return SiblingRole::Unusable(backup.clone());
+            return WhyNotChosen::Unusable(backup.clone());
         }
         if backup.revision.is_some()
             && let Some(next) = self.next_reliable(position, taken)
@@ -85,7 +85,7 @@ impl Timeline<'_> {
             return self.role_before(position, next, taken);
         }
         if chosen.order_to(backup).is_later() {
-            return SiblingRole::Skipped(SkipCause::OlderByTime);
+            return WhyNotChosen::Skipped(SkipCause::OlderByTime);
         }
         match (chosen.revision, backup.revision) {
             (Some(from), Some(to)) if to < from => {
@@ -96,10 +96,10 @@ impl Timeline<'_> {
                 } else {
                     unexplained_fall(chosen, backup)
                 };
-                SiblingRole::RevisionDrop { from, to, cause }
+                WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause }
             }
-            (_, None) if backup.is_db_read => SiblingRole::Unusable(backup.clone()),
-            _ => SiblingRole::Later,
+            (_, None) if backup.is_db_read => WhyNotChosen::Unusable(backup.clone()),
+            _ => WhyNotChosen::PossiblyNewerThanChosen,
         }
     }
 
@@ -120,7 +120,7 @@ impl Timeline<'_> {
     ///
     /// There are four outcomes. The revision falls between the two. Or it rises, but their order is unknown; with equal revisions, the
     /// order does not matter. Or a restore lies between them, which makes a comparison pointless. Or it is simply an earlier backup.
-    fn role_before(&self, position: usize, next_position: usize, taken: usize) -> SiblingRole {
+    fn role_before(&self, position: usize, next_position: usize, taken: usize) -> WhyNotChosen {
         let (backup, next) = (self.backups[position], self.backups[next_position]);
         let (from, to) = (backup.revision.unwrap_or_default(), next.revision.unwrap_or_default());
         let is_known_to_be_earlier = backup.has_exact_time
@@ -133,13 +133,13 @@ impl Timeline<'_> {
             } else {
                 unexplained_fall(backup, next)
             };
-            SiblingRole::RevisionDrop { from, to, cause }
+            WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause }
         } else if from < to && !is_known_to_be_earlier {
-            SiblingRole::Unordered(backup.clone())
-        } else if next.follows_restore(&self.backups[..next_position]) {
-            SiblingRole::Skipped(SkipCause::BeforeRestore)
+            WhyNotChosen::LowerRevisionOfUnknownAge(backup.clone())
+        } else if next.shows_restore_since(&self.backups[..next_position]) {
+            WhyNotChosen::Skipped(SkipCause::BeforeRestore)
         } else {
-            SiblingRole::Earlier { facts: backup.clone(), next: Box::new(next.clone()) }
+            WhyNotChosen::Earlier { facts: backup.clone(), next: Box::new(next.clone()) }
         }
     }
 }
@@ -229,10 +229,11 @@ mod tests {
             let taken = timeline.with_highest_revision(0).unwrap();
             let roles = (0..revisions.len()).map(|at| match timeline.role_of(at, taken) {
                 _ if at == taken => 'T',
-                SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } => 's',
-                SiblingRole::Unusable(_) => 'u',
-                SiblingRole::RevisionDrop { .. } => 'f',
-                SiblingRole::Later | SiblingRole::Unordered(_) => 'l',
+                WhyNotChosen::Skipped(_) | WhyNotChosen::Earlier { .. } => 's',
+                WhyNotChosen::Unusable(_) => 'u',
+                WhyNotChosen::AtRevisionDropBetweenBackups { .. } => 'f',
+                WhyNotChosen::PossiblyNewerThanChosen
+                | WhyNotChosen::LowerRevisionOfUnknownAge(_) => 'l',
             });
             assert_eq!(String::from_iter(roles), expected, "{revisions:?}");
         }

@@ -7,7 +7,7 @@ use std::{
 
 use super::kubelet_settings::{self, KubeletStart, Read, Reserve, Settings};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{
         edited::{self, Wanted},
         staging::IoError,
@@ -218,6 +218,6 @@ fn visible(directory: &Path) -> io::Result<Vec<PathBuf>> {
     };
     let shown = entries.iter().filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
     let mut files = Vec::from_iter(shown.map(fs::DirEntry::path).filter(|path| path.is_file()));
-    files.shared_sort();
+    files.stable_sort();
     Ok(files)
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::processes::{services, value};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::staging::parent,
     jobs::recovery::restore_nodes::{ACTIVE, service},
     kubernetes::yaml,
@@ -197,7 +197,7 @@ fn drop_ins(top: &Path) -> Vec<PathBuf> {
             }
         }
     }
-    files.shared_sort();
+    files.stable_sort();
     files
 }
 

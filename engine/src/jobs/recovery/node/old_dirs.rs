@@ -21,7 +21,7 @@ use super::{
     unasked::is_unasked,
 };
 use crate::{
-    base::collections::{SharedSort, set_of},
+    base::collections::{StableSort, set_of},
     base::{
         ids::{ClusterId, MemberId},
         progress::Progress,
@@ -125,7 +125,7 @@ impl Node {
         let last_write_of = |cluster| {
             times.iter().filter(|(other, _)| *other == cluster).map(|(_, time)| *time).max()
         };
-        all.shared_sort_by_key(|dir| {
+        all.stable_sort_by_key(|dir| {
             let is_empty = dir.revision == Some(1) && dir.is_unused;
             let age = Reverse((last_write_of(dir.cluster), dir.last_index, dir.modified));
             (is_empty, dir.is_unused, dir.is_file, dir.has_successor, age)

@@ -18,7 +18,7 @@ use crate::{
     formats::wal::SEGMENT_BYTES,
     input::archive::{FORMAT_DETECTION_BYTES, is_database, real_path},
     input::datadir::raft_identity,
-    input::member::{self, WalOptionsPriority},
+    input::member::{self, LikelihoodOfHavingWal},
     jobs::{
         Input, Words,
         recovery::{
@@ -150,7 +150,7 @@ impl Node {
         }
         for path in paths {
             let has_log =
-                WalOptionsPriority::of(path, &options.reading) == WalOptionsPriority::Member;
+                LikelihoodOfHavingWal::of(path, &options.reading) == LikelihoodOfHavingWal::Member;
             let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
             let named = has_log.then(|| given.next()).flatten();
             if !self.is_own(path) {

@@ -101,8 +101,10 @@ impl Found {
         let old = &self.state()?.1.initial_cluster;
         let all = cluster.initial_cluster.as_ref().unwrap_or(old);
         if let Some(root) = &cluster.root {
-            let changes =
-                cluster.initial_cluster.is_none().then(|| self.stored.decided().changes());
+            let changes = cluster
+                .initial_cluster
+                .is_none()
+                .then(|| self.stored.default_new_membership().changes());
             return Ok((
                 all.clone(),
                 Target::All { root: root.clone(), wal_root: cluster.wal_dir.clone() },

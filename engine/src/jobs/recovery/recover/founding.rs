@@ -18,20 +18,20 @@ use crate::{
         fingerprint,
     },
     recovery::restore::{Contents, InitialCluster},
-    recovery::voters::Stored,
+    recovery::voters::OldMembership,
 };
 
 /// The token for `members` that follow the `old` cluster. `state` is a fingerprint.
 ///
 /// Every release must compute the same token, or it does not recognise the clusters that earlier ones have recovered.
 pub(super) fn token(
-    (old, stored): (Option<ClusterId>, &Stored),
+    (old, stored): (Option<ClusterId>, &OldMembership),
     members: &str,
     (state, bump): (u64, u64),
     contents: &Contents,
 ) -> String {
     // A node may know a name that the data and the other nodes lack. All must still get one token.
-    let stored = stored.decided().members;
+    let stored = stored.default_new_membership().members;
     let as_stored = |pair: &str| {
         let url = pair.split_once('=').unwrap_or_default().1;
         let known = stored.iter().find(|one| one.peer_urls.iter().any(|own| own == url));

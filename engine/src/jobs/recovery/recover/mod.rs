@@ -52,7 +52,7 @@ use crate::{
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::KubernetesDistribution,
     recovery::input_index::PerInput,
-    recovery::voters::Stored,
+    recovery::voters::OldMembership,
 };
 
 /// What is wrong with a member whose log continues another db. The state does not have that damage.
@@ -87,7 +87,7 @@ pub struct Found {
     sources: Vec<PathBuf>,
     pub(super) cluster: Option<ClusterId>,
     members: Vec<Member>,
-    stored: Stored,
+    stored: OldMembership,
     /// A WAL dir that the caller gave.
     wal_dir: Option<PathBuf>,
     /// The name of the member whose log is the newest.
@@ -182,7 +182,7 @@ fn build_state(
         members: recovered.members,
         stored: recovered.voter_evidence,
         wal_dir: readings.iter().find_map(|reading| reading.wal_dir.clone()),
-        name: recovered.newest_member_name,
+        name: recovered.name_of_member_with_newest_log,
         distribution: recovered.distribution,
     })
 }
@@ -254,7 +254,7 @@ impl Found {
     /// [`Found::at`] or [`Found::before`] finds the revision to restore.
     pub fn is_at_moment(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
-            state.archived().is_some_and(|it| it.moment.is_some())
+            state.archived().is_some_and(|it| it.requested_point_in_time.is_some())
                 && state.report().is_none_or(|report| report.applied == 0)
         })
     }

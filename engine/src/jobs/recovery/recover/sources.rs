@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
     recovery::diagnose::cluster::{Examined, RecoveryOutcome},
@@ -54,7 +54,7 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
     inputs.retain(|input| used.contains(&&input.facts.path.display().to_string()));
     let is_lender =
         |input: &Examined| recovery.logs.contains(&input.facts.path.display().to_string());
-    inputs.shared_sort_by_key(|input| is_lender(input));
+    inputs.stable_sort_by_key(|input| is_lender(input));
     let source = |input: &&Examined| match &input.facts.wal_dir {
         Some(wal_dir) if is_lender(input) => wal_dir.clone(),
         _ => input.facts.path.clone(),

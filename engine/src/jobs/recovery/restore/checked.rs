@@ -77,9 +77,11 @@ impl InputChecks {
     fn record_source_and_sha256(&mut self, input: &Opened, skips_sha256: bool) {
         let is_from_wal_alone = input.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         match input.db_on_disk() {
-            DbOnDisk::Replaced(_) if is_from_wal_alone => self.source = RestoredDataSource::Wal,
-            DbOnDisk::Replaced(_) => {}
-            DbOnDisk::Continued(file_before_replay) => self.sha256 = file_before_replay.sha256,
+            DbOnDisk::BypassedByRebuildOrSalvage(_) if is_from_wal_alone => {
+                self.source = RestoredDataSource::Wal
+            }
+            DbOnDisk::BypassedByRebuildOrSalvage(_) => {}
+            DbOnDisk::BaseOfReplay(file_before_replay) => self.sha256 = file_before_replay.sha256,
             DbOnDisk::Unchanged if skips_sha256 => self.source = RestoredDataSource::UncheckedFile,
             DbOnDisk::Unchanged => {
                 if let Trailer::Present(sha256) = input.image().trailer() {
@@ -114,9 +116,9 @@ impl InputChecks {
         }
         if let Some(records_compared_with_wal) = input.wal_comparison.get() {
             self.performed.insert(match records_compared_with_wal {
-                WalComparison::Whole => InputCheck::AgainstWal,
-                WalComparison::Newest => InputCheck::NewestAgainstWal,
-                WalComparison::Oldest => InputCheck::OldestAgainstWal,
+                WalComparison::AllRecords => InputCheck::AgainstWal,
+                WalComparison::RecordsOfRetainedEntries => InputCheck::NewestAgainstWal,
+                WalComparison::RecordsBeforeWalDamage => InputCheck::OldestAgainstWal,
             });
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     formats::bolt::{Db, Item, check::used_pages},
     input::in_place::StillCompressedDb,
     jobs::{reading::input::archive_error_at, writing::restore_error},
-    keyspace::mvcc::{self, Record, ValueForm, abridged::Value},
+    keyspace::mvcc::{self, Record, ValueEncoding, abridged::Value},
     keyspace::rewrite::LeafPageFiller,
     keyspace::schema::{Store, bucket},
     recovery::restore::{Prepared, UnverifiedRestoreFiles},
@@ -26,7 +26,7 @@ impl DataDirWriter<'_> {
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;
         let values = input.values();
-        let reuses_prewritten_file = draft.has_adopted;
+        let reuses_prewritten_file = draft.reuses_unpacked_file;
 
         let db_awaiting_key_records = prepared
             .write_all_but_key_leaves(draft, &|record| values.record_with_value(record), progress)
@@ -34,7 +34,7 @@ impl DataDirWriter<'_> {
         let Some((leaf_layout, db_file, db_path)) = db_awaiting_key_records else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
-        let prewritten = compressed_snapshot.prewritten_leaves.as_ref();
+        let prewritten = compressed_snapshot.leaf_pages_written_during_scan.as_ref();
         let are_values_in_place = reuses_prewritten_file
             && prewritten.is_some_and(|prewritten| prewritten.matches_layout(&leaf_layout));
         if !are_values_in_place {
@@ -136,7 +136,7 @@ fn matches_original_record(written: &Item<'_>, original: &Item<'_>) -> Result<bo
     let written = Record::decode(written)?.kv;
     let original = Record::decode(original)?.kv;
 
-    let value_matches = match ValueForm::Locator.value(original.value) {
+    let value_matches = match ValueEncoding::Locator.decode(original.value) {
         Value::Bytes(value) => value == written.value,
         Value::Located(still_compressed_value) => {
             still_compressed_value.len_bytes() == written.value.len()

@@ -13,12 +13,12 @@ use crate::{
     jobs::{Input, writing::nearest_existing_ancestor},
     keyspace::mvcc::Record,
     keyspace::schema::{MetaRecords, Store, bucket, members},
-    recovery::restore::{self, Outcome, Plan, Target, warnings_with_highest_revision},
-    recovery::voters::Stored,
+    recovery::restore::{self, Outcome, Plan, Target, warnings_given_old_cluster_revision},
+    recovery::voters::OldMembership,
 };
 
 /// What is known about the old cluster before anything is written.
-pub(crate) struct ClusterHandover<'h> {
+pub(crate) struct ClusterStartupAdvisor<'h> {
     store: &'h Store<'h>,
     plan: &'h Plan,
     options: &'h restore::Options,
@@ -28,10 +28,10 @@ pub(crate) struct ClusterHandover<'h> {
     quota_bytes: Option<u64>,
     plan_warnings: Vec<Finding>,
     /// If the new cluster has fewer members: the old voters, as `name=url,…`.
-    pub old_cluster: Option<String>,
+    pub old_initial_cluster: Option<String>,
 }
 
-impl<'h> ClusterHandover<'h> {
+impl<'h> ClusterStartupAdvisor<'h> {
     /// `store` is the state to restore, and comes from `input`.
     ///
     /// # Errors
@@ -56,10 +56,10 @@ impl<'h> ClusterHandover<'h> {
             MetaRecords::read(store).map_err(|error| input.add_context_to_bolt_error(error))?;
         let old_membership = match known.old_membership {
             Some(membership) => membership.clone(),
-            None => Stored::of_db(members_in_db.clone(), &meta),
+            None => OldMembership::of_db(members_in_db.clone(), &meta),
         };
         let (dropped_members_warning, old_initial_cluster) =
-            restore::dropped_members(plan, &old_membership.decided()).unzip();
+            restore::dropped_members(plan, &old_membership.default_new_membership()).unzip();
 
         let mut plan_warnings = Vec::from_iter(dropped_members_warning);
         plan_warnings.extend(different_owner_warning(input, plan));
@@ -75,13 +75,13 @@ impl<'h> ClusterHandover<'h> {
             highest_revision_of_old_cluster: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,
             plan_warnings,
-            old_cluster: old_initial_cluster,
+            old_initial_cluster,
         })
     }
 
     /// The warnings to read before the new cluster starts.
     pub fn warnings(&self, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
-        let data_warnings = warnings_with_highest_revision(
+        let data_warnings = warnings_given_old_cluster_revision(
             self.store,
             self.plan,
             outcome,

@@ -12,7 +12,7 @@ use crate::{
         Input, Planned,
         writing::{restore_error, scratch, verified_with, write_while_verifying},
     },
-    keyspace::mvcc::{Cut, KeySpace, ObsoleteRecords, rules::ScanStorage},
+    keyspace::mvcc::{Cut, KeySpace, NonCurrentRecordSet, rules::ScanStorage},
     keyspace::rewrite,
     keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
@@ -157,7 +157,7 @@ impl<'r> DataDirWriter<'r> {
     }
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
-    fn obsolete_record_collector_for_scan(&self) -> Option<ObsoleteRecords> {
+    fn obsolete_record_collector_for_scan(&self) -> Option<NonCurrentRecordSet> {
         let filters_keys_or_revisions = self.plan.filters_keys_or_revisions();
         let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
         let is_scan_already_done = self.earlier_verification.is_some();
@@ -166,13 +166,13 @@ impl<'r> DataDirWriter<'r> {
         }
 
         let db = self.input.db().ok()?;
-        Some(ObsoleteRecords::new(&db))
+        Some(NonCurrentRecordSet::new(&db))
     }
 
     /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
     fn try_select_live_records_without_rescan(
         &self,
-        obsolete: ObsoleteRecords,
+        obsolete: NonCurrentRecordSet,
         verification: &Verification,
     ) -> Option<Cut<'r>> {
         let needs_rescan_for_missing_leases = verification
@@ -191,7 +191,7 @@ impl<'r> DataDirWriter<'r> {
     fn verify(
         &self,
         image: &Image<'_>,
-        obsolete_record_collector: Option<&ObsoleteRecords>,
+        obsolete_record_collector: Option<&NonCurrentRecordSet>,
     ) -> Result<Verification, Error> {
         if let Some(verification) = self.earlier_verification
             && verification.is_usable()
@@ -203,8 +203,10 @@ impl<'r> DataDirWriter<'r> {
             Some(data_dir) if !self.options.dry_run => scratch(Some(data_dir)),
             _ => None,
         };
-        let storage =
-            ScanStorage { scratch: scratch_file.as_ref(), obsolete: obsolete_record_collector };
+        let storage = ScanStorage {
+            scratch: scratch_file.as_ref(),
+            records_dropped_by_bump: obsolete_record_collector,
+        };
         verified_with(self.input, image, storage, self.progress)
     }
 
@@ -218,7 +220,9 @@ impl<'r> DataDirWriter<'r> {
             records_to_keep,
             self.progress,
         ) {
-            Ok(prepared) => Ok(prepared.reusing_file_as_first_db(self.reusable_unpacked_file())),
+            Ok(prepared) => {
+                Ok(prepared.reusing_file_as_db_of_first_member(self.reusable_unpacked_file()))
+            }
             Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
@@ -226,9 +230,10 @@ impl<'r> DataDirWriter<'r> {
     /// The file that reading the input has left, if it can become the first db.
     fn reusable_unpacked_file(&self) -> Option<&'r File> {
         match self.input.still_compressed_db() {
-            Some(compressed_snapshot) => {
-                compressed_snapshot.prewritten_leaves.as_ref().map(|prewritten| &prewritten.file)
-            }
+            Some(compressed_snapshot) => compressed_snapshot
+                .leaf_pages_written_during_scan
+                .as_ref()
+                .map(|prewritten| &prewritten.file),
             None if self.plan.rewrites_db() => None,
             None => self.input.unpacked()?.linkable_temp_file.as_ref(),
         }

@@ -26,7 +26,7 @@ pub use steps::Step;
 
 use super::restore::{self, Restored};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::Code,
     base::os::{self, MetadataExt as _},
     base::progress::Progress,
@@ -274,7 +274,7 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let mut left_out: Vec<String> =
         read.iter().flat_map(|one| &one.others).map(|one| one.name.clone()).collect();
     left_out.retain(|name| cluster.peer_urls(name).is_none());
-    left_out.shared_sort();
+    left_out.stable_sort();
     left_out.dedup();
     let nodes = read.into_iter().map(|one| one.node((given, site), &initial_cluster, &cluster));
     let mut nodes: Vec<Node> = nodes.collect::<Result<_, _>>()?;

@@ -7,7 +7,7 @@ use crate::{
     error::Error,
     input::{archive::real_path, datadir},
     recovery::diagnose::cluster::{Examined, Recovery, RecoveryOutcome},
-    recovery::ledger::{PartKind, PartOrigin},
+    recovery::ledger::{ReportedFileKind, ReportedFileOrigin},
 };
 
 /// How many of the latest backups are tried as the source of a restore.
@@ -32,7 +32,9 @@ pub(super) fn is_whole(attempt: &Attempt) -> bool {
 /// The ledger has a line for each db, WAL or file, which `is_open` if the state may lack one of its writes.
 pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|it| {
-        !it.ledger.iter().any(|line| line.is_open() && line.origin == PartOrigin::Input)
+        !it.ledger
+            .iter()
+            .any(|line| line.is_open() && line.origin == ReportedFileOrigin::InputItself)
     })
 }
 
@@ -97,11 +99,9 @@ impl Examiner<'_> {
         let mut first = self.recovered_with(Preference::Present, user_settings)?;
         // The ledger has a line for each db, WAL or other file that the state was checked against.
         let has_log = recovery(&first).is_some_and(|state| {
-            state
-                .ledger
-                .iter()
-                .any(|line| line.kind == PartKind::Wal && line.origin == PartOrigin::Input)
-                && !state.is_backup_alone()
+            state.ledger.iter().any(|line| {
+                line.kind == ReportedFileKind::Wal && line.origin == ReportedFileOrigin::InputItself
+            }) && !state.is_backup_alone()
         });
         if !has_log {
             let mut has_read = false;
@@ -188,8 +188,8 @@ impl Examiner<'_> {
         let possible_losses = || {
             recovery(best).into_iter().flat_map(|state| &state.ledger).filter(|line| {
                 line.is_open()
-                    && line.origin == PartOrigin::Sibling
-                    && !line.cause.suggests_damaged_state()
+                    && line.origin == ReportedFileOrigin::UnchosenFileInBackupFolder
+                    && !line.cause.suggests_damage_in_recovered_data()
             })
         };
         let is_needed = |path: &&Path| {
@@ -201,8 +201,9 @@ impl Examiner<'_> {
         for (slot, folder) in
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
         {
-            let logs = possible_losses()
-                .filter(|line| matches!(line.kind, PartKind::Wal | PartKind::DbAndWal));
+            let logs = possible_losses().filter(|line| {
+                matches!(line.kind, ReportedFileKind::Wal | ReportedFileKind::DbAndWal)
+            });
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
             for member in folder.member_dirs().filter(is_needed).chain(packed) {

@@ -14,7 +14,7 @@ use super::{
     attempts::{Attempt, is_whole, recovery},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::{ids::ClusterId, progress::Progress},
     error::Error,
     input::archive::real_path,
@@ -23,7 +23,7 @@ use crate::{
     jobs::{reading::input::explain_open_error, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
     recovery::input_index::{InputIndex, PerInput},
-    recovery::ledger::{PartOrigin, SiblingFile, SiblingRole},
+    recovery::ledger::{ReportedFileOrigin, UnchosenBackupFile, WhyNotChosen},
 };
 
 /// Maximum number of states to build. Each old dir may need the ones before it.
@@ -44,7 +44,7 @@ pub(super) struct Search {
 pub(super) struct Rebuilt {
     state: Opened,
     /// The damaged backups and the copies that it does not account for. The restored log may.
-    later: Vec<SiblingFile>,
+    later: Vec<UnchosenBackupFile>,
     pub source: RestoreSource,
     /// What the caller gave.
     pub paths: Vec<GivenPath>,
@@ -61,8 +61,10 @@ impl Rebuilt {
         diagnoses: bool,
         progress: &dyn Progress,
     ) -> Result<WithSiblings, Error> {
-        let backup =
-            self.state.copy_as_backup(path).map_err(|error| explain_open_error(path, error))?;
+        let backup = self
+            .state
+            .clone_in_memory_as_backup_at(path)
+            .map_err(|error| explain_open_error(path, error))?;
         let examined = Examined::verify_and_diagnose(path, backup, reading, diagnoses, progress)?;
         Ok(WithSiblings { examined, siblings: self.later.clone() })
     }
@@ -86,13 +88,13 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
                 .any(|it| it.facts.cluster == member.facts.cluster && !it.facts.has_lost_db())
             && !ledger_lines().any(|line| {
                 line.input_index == *input_index
-                    && line.origin == PartOrigin::Input
-                    && line.shares_log_entries()
+                    && line.origin == ReportedFileOrigin::InputItself
+                    && line.shares_raft_log_with_recovered_data()
             })
     };
     let mut members =
         Vec::from_iter(examined.with_input_indexes().filter(lacks_base).map(|(_, member)| member));
-    members.shared_sort_by_key(|member| {
+    members.stable_sort_by_key(|member| {
         (
             examined.iter().filter(|it| member.facts.path.starts_with(&it.facts.path)).count(),
             Reverse((member.facts.modified, &member.facts.path)),
@@ -228,10 +230,12 @@ impl Examiner<'_> {
             .filter(|it| it.facts.cluster == member.facts.cluster)
             .filter_map(|it| it.opened.as_ref())
         {
-            let entries = opened.inventory(self.progress)?.into_iter();
+            let entries = opened.list_extra_files_in_data_dir(self.progress)?.into_iter();
             dirs.extend(
                 entries
-                    .filter(|it| matches!(it.kind, EntryKind::SetAside | EntryKind::Member))
+                    .filter(|it| {
+                        matches!(it.kind, EntryKind::DirSetAsideOnRequest | EntryKind::Member)
+                    })
                     .map(|it| it.path),
             );
         }
@@ -240,7 +244,7 @@ impl Examiner<'_> {
             !dir.file_name()
                 .is_some_and(|name| name.as_encoded_bytes().starts_with(b"etcdsnap-new"))
         });
-        dirs.shared_sort_by(|one, other| other.file_name().cmp(&one.file_name()));
+        dirs.stable_sort_by(|one, other| other.file_name().cmp(&one.file_name()));
         dirs.extend_from_slice(&self.search.older);
         Ok(dirs)
     }
@@ -293,7 +297,10 @@ impl Examiner<'_> {
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
         let mut later = std::mem::take(&mut recovered.unselected_backups);
         later.retain(|sibling| {
-            matches!(sibling.role, SiblingRole::Unusable(_) | SiblingRole::Later)
+            matches!(
+                sibling.why_not_chosen,
+                WhyNotChosen::Unusable(_) | WhyNotChosen::PossiblyNewerThanChosen
+            )
         });
         let state = recovered
             .built_state

@@ -19,9 +19,9 @@ use super::backup_folder::{BackupFolder, Preference, WithSiblings, with_newest_b
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
-    input::in_place::{CompressedScanNeeds, IntegrityLevel, ValueAnnotator},
+    input::in_place::{IntegrityLevel, StreamingScanNeeds, ValueAnnotator},
     input::inventory::{EntryKind, Inventory},
-    input::member::{Opened, Options, WalOptionsPriority, retry_while_files_change},
+    input::member::{LikelihoodOfHavingWal, Opened, Options, retry_while_files_change},
     input::{clock, datadir},
     jobs::{
         Input, PlainWords, Words,
@@ -33,7 +33,7 @@ use crate::{
         diagnose_and_choose_state,
     },
     recovery::input_index::{InputIndex, PerInput},
-    recovery::ledger::{LedgerReason, SiblingFile},
+    recovery::ledger::{LossCheckOutcome, UnchosenBackupFile},
 };
 
 /// What no file shows.
@@ -57,7 +57,7 @@ struct Slot {
     /// A state that takes the place of the files.
     rebuilt: Option<Rc<Rebuilt>>,
     /// The other files of the folder from which the last examination took a backup.
-    siblings: Vec<SiblingFile>,
+    siblings: Vec<UnchosenBackupFile>,
 }
 
 impl Slot {
@@ -331,7 +331,8 @@ impl<'e> Examiner<'e> {
             return;
         }
         if self.preference.is_none() {
-            slot.refused = Some(name_newest(error, &slot.reading, self.progress));
+            slot.refused =
+                Some(suggest_newest_backup_if_input_is_folder(error, &slot.reading, self.progress));
             return;
         }
         if slot.folder.is_some() {
@@ -435,8 +436,8 @@ impl<'e> Examiner<'e> {
 
     /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare values. The values themselves are only kept
     /// for the single input of a recovery, which will be written out. A diagnosis also notes the timestamps in them, to date the revisions.
-    fn wanted(&self) -> CompressedScanNeeds {
-        CompressedScanNeeds {
+    fn wanted(&self) -> StreamingScanNeeds {
+        StreamingScanNeeds {
             reads_values: !self.diagnoses && self.slots.len() == 1,
             needs_value_checksums: true,
             value_annotator: self.diagnoses.then_some(clock::note as ValueAnnotator),
@@ -511,7 +512,7 @@ impl<'e> Examiner<'e> {
         // With several inputs, the options about the WAL are meant for the members.
         let file_options = reading.with_only_file_access_options();
         let ignores_wal_options = self.slots.len() > 1
-            && WalOptionsPriority::of(path, reading) != WalOptionsPriority::Member;
+            && LikelihoodOfHavingWal::of(path, reading) != LikelihoodOfHavingWal::Member;
         let reading = if ignores_wal_options { &file_options } else { reading };
         let outlined = self.is_in_place.then(|| reading.leaving_db_compressed(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
@@ -539,7 +540,11 @@ impl<'e> Examiner<'e> {
 
 /// If `error` says that a folder was given where one backup is needed, adds the newest intact backup in it to that error. If the order of
 /// the backups is unclear, a trial recovery from the folder finds the files that may have other writes.
-pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progress) -> Error {
+pub(super) fn suggest_newest_backup_if_input_is_folder(
+    error: Error,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Error {
     with_newest_backup(error, reading, progress, |folder| {
         let examiner = Examiner::new(
             &[folder.to_owned()],
@@ -584,7 +589,7 @@ fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |input: InputIndex| examined.for_input(input).is_some_and(is_packed);
     let mut damaged =
-        recovery.ledger.iter().filter(|line| line.cause == LedgerReason::DiffersOnlyByDamage);
+        recovery.ledger.iter().filter(|line| line.cause == LossCheckOutcome::DiffersOnlyByDamage);
     recovery.is_whole()
         && !damaged.any(|line| is_packed_at(line.input_index) || is_packed_at(recovered.db_input))
 }

@@ -15,7 +15,7 @@ use super::{
     text::{grouped, revision, several, short, strange},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     input::clock::Bounds,
     jobs::report::{History, KubeFacts},
     kubernetes::kube::certs::Certificate,
@@ -37,7 +37,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
         |of: &BTreeMap<String, u64>| of.values().fold(0_u64, |sum, n| sum.saturating_add(*n));
     let mut resources: Vec<_> =
         facts.objects.iter().map(|(name, of)| (name, count(of), of)).collect();
-    resources.shared_sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
+    resources.stable_sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
     let mut namespaces: BTreeMap<&str, u64> = BTreeMap::new();
     for (namespace, count) in facts.objects.values().flatten() {
         let sum = namespaces.entry(namespace).or_default();
@@ -46,7 +46,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
     let total = namespaces.values().fold(0_u64, |sum, count| sum.saturating_add(*count));
     let named = namespaces.keys().filter(|namespace| !namespace.is_empty()).count() as u64;
     let mut namespaces: Vec<_> = namespaces.into_iter().collect();
-    namespaces.shared_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    namespaces.stable_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let most = |first: Option<u64>| first.unwrap_or(1);
     let most_of_kind = most(resources.first().map(|(_, count, _)| *count));
     let most_within = most(namespaces.first().map(|(_, count)| *count));
@@ -85,7 +85,7 @@ pub fn objects(scope: &Scope, facts: &KubeFacts) -> Markup {
 /// Renders the namespaces with the most objects of a resource.
 fn within(of: &BTreeMap<String, u64>) -> Markup {
     let mut sorted: Vec<_> = of.iter().collect();
-    sorted.shared_sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    sorted.stable_sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     html! {
         @for (at, (name, count)) in sorted.iter().take(NAMED).enumerate() {
             @if at > 0 { ", " }
@@ -110,7 +110,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
     let total = |stretches: &[u64]| stretches.iter().fold(0_u64, |sum, n| sum.saturating_add(*n));
     let mut managers: Vec<_> =
         history.writes.iter().map(|(name, of)| (name.as_str(), total(of), of.clone())).collect();
-    managers.shared_sort_by(|(a, of_a, _), (b, of_b, _)| of_b.cmp(of_a).then(a.cmp(b)));
+    managers.stable_sort_by(|(a, of_a, _), (b, of_b, _)| of_b.cmp(of_a).then(a.cmp(b)));
     let Some(stretches) = managers.first().map(|(_, _, of)| of.len()) else { return html! {} };
     let writes = managers.iter().fold(0_u64, |sum, (_, of, _)| sum.saturating_add(*of));
     if managers.len() > COLOURS.len() {

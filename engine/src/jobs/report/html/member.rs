@@ -84,7 +84,7 @@ fn log(input: &Input, db: &DbFacts<'_>) -> Markup {
         (entries(input, wal, index))
         @if let Some(why) = input.not_replayed() { p.lead { span.no { "Not applied: " } (strange(why.to_string().as_bytes())) } }
         @match input.report().map(|report| &report.end).or(wal.end.as_ref()) {
-            Some(LogEnd::Torn(at)) if input.committed_index_after_wal().is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The files show that later entries were committed." },
+            Some(LogEnd::Torn(at)) if input.committed_index_beyond_end_of_wal().is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The files show that later entries were committed." },
             Some(LogEnd::Torn(at)) if input.report().is_some_and(|report| report.unsynced > 0) => p.lead { "The WAL contains a zeroed sector at " (strange(at.to_string().as_bytes())) ", and subsequent entries were ignored. If the cause was a power failure, those entries were never acknowledged to a client." },
             Some(LogEnd::Torn(at)) if truncated_wal_warning(input).is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The file is shorter than the size that etcd allocates, so later writes may be missing." },
             Some(LogEnd::Torn(at)) => p.lead { "The WAL ends in a record truncated by a crash, at " (strange(at.to_string().as_bytes())) ". That record was never acknowledged to a client." },

@@ -11,7 +11,7 @@ use super::{
     treemap::{Rect, squarified},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::text::size,
     jobs::report::{DbFacts, facts::grouping},
     keyspace::mvcc::stats::{PrefixUse, Tally},
@@ -98,7 +98,7 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
         let (label, name) = (share.name.to_owned(), share.name.to_owned());
         groups.push(Tile { label, name, kind: Kind::Plain, weight, within: Vec::new() });
     }
-    groups.shared_sort_by_key(|tile| Reverse(tile.weight.bytes));
+    groups.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
     let weights: Vec<u64> = groups.iter().map(|tile| tile.weight.bytes).collect();
     let total = weights.iter().fold(0_u64, |sum, weight| sum.saturating_add(*weight));
     if total == 0 {
@@ -128,7 +128,7 @@ pub fn tiles(db: &DbFacts<'_>, shares: &[Share]) -> Markup {
 /// Renders the list of the largest prefixes, because not every tile has room for its label.
 fn list(prefixes: &[PrefixUse<'_>]) -> Markup {
     let mut order: Vec<&PrefixUse<'_>> = prefixes.iter().collect();
-    order.shared_sort_by_key(|one| Reverse(one.tally.bytes()));
+    order.stable_sort_by_key(|one| Reverse(one.tally.bytes()));
     let most = order.first().map_or(1, |one| one.tally.bytes());
     html! {
         @if order.len() > 1 {
@@ -203,7 +203,7 @@ fn named(prefix: &[u8]) -> String {
 /// be in key order.
 fn largest(mut tiles: Vec<Tile>, (usual, most): (usize, usize)) -> Vec<Tile> {
     let mut sizes: Vec<u64> = tiles.iter().map(|tile| tile.weight.bytes).collect();
-    sizes.shared_sort_by_key(|bytes| Reverse(*bytes));
+    sizes.stable_sort_by_key(|bytes| Reverse(*bytes));
     let greatest = sizes.first().copied().unwrap_or_default();
     let mut left = total(&tiles);
     let mut kept = 0;
@@ -219,7 +219,7 @@ fn largest(mut tiles: Vec<Tile>, (usual, most): (usize, usize)) -> Vec<Tile> {
         kept = tiles.len();
     }
     // The sort is stable: tiles of equal size stay in key order.
-    tiles.shared_sort_by_key(|tile| Reverse(tile.weight.bytes));
+    tiles.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
     let rest = tiles.split_off(kept.min(tiles.len()));
     if !rest.is_empty() {
         let mut weight = Weight::default();
@@ -227,7 +227,7 @@ fn largest(mut tiles: Vec<Tile>, (usual, most): (usize, usize)) -> Vec<Tile> {
         let name = several(rest.len() as u64, "smaller prefix", "smaller prefixes");
         let kind = Kind::Rest(rest.len());
         tiles.push(Tile { label: String::new(), name, kind, weight, within: Vec::new() });
-        tiles.shared_sort_by_key(|tile| Reverse(tile.weight.bytes));
+        tiles.stable_sort_by_key(|tile| Reverse(tile.weight.bytes));
     }
     tiles
 }

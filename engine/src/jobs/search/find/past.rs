@@ -97,7 +97,7 @@ pub(super) fn search(
         }
     }
     let (mut seen, changes) =
-        (BTreeSet::new(), WalChanges::read_keeping_extent(input, finder.progress)?);
+        (BTreeSet::new(), WalChanges::read_and_cache_extent(input, finder.progress)?);
     let segments = files.into_iter().flat_map(|files| &files.segments);
     let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect_map();
     for path in paths.iter().filter(|path| seen.insert(*path)) {

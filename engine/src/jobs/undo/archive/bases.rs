@@ -20,7 +20,9 @@ use crate::{
     formats::pb::rpcpb::HashKvResponse,
     input::archive::{Archive, Spool},
     input::container::{self, Contents, DEFAULT_LEVEL},
-    input::continuous::{ArchiveRun, ArchivedLogEnd, BaseSnapshot, BaseSnapshotOrigin, crc_of},
+    input::continuous::{
+        ArchivedLogEnd, BaseSnapshot, BaseSnapshotOrigin, GaplessArchiveSection, crc_of,
+    },
     jobs::{
         Input,
         reading::input::archive_error_at,
@@ -40,7 +42,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A base in a temporary file, as it will be stored.
 pub(super) struct Packed {
-    pub run: ArchiveRun,
+    pub run: GaplessArchiveSection,
     pub base: BaseSnapshot,
     pub about: About,
     file: Spool,
@@ -72,7 +74,7 @@ impl Packed {
 /// Makes the next base of a run.
 pub(super) struct Maker<'m, 'a> {
     archiver: &'m Archiver<'a>,
-    run: &'m ArchiveRun,
+    run: &'m GaplessArchiveSection,
     /// Lets the log go on.
     wait: &'m dyn Fn(),
     began: Now,
@@ -81,7 +83,11 @@ pub(super) struct Maker<'m, 'a> {
 }
 
 impl<'m, 'a> Maker<'m, 'a> {
-    pub fn new(archiver: &'m Archiver<'a>, run: &'m ArchiveRun, wait: &'m dyn Fn()) -> Self {
+    pub fn new(
+        archiver: &'m Archiver<'a>,
+        run: &'m GaplessArchiveSection,
+        wait: &'m dyn Fn(),
+    ) -> Self {
         Self { archiver, run, wait, began: archiver.now(), about: About::present(archiver) }
     }
 

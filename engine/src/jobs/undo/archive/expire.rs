@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::progress::Progress as _,
     error::Error,
-    input::continuous::{ArchiveRun, BaseSnapshot},
+    input::continuous::{BaseSnapshot, GaplessArchiveSection},
     jobs::reading::input::archive_error_at,
 };
 
@@ -58,7 +58,7 @@ impl Expirer {
         catalog: &Catalog,
         end: &Cut<'_>,
     ) -> Result<bool, Error> {
-        let ArchiveRun { path, history_number: history, .. } = end.run;
+        let GaplessArchiveSection { path, timeline_number: history, .. } = end.run;
         if archiver.options.released_histories.contains(history) {
             return Ok(false);
         }
@@ -109,7 +109,7 @@ fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
 
 fn require_sound(
     archiver: &Archiver<'_>,
-    run: &ArchiveRun,
+    run: &GaplessArchiveSection,
     base: &BaseSnapshot,
 ) -> Result<(), Error> {
     let path = base.path(run);
@@ -136,12 +136,12 @@ pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool,
         };
         let (cut, pieces) = (
             Cut { run, contents, kept: None },
-            archiver.dest.pieces(&run.log_folder_after(*after))?,
+            archiver.dest.pieces(&run.folder_for_entries_after(*after))?,
         );
         if pieces.iter().all(|piece| piece.end.index == *after) {
             archiver.remove(&cut.notes(), Removal::Unfinished)?;
             archiver.remove(&cut.pieces(pieces), Removal::Unfinished)?;
-            [&run.log_folder_after(*after), &run.path]
+            [&run.folder_for_entries_after(*after), &run.path]
                 .iter()
                 .for_each(|it| archiver.dest.remove_if_empty(it));
             any = true;

@@ -9,7 +9,7 @@ use super::{clock::Clock, watch::Mark};
 use crate::{
     base::staging::IoError,
     error::{Cause, Error},
-    input::clock::Sender,
+    input::clock::RequestOrigin,
     input::continuous::{ArchivedLogEnd, Committed, Tail, block::TimedRaftEntry},
     input::datadir::{RaftIdentity, raft_identity},
 };
@@ -75,8 +75,10 @@ impl Follower {
         let next = self.tail.next_committed(applied).map_err(IoError::at("read", &self.dir))?;
         if let Some(one) = &next {
             let before = if one.is_snapshot { 0 } else { self.request };
-            (self.last, self.request) =
-                ((one.index, one.term), Sender::of(one.kind, &one.data).map_or(before, |it| it.id));
+            (self.last, self.request) = (
+                (one.index, one.term),
+                RequestOrigin::of(one.kind, &one.data).map_or(before, |it| it.request_id),
+            );
         }
         self.read_ahead = applied.map_or_else(|| Some(clock.now().running), |_| self.read_ahead);
         Ok(next)
@@ -106,7 +108,7 @@ impl Follower {
         self.is_joined = self.last == (index, term);
         Ok(self.is_joined.then_some(ArchivedLogEnd {
             index,
-            complete_until: current,
+            earliest_time_of_next_commit: current,
             term,
             request: self.request,
             line: applied.line,
@@ -133,7 +135,7 @@ impl Follower {
             let Some(one) = self.next(applied, clock)? else {
                 let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
                 if let Some(current) = mark.current.filter(|_| has_all && self.is_joined) {
-                    end.complete_until = current;
+                    end.earliest_time_of_next_commit = current;
                     return Ok(Followed::Current);
                 }
                 return Ok(if has_all { Followed::All } else { Followed::Short });
@@ -148,7 +150,7 @@ impl Follower {
             TimedRaftEntry {
                 index,
                 term,
-                commit_time_bounds: (end.complete_until.min(latest), latest),
+                commit_time_bounds: (end.earliest_time_of_next_commit.min(latest), latest),
                 kind,
                 data: &one.data,
             }

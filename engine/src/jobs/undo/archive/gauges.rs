@@ -90,7 +90,9 @@ fn lag(shared: &mut Shared, now: Now) -> Duration {
     // Without a base, the entries of a run restore nothing.
     let usable =
         turn.stored.as_ref().zip(turn.based.as_ref()).filter(|(end, base)| end.0.path == base.0);
-    shared.newest = usable.map(|((_, end), _)| (end.complete_until, turn.proven)).or(shared.newest);
+    shared.newest = usable
+        .map(|((_, end), _)| (end.earliest_time_of_next_commit, turn.proven))
+        .or(shared.newest);
     match shared.newest {
         Some((_, Some(proven))) => now.since(proven),
         Some((time, None)) => now.wall.since(time).max(now.since(turn.began)),

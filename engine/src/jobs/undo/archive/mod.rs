@@ -133,7 +133,7 @@ pub fn archive(
         .ok_or_else(|| Error::new(Cause::NoSegments).at(wal_dir).hint(Hint::WalDir))?;
     let (sources, unpacking) = ([path, wal_dir], &options.reading.unpacking);
     if options.recipients.is_some() {
-        unpacking.plaintext.keep_secret();
+        unpacking.temp_file_policy.keep_in_memory();
     }
     let gauges = Gauges::new(options, &sources, dest)?;
     let status = member.status();

@@ -11,7 +11,8 @@ use crate::{
         pb::entry::Decoded,
     },
     input::continuous::{
-        ArchiveRun, ArchivedLogError, ArchivedLogReader, BaseSnapshot, missing_entries_message,
+        ArchivedLogError, ArchivedLogReader, BaseSnapshot, GaplessArchiveSection,
+        missing_entries_message,
     },
     input::member::{self, ReplayStart},
     input::replay::{self, Line, State},
@@ -31,7 +32,7 @@ const ENTRY_BYTES: usize = 256;
 /// The state of `run` at the entry `to`, or at its end.
 pub(super) fn state(
     archiver: &Archiver<'_>,
-    run: &ArchiveRun,
+    run: &GaplessArchiveSection,
     base: &BaseSnapshot,
     to: Option<u64>,
 ) -> Result<Input, Error> {
@@ -80,7 +81,7 @@ impl Rest<'_> {
 
     fn portion(&mut self, db: Db<'_>, archiver: &Archiver<'_>) -> Result<Patched, member::Error> {
         let (start, mut weight) = (self.start, 0);
-        let lost = |why| member::Error::Unusable { path: start.run.path.clone(), why };
+        let lost = |why| member::Error::Unusable { path: start.archiver_run.path.clone(), why };
         let mut state = State::load(&Store::new(db), Line::V3_4, archiver)
             .map_err(|error| start.replay_error(error))?;
         while weight < PORTION_BYTES && !self.is_done() {
@@ -88,7 +89,7 @@ impl Rest<'_> {
             let block = match (self.log.next_block(), self.to) {
                 (Ok(Some(block)), _) => block,
                 (Ok(None), Some(to)) => {
-                    return Err(lost(missing_entries_message(&start.run, self.index, to)));
+                    return Err(lost(missing_entries_message(&start.archiver_run, self.index, to)));
                 }
                 (Ok(None), None) => {
                     self.to = Some(self.index);
@@ -99,7 +100,7 @@ impl Rest<'_> {
                     return Err(member::Error::from_archive_error(&path, error));
                 }
             };
-            state.restart_as(block.line);
+            state.use_rules_of_release(block.line);
             let wanted = self.index.saturating_add(1)..=self.to.unwrap_or(u64::MAX);
             for entry in block.entries().filter(|entry| wanted.contains(&entry.index)) {
                 let decoded = Decoded::new(entry.kind, entry.data);

@@ -4,7 +4,7 @@ use super::{Incident, claim, refused, shared::Archiver};
 use crate::{
     base::{ids::ClusterId, time::Time},
     error::Error,
-    input::continuous::ArchiveRun,
+    input::continuous::GaplessArchiveSection,
     jobs::reading::input::archive_error_at,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct Rival {
 pub(super) fn watch(
     archiver: &Archiver<'_>,
     own: ClusterId,
-    runs: &[ArchiveRun],
+    runs: &[GaplessArchiveSection],
     rival: &mut Option<Rival>,
 ) -> Result<(), Error> {
     let (dest, is_accepted) = (&archiver.dest, archiver.options.accepted_cluster == Some(own));
@@ -57,15 +57,17 @@ pub(super) fn watch(
 
 fn goes_on(
     archiver: &Archiver<'_>,
-    run: &ArchiveRun,
+    run: &GaplessArchiveSection,
     rival: &mut Option<Rival>,
 ) -> Result<bool, Error> {
     let (dest, cluster) = (&archiver.dest, run.cluster);
     let last = run
         .last_log_file(&dest.contents(run)?, dest.unpacking)
         .map_err(archive_error_at(&run.path))?;
-    let (current, now) =
-        (last.map_or(run.started, |piece| piece.end.complete_until), archiver.now().wall);
+    let (current, now) = (
+        last.map_or(run.started, |piece| piece.end.earliest_time_of_next_commit),
+        archiver.now().wall,
+    );
     rival.take_if(|it| it.cluster != cluster);
     let since = (current <= now).then_some(now);
     let seen = rival.get_or_insert(Rival { cluster, current, advances: 0, since });

@@ -16,7 +16,7 @@ use crate::{
     base::{ids::ClusterId, progress::Progress as _, time::Time},
     error::Error,
     input::continuous::{
-        ArchiveRun, ArchivedLogEnd, ArchivedLogFile, ClockChangeNote, block::seal,
+        ArchivedLogEnd, ArchivedLogFile, ClockChangeNote, GaplessArchiveSection, block::seal,
     },
     jobs::reading::input::archive_error_at,
 };
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(3600);
 
 /// The run that is being written.
 struct Open {
-    run: ArchiveRun,
+    run: GaplessArchiveSection,
     folder: PathBuf,
     /// Where the last piece ends; `None` before the first.
     sealed: Option<ArchivedLogEnd>,
@@ -72,25 +72,26 @@ impl Shipper {
     pub fn begin(
         archiver: &Archiver<'_>,
         cluster: ClusterId,
-        stored: Option<(ArchiveRun, ArchivedLogEnd, Vec<ClockChangeNote>)>,
-        runs: &[ArchiveRun],
+        stored: Option<(GaplessArchiveSection, ArchivedLogEnd, Vec<ClockChangeNote>)>,
+        runs: &[GaplessArchiveSection],
     ) -> Self {
         let began = archiver.now().running;
         let mut turn = Turn { began, ..Turn::default() };
         let open = stored.map(|(run, mut end, steps)| {
             archiver.note(&format!("continuing {} after entry {}", run.path.display(), end.index));
             let wall = last_time(&end, &steps);
-            end.complete_until = end.complete_until.min(wall);
+            end.earliest_time_of_next_commit = end.earliest_time_of_next_commit.min(wall);
             (turn.stored, turn.steps) = (Some((run.clone(), end)), steps);
             turn.noted = Some(Now { wall, running: began });
             // No folder that the last writer may still create is later than this one.
-            let folder = run.log_folder_after(end.index);
+            let folder = run.folder_for_entries_after(end.index);
             Open { run, folder, sealed: Some(end), end, proven: None, block: Vec::new() }
         });
         let mut shared = archiver.shared();
         (shared.turn, shared.role) = (turn, Role::Writer);
-        let next =
-            |of: fn(&ArchiveRun) -> u64| runs.iter().map(of).max().unwrap_or(0).saturating_add(1);
+        let next = |of: fn(&GaplessArchiveSection) -> u64| {
+            runs.iter().map(of).max().unwrap_or(0).saturating_add(1)
+        };
         let after = runs.iter().map(|run| run.started).max().unwrap_or(Time::from_seconds(0));
         Self {
             cluster,
@@ -98,7 +99,7 @@ impl Shipper {
             open,
             next: Next {
                 number: next(|run| run.number),
-                history: next(|run| run.history_number),
+                history: next(|run| run.timeline_number),
                 after,
             },
             outbox: Outbox::default(),
@@ -173,7 +174,8 @@ impl Shipper {
         drop(shared);
         alert(archiver, &step);
         if let Some(open) = &mut self.open {
-            open.end.complete_until = open.end.complete_until.minus(from.since(now.wall));
+            open.end.earliest_time_of_next_commit =
+                open.end.earliest_time_of_next_commit.minus(from.since(now.wall));
         }
         self.outbox.parcels.extend(is_measured.then_some(Parcel::Fence));
         self.outbox.parcels.push_back(Parcel::Note(run, step, now));
@@ -257,12 +259,17 @@ impl Shipper {
         now: Now,
     ) -> Result<(), Error> {
         let Next { number, history, after } = self.next;
-        let started = end.complete_until.max(after.plus(Duration::from_millis(1)));
-        let run = ArchiveRun::new(&archiver.dest.path, (number, history), self.cluster, started);
+        let started = end.earliest_time_of_next_commit.max(after.plus(Duration::from_millis(1)));
+        let run = GaplessArchiveSection::new(
+            &archiver.dest.path,
+            (number, history),
+            self.cluster,
+            started,
+        );
         archiver.note(&format!("beginning {} at entry {}", run.path.display(), end.index));
         archiver.shared().turn.begun = Some(run.path.clone());
         self.next = Next { number: number.saturating_add(1), history, after: started };
-        let (folder, proven) = (run.log_folder_after(end.index), Some(now.running));
+        let (folder, proven) = (run.folder_for_entries_after(end.index), Some(now.running));
         self.open =
             Some(Open { run: run.clone(), folder, sealed: None, end, proven, block: Vec::new() });
         self.seal(archiver)?;
@@ -280,13 +287,13 @@ impl Shipper {
     fn end_run(&mut self, archiver: &Archiver<'_>, why: Break) -> Result<(), Error> {
         self.seal(archiver)?;
         self.follower = None;
-        let Some(Open { run: ArchiveRun { history_number: history, .. }, end, .. }) =
+        let Some(Open { run: GaplessArchiveSection { timeline_number: history, .. }, end, .. }) =
             self.open.take()
         else {
             return Ok(());
         };
         self.next.history = history.saturating_add(u64::from(why == Break::Restored));
-        let ArchivedLogEnd { index, complete_until: current, .. } = end;
+        let ArchivedLogEnd { index, earliest_time_of_next_commit: current, .. } = end;
         match why {
             Break::Gap => archiver.report(Incident::Gap { after: index }, &format!(
                 "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot. The continuous \
@@ -313,7 +320,7 @@ impl Shipper {
         let frame = seal(&open.run, (after, &open.end), &open.block, recipients.as_ref())
             .map_err(archive_error_at(&open.folder))?;
         if std::mem::take(&mut archiver.shared().turn.needs_folder) || open.sealed.is_none() {
-            open.folder = open.run.log_folder_after(after);
+            open.folder = open.run.folder_for_entries_after(after);
             self.outbox.parcels.push_back(Parcel::Fence);
         }
         let entry_bytes = std::mem::take(&mut open.block).len() as u64;
@@ -331,7 +338,9 @@ fn last_time(end: &ArchivedLogEnd, steps: &[ClockChangeNote]) -> Time {
     let idle = || steps.iter().filter(|step| step.index >= end.index);
     match idle().next_back() {
         Some(last) if idle().any(ClockChangeNote::is_back) => last.to,
-        last => last.map_or(end.complete_until, |last| last.to.max(end.complete_until)),
+        last => last.map_or(end.earliest_time_of_next_commit, |last| {
+            last.to.max(end.earliest_time_of_next_commit)
+        }),
     }
 }
 

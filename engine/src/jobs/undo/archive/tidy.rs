@@ -21,11 +21,12 @@ use super::{
     shared::{Archiver, Trouble},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::progress::Progress as _,
     error::Error,
     input::continuous::{
-        ArchiveRun, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, group_by_covering_file,
+        ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, GaplessArchiveSection,
+        group_by_covering_file,
     },
     jobs::reading::input::archive_error_at,
 };
@@ -35,7 +36,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 
 /// The newest base of a run.
 struct Newest {
-    run: ArchiveRun,
+    run: GaplessArchiveSection,
     base: Option<BaseSnapshot>,
     about: Option<About>,
 }
@@ -178,7 +179,7 @@ impl Tidier {
 
     fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
         let folders = catalog.iter().flat_map(|(run, it)| {
-            it.log_folder_indexes.iter().map(|after| run.log_folder_after(*after))
+            it.log_folder_indexes.iter().map(|after| run.folder_for_entries_after(*after))
         });
         let folders = Vec::from_iter(folders);
         self.merged =
@@ -233,7 +234,7 @@ impl Tidier {
                 covered.extend(parts.into_iter().map(|part| part.path));
             }
         }
-        covered.shared_sort();
+        covered.stable_sort();
         archiver.remove(&covered, Removal::Merged)?;
         Ok(groups.last().map_or(from, |merge| merge.whole.end.index))
     }

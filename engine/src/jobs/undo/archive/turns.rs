@@ -14,7 +14,7 @@ use super::{
 use crate::{
     base::ids::ClusterId,
     error::{Cause, Error},
-    input::{continuous::ArchiveRun, datadir::raft_identity},
+    input::{continuous::GaplessArchiveSection, datadir::raft_identity},
     jobs::reading::input::archive_error_at,
 };
 
@@ -96,13 +96,13 @@ impl Candidate {
         self.knows(owner.cluster, &runs).then(|| begin(archiver, owner.cluster, &runs)).transpose()
     }
 
-    fn knows(&self, cluster: ClusterId, runs: &[ArchiveRun]) -> bool {
+    fn knows(&self, cluster: ClusterId, runs: &[GaplessArchiveSection]) -> bool {
         runs.is_empty()
             || self.compared == Some(cluster)
             || runs.iter().any(|run| run.cluster == cluster)
     }
 
-    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<ArchiveRun>, Error> {
+    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<GaplessArchiveSection>, Error> {
         let runs = archiver.dest.runs()?;
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
@@ -146,7 +146,7 @@ fn wait(archiver: &Archiver<'_>, seen: Seen) -> Result<(), Error> {
 fn begin(
     archiver: &Archiver<'_>,
     cluster: ClusterId,
-    runs: &[ArchiveRun],
+    runs: &[GaplessArchiveSection],
 ) -> Result<Shipper, Error> {
     let (dest, mut stored) = (&archiver.dest, None);
     for run in runs.iter().rev() {

@@ -89,7 +89,7 @@ impl Dump {
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         const EXPECTED: &str = "Pass the unchanged output of `etcdctl get -w json`";
 
-        let text = edited::text(bytes)
+        let text = edited::decode_utf8_or_utf16(bytes)
             .ok_or_else(|| format!("the dump is neither UTF-8 nor UTF-16. {EXPECTED}"))?;
         match serde_json::from_str::<Self>(&text) {
             Ok(dump) if dump.kvs.is_some() || dump.header.is_object() => Ok(dump),

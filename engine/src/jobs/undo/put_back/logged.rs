@@ -10,7 +10,7 @@ use crate::{
     formats::pb::kvpb::PutRequest,
     input::member,
     input::replay::{BootError, Commit, kv::Interval},
-    input::wal_changes::{Branch, Effect, Request, WalChanges, Write, WriteKind},
+    input::wal_changes::{Branch, EffectOnKeys, Request, WalChanges, Write, WriteKind},
     jobs::Input,
 };
 
@@ -65,21 +65,21 @@ pub(super) fn taken(
 }
 
 /// A request without a condition counts as applied, unless the files show that etcd refused it.
-fn effect_of(request: &Request<'_>, write: &Write<'_>) -> Effect {
+fn effect_of(request: &Request<'_>, write: &Write<'_>) -> EffectOnKeys {
     let is_on_failure = write.branch == Some(Branch::Failure)
         || write.nested.is_some_and(|nested| nested.branch == Branch::Failure);
     match write.effect {
-        Effect::Unknown if !request.is_conditional && !is_on_failure => Effect::Changed,
+        EffectOnKeys::Unknown if !request.is_conditional && !is_on_failure => EffectOnKeys::Changed,
         effect => effect,
     }
 }
 
-fn apply<'a>(keys: &mut LastPuts<'a>, write: &Write<'a>, effect: Effect) {
+fn apply<'a>(keys: &mut LastPuts<'a>, write: &Write<'a>, effect: EffectOnKeys) {
     match (write.kind, effect) {
         // The server is asked later whether a lease still exists.
-        (_, Effect::Unchanged) | (WriteKind::RevokeLease, _) => {}
+        (_, EffectOnKeys::Unchanged) | (WriteKind::RevokeLease, _) => {}
         (WriteKind::Put, _) => {
-            let content = write.value.zip(write.lease).filter(|_| effect == Effect::Changed);
+            let content = write.value.zip(write.lease).filter(|_| effect == EffectOnKeys::Changed);
             let put = content.map(|(value, lease)| PutRequest {
                 key: write.key.to_vec(),
                 value: value.to_vec(),
@@ -93,7 +93,7 @@ fn apply<'a>(keys: &mut LastPuts<'a>, write: &Write<'a>, effect: Effect) {
             let from_start = keys.range(write.key..).map(|(key, _)| *key);
             for key in Vec::from_iter(from_start.take_while(|key| interval.contains(key))) {
                 match effect {
-                    Effect::Changed => keys.remove(key),
+                    EffectOnKeys::Changed => keys.remove(key),
                     _ => keys.insert(key, None),
                 };
             }

@@ -4,13 +4,13 @@ use super::{KeyIndex, RecordRef, Watch};
 use crate::{
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
-    keyspace::mvcc::{Error, ObsoleteRecords, Record, Scan},
+    keyspace::mvcc::{Error, NonCurrentRecordSet, Record, Scan},
 };
 
 pub(in crate::keyspace::mvcc) struct ConfirmedIndex<'a> {
     pub index: KeyIndex<'a>,
     /// The deletions and the superseded records, up to the indexed revision.
-    pub obsolete: ObsoleteRecords,
+    pub obsolete: NonCurrentRecordSet,
 }
 
 impl<'a> ConfirmedIndex<'a> {
@@ -21,7 +21,7 @@ impl<'a> ConfirmedIndex<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         for _ in 0..2 {
-            let obsolete = bucket.map(|it| ObsoleteRecords::new(it.db())).unwrap_or_default();
+            let obsolete = bucket.map(|it| NonCurrentRecordSet::new(it.db())).unwrap_or_default();
             let (index, _) =
                 KeyIndex::build_watched(bucket, at, Scan::Parallel, progress, || &obsolete)?;
             if !obsolete.has_collision() {
@@ -33,7 +33,7 @@ impl<'a> ConfirmedIndex<'a> {
     }
 }
 
-impl<'a> Watch<'a> for &ObsoleteRecords {
+impl<'a> Watch<'a> for &NonCurrentRecordSet {
     type Kept = ();
     type Link = ();
     const SUCCESSIONS: bool = true;
@@ -64,7 +64,7 @@ pub(super) mod tests {
         base::progress::Silent,
         formats::bolt::{Db, TxId, write::Writer},
         formats::pb::wire::KeyValueRef,
-        keyspace::mvcc::{Cut, Error, KeySpace, ObsoleteRecords, Part, Scan, rules, sketch},
+        keyspace::mvcc::{Cut, Error, KeySpace, NonCurrentRecordSet, Part, Scan, rules, sketch},
         keyspace::schema::{Revision, Store},
     };
 
@@ -84,8 +84,9 @@ pub(super) mod tests {
 
         for has_collision in [false, true] {
             BLIND.set(has_collision.into());
-            let obsolete = ObsoleteRecords::new(&db);
-            let storage = rules::ScanStorage { scratch: None, obsolete: Some(&obsolete) };
+            let obsolete = NonCurrentRecordSet::new(&db);
+            let storage =
+                rules::ScanStorage { scratch: None, records_dropped_by_bump: Some(&obsolete) };
             rules::judge_with(&space, &[].into(), 10, Scan::Parallel, storage, &Silent).unwrap();
 
             assert_eq!(Cut::from_verification(&space, obsolete, 2).is_none(), has_collision);

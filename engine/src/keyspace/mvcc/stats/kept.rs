@@ -32,7 +32,7 @@ pub(super) fn from_file(
         for item in part.items() {
             let (item, live) = item?;
             if live.is_some() || always_stays(Record::key_of(&item)?, to) {
-                lengths.push(Length::of(&item, space.value_form()));
+                lengths.push(Length::of(&item, space.value_encoding()));
             }
         }
         Ok(lengths)

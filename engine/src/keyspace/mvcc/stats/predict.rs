@@ -5,7 +5,7 @@ use crate::{
         self, Bucket, Db, Item,
         write::{Estimate, Estimated, Fill, PageSize, Style},
     },
-    keyspace::mvcc::{Error, ValueForm},
+    keyspace::mvcc::{Error, ValueEncoding},
     keyspace::schema::{Store, bucket, meta, revision::REVISION_LEN},
 };
 
@@ -18,7 +18,7 @@ pub(super) struct Length(pub(super) u32);
 
 impl Length {
     /// The key of `item` must be a revision.
-    pub(super) fn of(item: &Item<'_>, form: ValueForm) -> Self {
+    pub(super) fn of(item: &Item<'_>, form: ValueEncoding) -> Self {
         let value =
             u32::try_from(form.record_bytes(item.value)).unwrap_or(u32::MAX).min(u32::MAX >> 1);
         Self(value << 1 | u32::from(item.key.len() > REVISION_LEN))

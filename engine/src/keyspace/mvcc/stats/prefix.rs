@@ -3,7 +3,7 @@
 use hashbrown::HashMap;
 
 use super::{PrefixUse, Tally};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::keyspace::mvcc::has_prefix;
 
 /// How keys are grouped.
@@ -157,7 +157,7 @@ impl<'a> Prefixes<'a> {
                 Some(PrefixUse { prefix, tally: *sums.get(number as usize)? })
             })
             .collect();
-        prefixes.shared_sort_by_key(|prefix| prefix.prefix);
+        prefixes.stable_sort_by_key(|prefix| prefix.prefix);
         (prefixes, self.depth)
     }
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     formats::bolt::{Db, Item},
-    keyspace::mvcc::{Error, KeyIndex, Record, ValueForm, index::Watch},
+    keyspace::mvcc::{Error, KeyIndex, Record, ValueEncoding, index::Watch},
 };
 
 /// Facts about a key's newest record and all records before it. All fields have at most 32 bits, to avoid padding.
@@ -90,7 +90,7 @@ pub(super) struct Tallying<'a> {
     later_by: Vec<Amount>,
     lengths: Lengths,
     newest_revision: i64,
-    form: ValueForm,
+    form: ValueEncoding,
 }
 
 impl<'a> Tallying<'a> {
@@ -103,7 +103,7 @@ impl<'a> Tallying<'a> {
             later_by: Vec::new(),
             lengths,
             newest_revision,
-            form: ValueForm::of(db),
+            form: ValueEncoding::of(db),
         }
     }
 
@@ -161,7 +161,7 @@ impl<'a> Watch<'a> for Tallying<'a> {
         }
         Seen {
             length,
-            value: short(self.form.value(record.kv.value).len_bytes()),
+            value: short(self.form.decode(record.kv.value).len_bytes()),
             version: short(record.kv.version.max(0)),
             prefix: self.prefixes.number(record.kv.key).unwrap_or(NO_PREFIX),
             number: U48::new(number),

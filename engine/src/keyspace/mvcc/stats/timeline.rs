@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use crate::base::collections::{CollectTree, SharedSort};
+use crate::base::collections::{CollectTree, StableSort};
 
 /// Maximum number of non-empty stretches while records are read.
 const HELD: usize = 4096;
@@ -164,7 +164,7 @@ fn begins(written: &[i64], most: u64) -> BTreeSet<i64> {
         _ => None,
     };
     let mut gaps: Vec<(u64, i64)> = written.windows(2).filter_map(gap).collect();
-    gaps.shared_sort_by_key(|(empty, behind)| (Reverse(*empty), *behind));
+    gaps.stable_sort_by_key(|(empty, behind)| (Reverse(*empty), *behind));
     for (empty, behind) in gaps.into_iter().take(BREAKS) {
         if length <= most || empty < length / 4 {
             break;

@@ -9,7 +9,7 @@ use super::{
     signers::Signers,
     uses::Uses,
 };
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 use crate::kubernetes::kube::Object;
 
 /// Maximum length of a name in a place, in characters. Hostile objects have long names, and many certificates.
@@ -73,7 +73,7 @@ impl Certificates {
                 _ => Validity::Valid,
             };
         }
-        found.shared_sort_by_key(|certificate| certificate.expires);
+        found.stable_sort_by_key(|certificate| certificate.expires);
         found
     }
 }

@@ -14,7 +14,7 @@ use super::{
     owner::{Budget, owned_fields, owns_change},
     shown::Shown,
 };
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// Managers that the API server makes up, for fields whose writer it does not know or has forgotten.
 const NOT_CLIENTS: [&str; 2] = ["before-first-apply", "ancient-changes"];
@@ -83,7 +83,7 @@ pub fn authors(before: Option<&Value>, after: &Value) -> Vec<Author> {
     // A request to `/scale` can copy the entry of the former owner of the replicas, without its time.
     let clients: HashSet<_> = known.iter().map(Author::client).collect();
     later.retain(|author| !author.time.is_empty() || !clients.contains(&author.client()));
-    later.shared_sort_by(|one, other| one.time.cmp(&other.time));
+    later.stable_sort_by(|one, other| one.time.cmp(&other.time));
     let newest = known.iter().map(|author| &author.time).max();
     let (Some(before), Some(newest), true) = (before, newest, later.is_empty()) else {
         return later;
@@ -123,7 +123,7 @@ pub fn owned(object: &Value, shown: Shown, is_secret: bool) -> Vec<Owned> {
     };
     let mut all: Vec<Owned> = entries(object).iter().map(of).collect();
     all.retain(|owned| owned.author.is_client() && !owned.fields.is_empty());
-    all.shared_sort_by(|one, other| other.author.time.cmp(&one.author.time));
+    all.stable_sort_by(|one, other| other.author.time.cmp(&one.author.time));
     all
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Error, Kind, Service, syntax::quoted, variable};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     kubernetes::manifest::{Change, copy::written},
     kubernetes::yaml,
 };
@@ -89,7 +89,7 @@ impl Service {
             changes.push(Change { what: "EnvironmentFile".to_owned(), before, after });
         }
         // From the end, so that each place is still right. Of two additions at one place, the later goes in first.
-        edits.shared_sort_by_key(|(_, place, _)| place.start);
+        edits.stable_sort_by_key(|(_, place, _)| place.start);
         let copies = self.files.iter().enumerate().filter_map(|(number, file)| {
             let mut own = edits.iter().rev().filter(|edit| edit.0 == number).peekable();
             let mut text = (number == 0 || own.peek().is_some()).then(|| file.text.clone())?;

@@ -8,7 +8,7 @@ use super::{
     },
     choice::{
         choose::{RecoveryDecision, choose_best_state},
-        final_checks::{CheckedDecision, check_decision},
+        final_checks::{CheckedRecoveryDecision, check_decision},
     },
     comparison::{
         cross_check::mark_dbs_with_lost_writes,
@@ -28,8 +28,8 @@ use crate::{
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
     recovery::input_index::{InputIndex, PerInput},
-    recovery::ledger::SiblingFile,
-    recovery::voters::Stored,
+    recovery::ledger::UnchosenBackupFile,
+    recovery::voters::OldMembership,
 };
 
 /// The answer, and the state that it is about.
@@ -42,12 +42,12 @@ pub(crate) struct RecoveryOutcome {
     pub cluster: Option<ClusterId>,
     /// The members, with their names in a new cluster.
     pub members: Vec<Member>,
-    pub voter_evidence: Stored,
+    pub voter_evidence: OldMembership,
     /// The name in a new cluster of the member whose log is the newest.
-    pub newest_member_name: Option<String>,
+    pub name_of_member_with_newest_log: Option<String>,
     pub distribution: Option<KubernetesDistribution>,
     /// The files that were not taken from the folders among the inputs.
-    pub unselected_backups: Vec<SiblingFile>,
+    pub unselected_backups: Vec<UnchosenBackupFile>,
 }
 
 /// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can
@@ -102,7 +102,7 @@ pub(crate) fn diagnose_and_choose_state(
     add_member_details(&mut answer, examined, settings);
 
     let new_roster = MemberRoster::decide_new_cluster_members(&gathered, &checked).roster;
-    let chosen_facts = gathered.chosen();
+    let chosen_facts = gathered.recovery_source();
     let first_known_cluster = inputs.facts.iter().find_map(|facts| facts.cluster);
 
     Ok(RecoveryOutcome {
@@ -110,9 +110,9 @@ pub(crate) fn diagnose_and_choose_state(
         unselected_backups: settings.unselected_backups.concat(),
         cluster: chosen_facts.and_then(|facts| facts.cluster).or(first_known_cluster),
         // The evidence on which of the old members voted and ran.
-        voter_evidence: MemberRoster::new(&gathered).collect_voter_evidence(&gathered, &checked),
+        voter_evidence: MemberRoster::new(&gathered).collect_old_membership(&gathered, &checked),
         members: new_roster.members_with_unique_names().collect(),
-        newest_member_name: chosen_facts
+        name_of_member_with_newest_log: chosen_facts
             .and_then(|facts| facts.member)
             .map(|id| new_roster.name(id)),
         distribution: KubernetesDistribution::detect(&inputs.facts),
@@ -135,7 +135,7 @@ fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecisio
         // These dbs give no state any more, but the answer still lists their differences.
         data_groups = members_as_on_disk.group_dirs_by_data(inputs, &Survey::new(&inputs.facts))?;
         if let Some(divergence) = &mut divergence {
-            divergence.contents.mark_contradicted_by_wal(damaged_inputs);
+            divergence.data_groups.mark_contradicted_by_wal(damaged_inputs);
         }
     }
 
@@ -151,7 +151,7 @@ struct AnnotatedFacts {
 fn add_findings_about_unused_files(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Result<AnnotatedFacts, member::Error> {
     let recovery = checked.recovery.as_ref();
     let mut annotated = AnnotatedFacts { inputs: Vec::new(), built_state: None };
@@ -175,7 +175,7 @@ fn add_member_details(answer: &mut Answer, inputs: &[Examined], settings: &Recov
     for (member, input) in answer.members.iter_mut().zip(inputs) {
         member.version = input.etcd_version();
         member.rebuilt = input.opened.as_ref().and_then(Opened::rebuilt);
-        let has_kubernetes_objects = input.clock.has_objects();
+        let has_kubernetes_objects = input.clock.has_kubernetes_timestamps();
         member.kubernetes = has_kubernetes_objects;
 
         if settings.checks_adjacent_releases {

@@ -8,17 +8,17 @@ use std::{path::PathBuf, time::Duration};
 use crate::{
     base::time::Time,
     input::continuous::{
-        ArchiveRun, ArchiveRunListing, ArchivedLogFile, BaseSnapshot, ClockChangeNote,
+        ArchiveRunListing, ArchivedLogFile, BaseSnapshot, ClockChangeNote, GaplessArchiveSection,
     },
 };
 
 /// The runs of an archive, the oldest first.
-pub type Catalog = [(ArchiveRun, ArchiveRunListing)];
+pub type Catalog = [(GaplessArchiveSection, ArchiveRunListing)];
 
 /// What stays of a run: a base and all after it, or nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut<'c> {
-    pub run: &'c ArchiveRun,
+    pub run: &'c GaplessArchiveSection,
     pub contents: &'c ArchiveRunListing,
     pub kept: Option<&'c BaseSnapshot>,
 }
@@ -64,9 +64,9 @@ fn running<'s>(
 /// The last base of each history before that of `horizon`.
 pub fn ends<'c>(catalog: &'c Catalog, horizon: &Cut<'_>) -> Vec<Cut<'c>> {
     let histories =
-        catalog.chunk_by(|(one, _), (next, _)| one.history_number == next.history_number);
+        catalog.chunk_by(|(one, _), (next, _)| one.timeline_number == next.timeline_number);
     let earlier = histories.take_while(|runs| runs.iter().all(|(run, _)| run != horizon.run));
-    let end = |(run, contents): &'c (ArchiveRun, ArchiveRunListing)| {
+    let end = |(run, contents): &'c (GaplessArchiveSection, ArchiveRunListing)| {
         contents.bases.last().map(|base| Cut { run, contents, kept: Some(base) })
     };
     earlier.filter_map(|runs| runs.iter().rev().find_map(end)).collect()
@@ -74,16 +74,16 @@ pub fn ends<'c>(catalog: &'c Catalog, horizon: &Cut<'_>) -> Vec<Cut<'c>> {
 
 /// The cuts up to `horizon` that spare the `pinned` ends, the oldest first. Each group relies on the base of its last cut.
 pub fn cuts<'c>(catalog: &'c Catalog, horizon: Cut<'c>, pinned: &[Cut<'c>]) -> Vec<Vec<Cut<'c>>> {
-    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&ArchiveRun) -> bool| {
+    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&GaplessArchiveSection) -> bool| {
         let earlier = catalog.iter().take_while(|(run, _)| run != end.run);
         let chosen = earlier.filter(|(run, _)| is_chosen(run));
         Vec::from_iter(chosen.map(|(run, contents)| Cut { run, contents, kept: None }).chain([end]))
     };
     let free = up_to(horizon, &|run| {
-        pinned.iter().all(|end| end.run.history_number != run.history_number)
+        pinned.iter().all(|end| end.run.timeline_number != run.timeline_number)
     });
     let others =
-        pinned.iter().map(|end| up_to(*end, &|run| run.history_number == end.run.history_number));
+        pinned.iter().map(|end| up_to(*end, &|run| run.timeline_number == end.run.timeline_number));
     [free].into_iter().chain(others).collect()
 }
 
@@ -100,7 +100,7 @@ impl Cut<'_> {
     /// The folders that may have old pieces.
     pub fn folders(&self) -> Vec<PathBuf> {
         let old = self.contents.log_folder_indexes.iter().filter(|after| self.is_old(**after));
-        old.map(|after| self.run.log_folder_after(*after)).collect()
+        old.map(|after| self.run.folder_for_entries_after(*after)).collect()
     }
 
     pub fn pieces(&self, listed: Vec<ArchivedLogFile>) -> Vec<PathBuf> {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::super::lookup::{Lookup, joined};
-use crate::base::collections::SharedSort;
+use crate::base::collections::StableSort;
 
 /// Formats the labels at `path`, sorted by name, or returns `<none>`.
 pub(super) fn labels(object: &Value, path: &str) -> String {
@@ -28,13 +28,13 @@ pub(super) fn requirements(selector: &Value) -> String {
             "DoesNotExist" => format!("!{key}"),
             operator => {
                 let mut values: Vec<_> = one.items("values").to_vec();
-                values.shared_sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+                values.stable_sort_by(|a, b| a.as_str().cmp(&b.as_str()));
                 format!("{key} {} ({})", operator.to_lowercase(), joined(&values))
             }
         };
         found.push((key, text));
     }
-    found.shared_sort_by_key(|(key, _)| *key);
+    found.stable_sort_by_key(|(key, _)| *key);
     found.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(",")
 }
 

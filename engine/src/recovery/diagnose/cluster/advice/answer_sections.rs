@@ -12,7 +12,7 @@ use crate::{
         diagnose::{
             Verdict,
             cluster::{
-                choice::final_checks::CheckedDecision,
+                choice::final_checks::CheckedRecoveryDecision,
                 comparison::{
                     contents::Held,
                     divergence::DataDivergence,
@@ -60,7 +60,7 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
 /// Returns one row for each input, snapshot files included.
 pub(super) fn member_answers(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<MemberAnswer> {
     let suspected_of_wrong_data =
         checked.divergence.as_ref().map(DataDivergence::suspect_inputs).unwrap_or_default();
@@ -76,7 +76,7 @@ pub(super) fn member_answers(
 /// that the member has lost writes or must not be started. `None` if the input is unreadable.
 fn verdict_after_comparison(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     suspected_of_wrong_data: &[InputIndex],
 ) -> Option<Verdict> {
@@ -86,7 +86,9 @@ fn verdict_after_comparison(
         .wal_and_db_from_different_inputs()
         .is_some_and(|pair| pair.log == input.index.as_usize());
     if is_wal_applied_to_other_db {
-        return Some(gathered.chosen().and_then(Facts::verdict).unwrap_or(Verdict::Recoverable));
+        return Some(
+            gathered.recovery_source().and_then(Facts::verdict).unwrap_or(Verdict::Recoverable),
+        );
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
@@ -106,7 +108,7 @@ fn verdict_after_comparison(
 
 fn member_answer(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
 ) -> MemberAnswer {
@@ -155,11 +157,11 @@ fn member_answer(
 /// the right data, that one is `compared_with`.
 pub(super) fn difference_answers(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<DifferenceAnswer> {
     let divergence = checked.divergence.as_ref();
     let keyspace_comparison =
-        divergence.map_or(gathered.contents, |divergence| &divergence.contents);
+        divergence.map_or(gathered.contents, |divergence| &divergence.data_groups);
     let correct_inputs = match divergence {
         Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
@@ -196,7 +198,7 @@ pub(super) fn difference_answers(
 /// between data dirs, and revisions where a snapshot file is compared.
 pub(super) fn missing_write_answers(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
     for (entries, writes) in gathered.entries_missing_from_another_input() {
@@ -255,7 +257,7 @@ fn missing_entries_answer(
 
 fn missing_revisions_answer(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     older: InputIndex,
     newer: InputIndex,
     writes: &Held,

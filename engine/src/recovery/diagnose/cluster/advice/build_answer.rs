@@ -29,7 +29,7 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::Recovery,
-                    final_checks::{CheckedDecision, REVISION_BUMP_UNIT},
+                    final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT},
                 },
                 comparison::{divergence::DataDivergence, facts::Facts, given::RecoverySettings},
             },
@@ -43,11 +43,12 @@ use crate::{
 /// chosen for recovery is not checked against each input for missing writes, and the default quota
 /// and revision bump are assumed.
 pub fn judge(gathered: &Gathered<'_>) -> Answer {
-    let recovery = gathered.chosen().and_then(recovery_with_default_settings);
+    let recovery = gathered.recovery_source().and_then(recovery_with_default_settings);
     let divergence =
         DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
             .none_if_all_agree();
-    let checked = CheckedDecision { recovery, divergence, ..CheckedDecision::default() };
+    let checked =
+        CheckedRecoveryDecision { recovery, divergence, ..CheckedRecoveryDecision::default() };
     let members_listed_only_in_wals = &[];
     build_answer(gathered, &checked, &RecoverySettings::default(), members_listed_only_in_wals)
 }
@@ -72,7 +73,7 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
 /// the user passed, and `wal_members` are members that only the WALs may name.
 pub(crate) fn build_answer(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     wal_members: &[Member],
 ) -> Answer {
@@ -112,13 +113,13 @@ pub(crate) fn build_answer(
         typed_verdict: verdict,
         doubt: is_loss_unproven,
         settle: steps_to_resolve_possible_loss(gathered, checked, user_options, is_loss_unproven),
-        choices: checked.choices.clone(),
+        choices: checked.recoveries_to_choose_from.clone(),
         summary,
         next_step: (!next.headline_actions.is_empty())
             .then(|| next.headline_actions.join(", then ")),
         is_next_step_one_command: next.headline_actions.len() == 1,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
-        salvage: checked.salvage.clone(),
+        salvage: checked.newer_recovery_with_missing_data.clone(),
         recover_from: gathered
             .recovery_source_index()
             .map(|recovery_source| gathered.path(recovery_source)),
@@ -141,14 +142,14 @@ pub(crate) fn build_answer(
 
 fn recovery_source_or_only_input<'g>(gathered: &'g Gathered<'_>) -> Option<&'g Facts> {
     match gathered.facts {
-        [only_input] => gathered.chosen().or(Some(only_input)),
-        _ => gathered.chosen(),
+        [only_input] => gathered.recovery_source().or(Some(only_input)),
+        _ => gathered.recovery_source(),
     }
 }
 
 fn collect_findings(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {
     let unread_inputs =

@@ -5,7 +5,7 @@ use crate::{
     base::finding::{counted, joined_with_and},
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::CheckedDecision,
+            choice::final_checks::CheckedRecoveryDecision,
             comparison::{
                 contents::Held,
                 divergence::{DataDivergence, DivergenceEvidence},
@@ -21,9 +21,9 @@ use crate::{
 /// chosen data dir is unknown.
 pub(super) fn reason_for_choice(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Option<String> {
-    let recovery_source = gathered.chosen()?;
+    let recovery_source = gathered.recovery_source()?;
     if let Some(recovery) = &checked.recovery
         && recovery.is_joined()
     {

@@ -14,7 +14,7 @@ use crate::{
     },
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::CheckedDecision,
+            choice::final_checks::CheckedRecoveryDecision,
             comparison::survey::{Kinship, Parting, Quorum},
         },
         input_index::{InputIndex, PerInput},
@@ -23,7 +23,7 @@ use crate::{
 
 pub(super) fn findings_about_cluster(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     match &gathered.survey.kinship {
@@ -161,7 +161,7 @@ fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
 /// Otherwise it is a warning, because the absent voters may have had later writes.
 fn missing_quorum_finding(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> Option<Finding> {
     let voters = quorum.conf.voters.len();

@@ -36,7 +36,7 @@ pub(super) fn dir_with_other_cluster_id<'g>(
     gathered: &Gathered<'g>,
     id: MemberId,
 ) -> Option<&'g Facts> {
-    let recovery_source = gathered.chosen()?;
+    let recovery_source = gathered.recovery_source()?;
     if gathered.has_input_of(id) || recovery_source.cluster.is_none() {
         return None;
     }
@@ -54,7 +54,7 @@ pub(super) fn dir_with_other_cluster_id<'g>(
 /// id than the chosen member. The list is empty unless the chosen member's WAL shows that it never
 /// had a leader.
 pub(super) fn voters_with_other_cluster_id(gathered: &Gathered<'_>) -> Vec<MemberId> {
-    let cluster_never_formed = gathered.chosen().is_some_and(never_had_leader);
+    let cluster_never_formed = gathered.recovery_source().is_some_and(never_had_leader);
     if !cluster_never_formed {
         return Vec::new();
     }

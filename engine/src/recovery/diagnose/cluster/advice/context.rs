@@ -213,7 +213,7 @@ impl<'g> Gathered<'g> {
     }
 
     pub(super) fn recovery_source_state(&self) -> Option<&StateFacts> {
-        self.chosen()?.state.as_ref()
+        self.recovery_source()?.state.as_ref()
     }
 
     /// The path of `input` for a message, or an empty text if there is no such input.
@@ -237,7 +237,7 @@ impl<'g> Gathered<'g> {
     /// Returns the facts about the data chosen for recovery, or `None` if none was chosen. If that
     /// data was built from the inputs, such as one input's WAL on another's db, the facts describe
     /// the result (`paired`).
-    pub(crate) fn chosen(&self) -> Option<&Facts> {
+    pub(crate) fn recovery_source(&self) -> Option<&Facts> {
         let chosen_input = self.facts.get(self.survey.chosen?);
         let combined_from_inputs = self.paired;
         combined_from_inputs.or(chosen_input)
@@ -322,7 +322,7 @@ impl<'g> Gathered<'g> {
     /// data must reach the end of the newest trusted WAL.
     pub(super) fn recovers_all_acknowledged_entries(&self) -> bool {
         let wals_overlap_every_majority = self.quorum().is_some_and(|quorum| quorum.complete);
-        let last_recovered_entry = self.chosen().and_then(Facts::last_recoverable_entry);
+        let last_recovered_entry = self.recovery_source().and_then(Facts::last_recoverable_entry);
         let last_logged_entry = self
             .inputs()
             .filter(ComparedInput::has_trusted_wal)

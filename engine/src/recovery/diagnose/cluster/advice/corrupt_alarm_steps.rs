@@ -14,7 +14,7 @@ use crate::base::finding::Code;
 /// Returns whether the CORRUPT alarm is active in the data chosen for recovery. Other inputs are
 /// ignored, because a lagging member may not have seen the alarm being disarmed.
 pub(super) fn is_corrupt_alarm_active(gathered: &Gathered<'_>) -> bool {
-    gathered.chosen().is_some_and(|recovery_source| recovery_source.has(Code::Corrupt))
+    gathered.recovery_source().is_some_and(|recovery_source| recovery_source.has(Code::Corrupt))
 }
 
 /// Returns the step that repeats the diagnosis with the data dirs of all voters, to find the member

@@ -8,7 +8,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     recovery::diagnose::{
         cluster::{
-            choice::{backup_standing::FileStanding, final_checks::CheckedDecision},
+            choice::{backup_standing::FileStanding, final_checks::CheckedRecoveryDecision},
             comparison::{contents::Held, survey::Alone},
         },
         compare::Difference,
@@ -19,7 +19,7 @@ use crate::{
 /// WAL has and its own db lacks.
 pub(super) fn missing_entry_findings(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     // With a recovery, the check has found that these are no acknowledged writes that it lacks.
     let was_checked_for_lost_writes = checked.recovery.is_some();
@@ -78,7 +78,7 @@ pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &
 /// findings about missing writes or diverged members cover it.
 pub(super) fn snapshot_findings(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     for snapshot in gathered.snapshot_comparisons() {
@@ -179,9 +179,13 @@ fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) 
 /// Whether the inputs with the indexes `first` and `second` were found to hold different data after
 /// the same raft entries. That gets a finding of its own, so callers need not report the difference
 /// again.
-pub(super) fn have_diverged(checked: &CheckedDecision, first: usize, second: usize) -> bool {
+pub(super) fn have_diverged(
+    checked: &CheckedRecoveryDecision,
+    first: usize,
+    second: usize,
+) -> bool {
     checked
         .divergence
         .as_ref()
-        .is_some_and(|divergence| divergence.contents.between(first, second).is_some())
+        .is_some_and(|divergence| divergence.data_groups.between(first, second).is_some())
 }

@@ -28,7 +28,7 @@ pub(super) fn summarize_divergence(
     let wrong_paths = gathered.path_list(&wrong_inputs);
 
     match divergence.evidence() {
-        DivergenceEvidence::Quorum(agreeing_count) if divergence.has_snapshots() => {
+        DivergenceEvidence::Quorum(agreeing_count) if divergence.involves_snapshot_files() => {
             format!(
                 "the members have diverged: {wrong_paths} {have} different data from the \
                  {agreeing_count} matching inputs"
@@ -40,15 +40,17 @@ pub(super) fn summarize_divergence(
             divergence.voters.len()
         ),
         DivergenceEvidence::Wal => format!("the members have diverged, and {general_summary}"),
-        DivergenceEvidence::Missing if gathered.has_recovery_source() => {
+        DivergenceEvidence::CorrectDataUnknown if gathered.has_recovery_source() => {
             format!("the members contain different data, and {general_summary}")
         }
-        DivergenceEvidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
+        DivergenceEvidence::CorrectDataUnknown
+            if divergence.involves_snapshot_files() && divergence.may_be_damage() =>
+        {
             "the members have diverged, or one input is damaged. No quorum agrees on which data \
              is correct"
                 .to_owned()
         }
-        DivergenceEvidence::Missing => {
+        DivergenceEvidence::CorrectDataUnknown => {
             "the members have diverged, and no quorum agrees on which data is correct".to_owned()
         }
     }
@@ -73,7 +75,7 @@ pub(super) fn findings_about_divergence(
         findings.push(content_differs(message.to_owned()));
     }
 
-    let is_correct_data_unknown = divergence.evidence() == DivergenceEvidence::Missing;
+    let is_correct_data_unknown = divergence.evidence() == DivergenceEvidence::CorrectDataUnknown;
     if is_correct_data_unknown && !gathered.has_recovery_source() {
         let message = format!(
             "a quorum requires {} of the {} voters, but these files do not show that enough \
@@ -91,7 +93,7 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
     if let Some(&correct) = divergence.correct_inputs().first() {
         for wrong in divergence.wrong_inputs() {
             let Some(difference) =
-                divergence.contents.between(correct.as_usize(), wrong.as_usize())
+                divergence.data_groups.between(correct.as_usize(), wrong.as_usize())
             else {
                 continue;
             };
@@ -100,7 +102,7 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
             messages.push(format!("{explanation}. {details}"));
         }
     } else {
-        for pair in &divergence.contents.differences {
+        for pair in &divergence.data_groups.differences {
             let first = InputIndex::new(pair.one);
             let second = InputIndex::new(pair.other);
             let details = describe_difference(gathered, first, second, &pair.difference);
@@ -125,7 +127,7 @@ fn explain_why_input_is_wrong(
     let wrong_path = gathered.path(input_index);
     let correct_paths = gathered.path_list(&divergence.correct_inputs());
     match divergence.evidence() {
-        DivergenceEvidence::Quorum(_) if divergence.has_snapshots() => {
+        DivergenceEvidence::Quorum(_) if divergence.involves_snapshot_files() => {
             format!(
                 "{wrong_path} differs from {correct_paths}. If the matching inputs come from \
                  different voters, they form a quorum, and {wrong_path} is wrong"
@@ -137,7 +139,7 @@ fn explain_why_input_is_wrong(
                  is wrong"
             )
         }
-        DivergenceEvidence::Wal | DivergenceEvidence::Missing => format!(
+        DivergenceEvidence::Wal | DivergenceEvidence::CorrectDataUnknown => format!(
             "{wrong_path} differs from {correct_paths} and from the WAL, so {wrong_path} is wrong"
         ),
     }

@@ -49,7 +49,7 @@ impl EtcdctlCommands {
             }
         }
 
-        let mut inputs = gathered.chosen().into_iter().chain(gathered.facts);
+        let mut inputs = gathered.recovery_source().into_iter().chain(gathered.facts);
         let is_auth_enabled =
             inputs.find_map(|input| input.state.as_ref()).is_some_and(|state| state.auth);
         if is_auth_enabled {

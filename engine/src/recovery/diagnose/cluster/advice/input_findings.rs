@@ -184,6 +184,6 @@ pub(super) fn revisions_behind_recovery_source(
     }
 
     let input_revision = input.facts.recoverable_state()?.revision;
-    let chosen_revision = gathered.chosen()?.recoverable_state()?.revision;
+    let chosen_revision = gathered.recovery_source()?.recoverable_state()?.revision;
     Some(chosen_revision.saturating_sub(input_revision).max(0))
 }

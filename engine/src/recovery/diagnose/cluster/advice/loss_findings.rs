@@ -10,9 +10,9 @@ use crate::{
     recovery::{
         diagnose::cluster::choice::{
             best_state::{Choice, LeftOut, Recovery},
-            final_checks::CheckedDecision,
+            final_checks::CheckedRecoveryDecision,
         },
-        ledger::{LedgerLine, LedgerStatus, PartKind},
+        ledger::{LedgerLine, LedgerStatus, ReportedFileKind},
     },
 };
 
@@ -24,11 +24,11 @@ const MAX_LISTED_PATHS: usize = 5;
 /// against starting data dirs from another timeline.
 pub(super) fn findings_about_losses(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = checked.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
 
-    if let Some(salvage) = &checked.salvage {
+    if let Some(salvage) = &checked.newer_recovery_with_missing_data {
         let describe_missing_part = |hole: &Finding| {
             format!(
                 "the newest data (revision {}) is incomplete: {}",
@@ -40,7 +40,7 @@ pub(super) fn findings_about_losses(
         );
     }
 
-    for alternative_recovery in &checked.choices {
+    for alternative_recovery in &checked.recoveries_to_choose_from {
         for LossDescription { is_certain, text } in describe_losses(&alternative_recovery.ledger) {
             let loses = if is_certain { "loses" } else { "may lose" };
             let message = format!(
@@ -72,7 +72,9 @@ fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
         });
     }
 
-    for unused_file in recovery.ledger.iter().filter(|report| report.cause.deserves_note()) {
+    for unused_file in
+        recovery.ledger.iter().filter(|report| report.cause.is_skipped_on_notable_assumption())
+    {
         let message = format!("not used: {}", unused_file.in_words());
         findings.push(Finding::note(Code::Unaccounted, Place::File, message));
     }
@@ -159,7 +161,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
 fn is_same_loss(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
-    let is_incremental_backup = second.kind == PartKind::Delta;
+    let is_incremental_backup = second.kind == ReportedFileKind::Delta;
     if is_incremental_backup {
         let second_ignoring_revisions = LedgerLine { revisions: first.revisions, ..second.clone() };
         return *first == second_ignoring_revisions;

@@ -27,7 +27,7 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::{Recovery, RecoveryRule},
-                    final_checks::{CheckedDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
+                    final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
                 },
                 comparison::{facts::Facts, given::RecoverySettings},
             },
@@ -53,7 +53,7 @@ pub(super) enum OldCluster {
 /// summary, or `None` if nothing can be recovered.
 pub(super) fn add_recovery_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     recovery_source: &Facts,
     old_cluster: OldCluster,
@@ -113,7 +113,7 @@ struct RecoveryCondition {
 
 fn condition_for_new_cluster(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     recovery_source: &Facts,
     old_cluster: OldCluster,
 ) -> Option<RecoveryCondition> {
@@ -130,7 +130,7 @@ fn condition_for_new_cluster(
     let is_backup_newer_than_members = checked
         .recovery
         .as_ref()
-        .is_some_and(|recovery| recovery.proposed_by == RecoveryRule::NewerBackup);
+        .is_some_and(|recovery| recovery.proposed_by == RecoveryRule::BackupNewerThanMembers);
     if recovery_source.is_backup_file()
         && gathered.has_intact_quorum()
         && is_backup_newer_than_members
@@ -240,7 +240,7 @@ fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
 
 struct NewClusterPlan<'p> {
     nodes: &'p ClusterNodes<'p>,
-    checked: &'p CheckedDecision,
+    checked: &'p CheckedRecoveryDecision,
     user_options: &'p RecoverySettings,
     recovery: &'p Recovery,
     recovery_source: &'p Facts,
@@ -303,7 +303,8 @@ impl NewClusterPlan<'_> {
     }
 
     fn describe_data(&self) -> String {
-        let user_must_weigh_against_salvaged_data = self.checked.salvage.is_some();
+        let user_must_weigh_against_salvaged_data =
+            self.checked.newer_recovery_with_missing_data.is_some();
         let keys = if user_must_weigh_against_salvaged_data {
             key_count_clause(self.recovery)
         } else {
@@ -322,7 +323,7 @@ impl NewClusterPlan<'_> {
             return "The result may be missing the data listed in the warnings".to_owned();
         }
         let do_notes_list_unused_files =
-            recovery.ledger.iter().any(|report| report.cause.deserves_note());
+            recovery.ledger.iter().any(|report| report.cause.is_skipped_on_notable_assumption());
         if do_notes_list_unused_files {
             return String::from(
                 "The result contains every write in these files, except those listed in the notes",
@@ -457,7 +458,7 @@ impl NewClusterPlan<'_> {
                 .iter()
                 .copied()
                 .find(|id| Some(self.members.roster.name(*id)) == settings.member_name),
-            None => self.nodes.gathered.chosen()?.member.filter(|id| voters.contains(id)),
+            None => self.nodes.gathered.recovery_source()?.member.filter(|id| voters.contains(id)),
         }
     }
 
@@ -529,10 +530,13 @@ fn preparations_for_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
 
 /// Returns sentences to append to a step, one for each way in which the new cluster's members
 /// differ from the old ones. The text is empty if they are the same.
-fn describe_membership_changes(gathered: &Gathered<'_>, checked: &CheckedDecision) -> String {
+fn describe_membership_changes(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> String {
     let mut sentences = String::new();
-    let old_membership = MemberRoster::new(gathered).collect_voter_evidence(gathered, checked);
-    let new_membership = old_membership.decided();
+    let old_membership = MemberRoster::new(gathered).collect_old_membership(gathered, checked);
+    let new_membership = old_membership.default_new_membership();
     for change in new_membership.changes() {
         sentences += &format!(". In the new cluster, {change}");
     }

@@ -25,13 +25,13 @@ use crate::{
     keyspace::schema::members::Member,
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::{CheckedDecision, RecoveryObstacle},
+            choice::final_checks::{CheckedRecoveryDecision, RecoveryObstacle},
             comparison::{
                 examined::data_dir_of_db, facts::Facts, given::RecoverySettings, survey::Kinship,
             },
         },
         input_index::{InputIndex, PerInput},
-        ledger::{PartKind, PartOrigin},
+        ledger::{ReportedFileKind, ReportedFileOrigin},
     },
 };
 
@@ -41,7 +41,7 @@ use crate::{
 /// recorded in the WALs, which the dbs may not list.
 pub(super) fn plan_next_steps(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     wal_members: &[Member],
 ) -> StepList {
@@ -136,14 +136,16 @@ fn enclosing_data_dir_step(
 
 fn check_cluster_step(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     id: ClusterId,
     members: &[InputIndex],
 ) -> Step {
     let mut inputs = members.to_vec();
     // A member without its db needs the backup that fits it.
-    if let Some(choice) =
-        checked.choices.iter().find(|choice| members.contains(&choice.input_with_last_entry))
+    if let Some(choice) = checked
+        .recoveries_to_choose_from
+        .iter()
+        .find(|choice| members.contains(&choice.input_with_last_entry))
     {
         for &input in &choice.inputs_for_recover_command {
             let is_backup = gathered.facts.for_input(input).is_some_and(Facts::is_backup_file);
@@ -159,13 +161,13 @@ fn check_cluster_step(
 
 fn check_each_timeline_steps(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     timelines: &[Vec<usize>],
 ) -> Vec<Step> {
     let mut steps = check_each_recovery_alternative_steps(gathered, checked);
     for timeline in timelines {
         let inputs = input_indexes(timeline);
-        let is_covered_by_choice = checked.choices.iter().any(|choice| {
+        let is_covered_by_choice = checked.recoveries_to_choose_from.iter().any(|choice| {
             inputs.iter().all(|input| choice.inputs_for_recover_command.contains(input))
         });
         if !is_covered_by_choice {
@@ -241,13 +243,15 @@ fn nested_data_dir_step(gathered: &Gathered<'_>, user_options: &RecoverySettings
 /// recovered state lacks or may lack (`is_open`). Such an archive records a cluster's writes as
 /// they happen, and begins a new timeline when the cluster is rolled back. The user needs the
 /// earlier one if the rollback was a mistake.
-fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Vec<Step> {
+fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> Vec<Step> {
     let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
     // `PartKind::ArchivedTimeline` is a timeline, and `PartOrigin::Input` marks the one that was
     // read as the input.
     let timelines = input_reports.filter(|report| {
-        let was_read_as_input = report.origin == PartOrigin::Input;
-        may_lose_writes(report) && report.kind == PartKind::ArchivedTimeline && !was_read_as_input
+        let was_read_as_input = report.origin == ReportedFileOrigin::InputItself;
+        may_lose_writes(report)
+            && report.kind == ReportedFileKind::ArchivedTimeline
+            && !was_read_as_input
     });
 
     let why = "check this earlier timeline, and recover it if the cluster was rolled back by \

@@ -7,7 +7,7 @@ use super::{
     node_commands::ClusterNodes,
     step::{Step, step},
 };
-use crate::recovery::diagnose::cluster::choice::final_checks::CheckedDecision;
+use crate::recovery::diagnose::cluster::choice::final_checks::CheckedRecoveryDecision;
 
 /// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
 const LONG_TIMEOUT_FLAG: &str = "--command-timeout=10m";
@@ -72,7 +72,7 @@ pub(super) fn add_clear_nospace_steps(
 /// defragmented too.
 pub(super) fn should_clear_nospace_first(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> bool {
     let will_start_members = gathered.has_intact_quorum()
         && gathered.facts.iter().any(|input| is_startable(input) && !input.running);

@@ -13,10 +13,10 @@ use crate::{
     base::{finding::comma_list_up_to, shell},
     recovery::{
         diagnose::cluster::{
-            choice::{best_state::Recovery, final_checks::CheckedDecision},
+            choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
             comparison::given::{GivenPath, RecoverySettings},
         },
-        ledger::{LedgerLine, LedgerStatus, PartKind, PartOrigin},
+        ledger::{LedgerLine, LedgerStatus, ReportedFileKind, ReportedFileOrigin},
     },
 };
 
@@ -30,7 +30,7 @@ const SUFFIX_FOR_REPEATED_RECOVERY: &str = "-settled";
 /// step is then returned, provided that there is data to recover.
 pub(super) fn steps_to_resolve_possible_loss(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     is_loss_unproven: bool,
 ) -> Vec<Step> {
@@ -81,7 +81,7 @@ impl PossibleLossAdvisor<'_> {
     /// itself or in the folder of one.
     fn reports_of_possibly_lost_writes(
         &self,
-        origin: PartOrigin,
+        origin: ReportedFileOrigin,
     ) -> impl Iterator<Item = &LedgerLine> {
         let reports = self.recovery.ledger.iter();
         reports
@@ -91,7 +91,7 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the paths of the files of this `origin` that may have writes missing from the
     /// recovered data. `origin` is where a file was found, for example as an input itself or in the
     /// folder of one.
-    fn paths_with_possibly_lost_writes(&self, origin: PartOrigin) -> Vec<&str> {
+    fn paths_with_possibly_lost_writes(&self, origin: ReportedFileOrigin) -> Vec<&str> {
         let mut paths = Vec::from_iter(
             self.reports_of_possibly_lost_writes(origin).map(|report| report.path.as_str()),
         );
@@ -100,7 +100,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn is_replayed_wal_unverified(&self) -> bool {
-        self.reports_of_possibly_lost_writes(PartOrigin::Input)
+        self.reports_of_possibly_lost_writes(ReportedFileOrigin::InputItself)
             .any(|report| self.recovery.logs.contains(&report.path))
     }
 
@@ -127,7 +127,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn unreadable_files_step(&self) -> Option<Step> {
-        let paths = self.paths_with_possibly_lost_writes(PartOrigin::UnreadableFile);
+        let paths = self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnreadableFile);
         if paths.is_empty() {
             return None;
         }
@@ -142,7 +142,8 @@ impl PossibleLossAdvisor<'_> {
     /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
     /// hide that.
     fn omit_unused_inputs_step(&self) -> Option<Step> {
-        let mut unused_inputs = self.paths_with_possibly_lost_writes(PartOrigin::Input);
+        let mut unused_inputs =
+            self.paths_with_possibly_lost_writes(ReportedFileOrigin::InputItself);
         unused_inputs.retain(|path| {
             !self.contributes_to_recovery(path)
                 && !self.holds_writes_that_recovery_loses(path)
@@ -201,7 +202,9 @@ impl PossibleLossAdvisor<'_> {
     /// missing from the recovered data.
     fn is_evidence_of_damage_in_recovered_data(&self, path: &str) -> bool {
         self.recovery.ledger.iter().any(|report| {
-            report.path == path && may_lose_writes(report) && report.cause.suggests_damaged_state()
+            report.path == path
+                && may_lose_writes(report)
+                && report.cause.suggests_damage_in_recovered_data()
         })
     }
 
@@ -211,8 +214,11 @@ impl PossibleLossAdvisor<'_> {
     /// the recovered data stays.
     fn move_old_segments_step(&self) -> Option<Step> {
         let unrelated_wals = self
-            .reports_of_possibly_lost_writes(PartOrigin::UnusedFile)
-            .filter(|report| report.kind == PartKind::Wal && !report.shares_log_entries());
+            .reports_of_possibly_lost_writes(ReportedFileOrigin::UnusedFileInDataDir)
+            .filter(|report| {
+                report.kind == ReportedFileKind::Wal
+                    && !report.shares_raft_log_with_recovered_data()
+            });
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals
@@ -241,8 +247,11 @@ impl PossibleLossAdvisor<'_> {
     /// WALs. The last repeats the command with narrower paths that exclude them, unless that would
     /// hide a sign of damage to the recovered data.
     fn steps_for_files_next_to_inputs(&self) -> Vec<Step> {
-        let mut unverified_files = self.paths_with_possibly_lost_writes(PartOrigin::UnusedFile);
-        unverified_files.extend(self.paths_with_possibly_lost_writes(PartOrigin::Sibling));
+        let mut unverified_files =
+            self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnusedFileInDataDir);
+        unverified_files.extend(
+            self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnchosenFileInBackupFolder),
+        );
 
         let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
         let files_to_examine =
@@ -317,7 +326,7 @@ impl PossibleLossAdvisor<'_> {
         let Self { gathered, user_options, recovery, .. } = self;
         // The caller may have written to the usual name just now.
         let usual_name = gathered
-            .chosen()
+            .recovery_source()
             .map(|recovery_source| recovery_output_name(gathered, recovery_source))
             .unwrap_or_default();
         let output_name = usual_name + SUFFIX_FOR_REPEATED_RECOVERY;

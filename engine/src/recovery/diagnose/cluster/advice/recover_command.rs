@@ -47,8 +47,9 @@ pub(super) fn recover_task(
         PastRestoreBumpFlag::Placeholder => left_for_user_to_fill_in,
     };
     let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
-    let may_installed_etcd_reject_data = gathered.chosen().is_some_and(Facts::is_backup_file)
-        || gathered.facts.iter().any(needs_other_etcd_version);
+    let may_installed_etcd_reject_data =
+        gathered.recovery_source().is_some_and(Facts::is_backup_file)
+            || gathered.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {
         paths: gathered.input_paths(),
@@ -74,7 +75,7 @@ pub(super) fn recover_task(
 
 /// The user and group ids of the old data dir, for [`Task::Recover`].
 fn data_dir_owner_to_preserve(gathered: &Gathered<'_>) -> Option<(u32, u32)> {
-    let inputs = gathered.chosen().into_iter().chain(gathered.facts);
+    let inputs = gathered.recovery_source().into_iter().chain(gathered.facts);
     let metadata = inputs
         .filter(|input| input.is_data_dir())
         .filter_map(|input| input.path.metadata().ok())

@@ -6,7 +6,7 @@ use crate::{
     recovery::diagnose::cluster::{
         choice::{
             best_state::Recovery,
-            final_checks::{CheckedDecision, RecoveryObstacle},
+            final_checks::{CheckedRecoveryDecision, RecoveryObstacle},
         },
         comparison::given::RecoverySettings,
     },
@@ -14,7 +14,7 @@ use crate::{
 
 pub(super) fn findings_about_recovery(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {
     let chosen_path = gathered
@@ -47,7 +47,7 @@ fn obstacle_finding(
             Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
         }
         RecoveryObstacle::NoKeysWritten => {
-            if gathered.chosen()?.never_stored_data() {
+            if gathered.recovery_source()?.never_stored_data() {
                 return None;
             }
 
@@ -78,14 +78,14 @@ fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
 /// Warns if the WAL began with a restore whose backup or revision bump is unproven. A WAL does not
 /// record which backup was restored, and replaying it onto another one gives wrong data.
 fn unproven_restore_finding(
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     recovery: &Recovery,
     chosen_path: &str,
 ) -> Option<Finding> {
     let restore = checked.restore_origin?;
     let is_backup_proven = user_options.is_restore_source_proven();
-    if is_backup_proven && restore.bump.is_some() {
+    if is_backup_proven && restore.bump_if_known.is_some() {
         return None;
     }
 
@@ -99,7 +99,7 @@ fn unproven_restore_finding(
         )
     };
     let is_bump_zero_or_round = restore.is_bump_zero_or_round;
-    match restore.bump {
+    match restore.bump_if_known {
         Some(bump) if is_bump_zero_or_round => message += &format!(", with a bump of {bump}"),
         Some(bump) => {
             message += &format!(

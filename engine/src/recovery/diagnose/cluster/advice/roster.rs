@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::{Gathered, member_ids};
 use crate::{
     base::{
-        collections::{CollectTree, SharedSort, set_of},
+        collections::{CollectTree, StableSort, set_of},
         finding::joined_with_and,
         ids::MemberId,
     },
     keyspace::schema::members::Member,
     recovery::{
-        diagnose::cluster::{choice::final_checks::CheckedDecision, comparison::facts::LogFacts},
+        diagnose::cluster::{
+            choice::final_checks::CheckedRecoveryDecision, comparison::facts::LogFacts,
+        },
         start_command::Node,
-        voters::{Stored, by_peer_url, distinct, is_usable, unnamed},
+        voters::{OldMembership, assign_unique_names, by_peer_url, is_usable, unnamed},
     },
 };
 
@@ -62,7 +64,7 @@ impl MemberRoster {
         drop_urls_too_long_for_command_line(&mut members);
 
         let (names, duplicate_names) =
-            distinct(&without_former_members_whose_name_is_reused(gathered, &members));
+            assign_unique_names(&without_former_members_whose_name_is_reused(gathered, &members));
         Self { members, names, duplicate_names }
     }
 
@@ -122,11 +124,11 @@ impl MemberRoster {
 
     /// Collects the evidence from which the members of a new cluster are decided: the old members,
     /// which of them vote, and which are known to have run.
-    pub(crate) fn collect_voter_evidence(
+    pub(crate) fn collect_old_membership(
         &self,
         gathered: &Gathered<'_>,
-        checked: &CheckedDecision,
-    ) -> Stored {
+        checked: &CheckedRecoveryDecision,
+    ) -> OldMembership {
         let raft_voters = self.voters_in_raft_log(gathered, checked);
         let db_members = gathered
             .recovery_source_state()
@@ -137,11 +139,11 @@ impl MemberRoster {
         let ids = raft_voters.iter().copied().chain(only_in_db);
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
 
-        let mut old_membership = Stored::of_db(members, &checked.meta);
+        let mut old_membership = OldMembership::of_db(members, &checked.meta);
         if !raft_voters.is_empty() {
             old_membership.voters = Some(raft_voters.iter().map(|id| id.0).collect());
         }
-        let known_to_have_run = &mut old_membership.heard;
+        let known_to_have_run = &mut old_membership.members_known_to_have_run;
         known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
         for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
             record_which_voters_have_run(&mut old_membership, wal, &raft_voters);
@@ -152,7 +154,7 @@ impl MemberRoster {
     fn voters_in_raft_log(
         &self,
         gathered: &Gathered<'_>,
-        checked: &CheckedDecision,
+        checked: &CheckedRecoveryDecision,
     ) -> Vec<MemberId> {
         let Some(quorum) = gathered.quorum() else { return Vec::new() };
         // Each damaged WAL shows the voters only up to its first gap.
@@ -171,23 +173,24 @@ impl MemberRoster {
     /// commands, and the ids of those members.
     pub(crate) fn decide_new_cluster_members(
         gathered: &Gathered<'_>,
-        checked: &CheckedDecision,
+        checked: &CheckedRecoveryDecision,
     ) -> NewClusterMembers {
         let mut roster = Self::new(gathered);
-        let new_membership = roster.collect_voter_evidence(gathered, checked).decided();
+        let new_membership =
+            roster.collect_old_membership(gathered, checked).default_new_membership();
         let voters: Vec<MemberId> = new_membership.members.iter().map(|member| member.id).collect();
 
         // A former member must not take the name of its successor.
         let is_name_taken =
             |name: &str| new_membership.members.iter().any(|member| member.name == name);
         roster.members.retain(|id, member| voters.contains(id) || !is_name_taken(&member.name));
-        (roster.names, roster.duplicate_names) = distinct(&roster.members);
+        (roster.names, roster.duplicate_names) = assign_unique_names(&roster.members);
         NewClusterMembers { roster, voters }
     }
 
     pub(super) fn sorted_by_name(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberId> {
         let mut ids: Vec<MemberId> = ids.into_iter().collect();
-        ids.shared_sort_by_key(|id| (self.display_name(*id), *id));
+        ids.stable_sort_by_key(|id| (self.display_name(*id), *id));
         ids
     }
 
@@ -206,7 +209,7 @@ impl MemberRoster {
 
 fn merge_members_of_dbs(gathered: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
     let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
-    let recovery_source = gathered.chosen().into_iter();
+    let recovery_source = gathered.recovery_source().into_iter();
     for state in recovery_source.chain(gathered.facts).filter_map(|input| input.state.as_ref()) {
         for member in &state.members {
             let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
@@ -254,12 +257,16 @@ fn drop_urls_too_long_for_command_line(members: &mut BTreeMap<MemberId, Member>)
 
 /// Adds the voters that `wal` shows to have run, and those that it shows being added, so that it
 /// would also show their start.
-fn record_which_voters_have_run(old_membership: &mut Stored, wal: &LogFacts, voters: &[MemberId]) {
+fn record_which_voters_have_run(
+    old_membership: &mut OldMembership,
+    wal: &LogFacts,
+    voters: &[MemberId],
+) {
     let has_proposed_entry = |id: &&MemberId| {
         let request_id_prefix = id.0 as u16;
         wal.proposers.contains_key(&request_id_prefix)
     };
-    let known_to_have_run = &mut old_membership.heard;
+    let known_to_have_run = &mut old_membership.members_known_to_have_run;
     known_to_have_run.extend(voters.iter().filter(has_proposed_entry));
 
     let Some(last_change) = &wal.change else { return };
@@ -267,7 +274,8 @@ fn record_which_voters_have_run(old_membership: &mut Stored, wal: &LogFacts, vot
     let is_newly_added = |id: &MemberId| {
         !before_change.voters.contains(&id.0) && !before_change.learners.contains(&id.0)
     };
-    let members_whose_start_would_be_logged = &mut old_membership.watched;
+    let members_whose_start_would_be_logged =
+        &mut old_membership.members_whose_start_would_be_in_wal;
     members_whose_start_would_be_logged.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
 }
 

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::finding::{Code, counted},
     recovery::diagnose::cluster::{
-        choice::final_checks::{CheckedDecision, REVISION_BUMP_UNIT},
+        choice::final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT},
         comparison::given::RecoverySettings,
     },
 };
@@ -22,10 +22,10 @@ const IF_NO_OTHER_COPY: &str =
 /// consistent recovery or another copy.
 pub(super) fn salvage_step(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
-    let Some(salvage) = &checked.salvage else {
+    let Some(salvage) = &checked.newer_recovery_with_missing_data else {
         return salvage_db_without_wal_step(gathered, user_options);
     };
 

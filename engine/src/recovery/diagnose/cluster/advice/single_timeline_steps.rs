@@ -30,7 +30,7 @@ use crate::{
     base::{finding::joined_with_and, ids::MemberId},
     input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::{
-        choice::final_checks::{CheckedDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
+        choice::final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
         comparison::{
             divergence::{DataDivergence, DivergenceEvidence},
             given::RecoverySettings,
@@ -46,7 +46,7 @@ use crate::{
 /// no new cluster is proposed while a member runs.
 pub(super) fn add_single_timeline_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
     cluster_to_rejoin: &ClusterToRejoin<'_>,
     next: &mut StepList,
@@ -61,7 +61,7 @@ pub(super) fn add_single_timeline_steps(
         );
     }
 
-    match gathered.chosen() {
+    match gathered.recovery_source() {
         None if checked
             .divergence
             .as_ref()
@@ -98,7 +98,7 @@ pub(super) fn add_single_timeline_steps(
 /// Adds the steps that keep the existing cluster, and returns what they assume about it.
 fn add_old_cluster_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     cluster_to_rejoin: &ClusterToRejoin<'_>,
     next: &mut StepList,
 ) -> OldCluster {
@@ -140,7 +140,7 @@ fn add_old_cluster_steps(
 
 fn add_intact_quorum_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     cluster_to_rejoin: &ClusterToRejoin<'_>,
@@ -169,7 +169,7 @@ fn add_intact_quorum_steps(
         if diverged_members.iter().any(|id| may_be_running(gathered, *id)) {
             next.steps.push(verify_equal_revisions_step(nodes, divergence));
         }
-        if divergence.has_snapshots() {
+        if divergence.involves_snapshot_files() {
             let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
             make_conditional_on_snapshot_attribution(gathered, divergence, added_steps);
         }
@@ -188,7 +188,7 @@ fn add_intact_quorum_steps(
 
 fn add_replacement_and_alarm_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     steps: &mut Vec<Step>,
@@ -215,7 +215,7 @@ fn add_replacement_and_alarm_steps(
 
 fn stop_and_check_again_step(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     old_cluster: OldCluster,
 ) -> Step {
     let check = step("check the files again", doctor_command_for_all(gathered))
@@ -239,25 +239,27 @@ fn voters_that_may_continue_old_cluster(
     if let Some(divergence) = divergence {
         let evidence = divergence.evidence();
         let does_quorum_agree = matches!(evidence, DivergenceEvidence::Quorum(_));
-        let may_cluster_be_running = gathered.has_running_member() || divergence.has_snapshots();
+        let may_cluster_be_running =
+            gathered.has_running_member() || divergence.involves_snapshot_files();
         if does_quorum_agree && diverged_members.is_some() && may_cluster_be_running {
             return Some(quorum_assuming_absent_voters_intact(gathered, divergence));
         }
 
         // Otherwise, snapshot files do not show which voters to keep, and neither does a running
         // cluster whose diverged members are unknown.
-        let is_correct_data_unknown = evidence == DivergenceEvidence::Missing;
+        let is_correct_data_unknown = evidence == DivergenceEvidence::CorrectDataUnknown;
         let runs_with_unidentified_members =
             gathered.has_running_member() && diverged_members.is_none();
-        let are_voters_to_keep_unknown =
-            is_correct_data_unknown || divergence.has_snapshots() || runs_with_unidentified_members;
+        let are_voters_to_keep_unknown = is_correct_data_unknown
+            || divergence.involves_snapshot_files()
+            || runs_with_unidentified_members;
         if are_voters_to_keep_unknown {
             return None;
         }
     }
 
     let recovers_from_data_dir =
-        gathered.chosen().is_some_and(|recovery_source| recovery_source.is_data_dir());
+        gathered.recovery_source().is_some_and(|recovery_source| recovery_source.is_data_dir());
     gathered.survey.quorum.clone().filter(|quorum| quorum.majority && recovers_from_data_dir)
 }
 
@@ -281,7 +283,7 @@ fn quorum_assuming_absent_voters_intact(
 /// the same revisions. Then only stored values are damaged, which the WAL repairs.
 fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &DataDivergence) -> bool {
     let is_repaired_by_wal = gathered.has_recovery_source() && divergence.differs_only_in_values();
-    gathered.has_running_member() || divergence.has_snapshots() || !is_repaired_by_wal
+    gathered.has_running_member() || divergence.involves_snapshot_files() || !is_repaired_by_wal
 }
 
 /// Adds the steps that take a snapshot of each member and compare the data. They apply when members
@@ -296,7 +298,7 @@ fn add_save_and_compare_steps(
     let backup_steps = back_up_each_voter_steps(nodes, divergence);
 
     match divergence.evidence() {
-        DivergenceEvidence::Quorum(_) if divergence.has_snapshots() => {
+        DivergenceEvidence::Quorum(_) if divergence.involves_snapshot_files() => {
             let wrong_paths = gathered.path_list(&divergence.wrong_inputs());
             let find_source =
                 format!("take a snapshot of each member to find the source of {wrong_paths}");
@@ -305,7 +307,7 @@ fn add_save_and_compare_steps(
                 backup_steps,
             );
         }
-        _ if divergence.has_snapshots() => {
+        _ if divergence.involves_snapshot_files() => {
             let action_summaries = ["see which keys differ", "take a snapshot of each member"];
             next.add_with_headline_actions(
                 &action_summaries,

@@ -19,7 +19,7 @@ use crate::{
         diagnose::{
             MissingPermission,
             cluster::{
-                choice::final_checks::CheckedDecision,
+                choice::final_checks::CheckedRecoveryDecision,
                 comparison::{facts::Facts, survey::Quorum},
             },
         },
@@ -35,7 +35,7 @@ const MAX_NORMAL_LAG: u64 = 100;
 /// member needs starting.
 pub(super) fn add_start_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     steps: &mut Vec<Step>,
@@ -273,7 +273,7 @@ fn describe_expected_loss(
 /// one.
 pub(super) fn possible_loss_caveat(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Option<String> {
     if !checked.is_recovery_complete() {
         return Some("The writes listed in the warnings may be missing".to_owned());

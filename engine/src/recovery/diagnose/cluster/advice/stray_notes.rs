@@ -20,7 +20,7 @@ use crate::{
             leftovers,
         },
         input_index::InputIndex,
-        ledger::{LedgerLine, LedgerStatus, PartOrigin},
+        ledger::{LedgerLine, LedgerStatus, ReportedFileOrigin},
     },
 };
 
@@ -79,9 +79,9 @@ fn retract_backup_warnings_superseded_by_recovery(
     recovery: &Recovery,
     file_loss_reports: &[&LedgerLine],
 ) {
-    let is_unapplied_backup_data_reported_as_loss = file_loss_reports
-        .iter()
-        .any(|report| may_lose_writes(report) && report.origin == PartOrigin::Unapplied);
+    let is_unapplied_backup_data_reported_as_loss = file_loss_reports.iter().any(|report| {
+        may_lose_writes(report) && report.origin == ReportedFileOrigin::UnappliedDeltaOrArchiverRun
+    });
     if is_unapplied_backup_data_reported_as_loss {
         findings.retain(|finding| !warns_of_unapplied_backup_data(finding));
     }
@@ -112,7 +112,7 @@ fn harmless_file_notes(
 ) -> Vec<Finding> {
     let is_reported_elsewhere = |report: &&LedgerLine| {
         may_lose_writes(report)
-            || report.cause.deserves_note()
+            || report.cause.is_skipped_on_notable_assumption()
             || leftovers_with_unique_data.iter().any(|file| file.path == Path::new(&report.path))
     };
 
@@ -163,7 +163,10 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
     // Certificates and settings beside `member` are not ours to judge.
     let holds_no_etcd_data = report.status == LedgerStatus::Companion;
     let is_users_own_file = holds_no_etcd_data && !is_among_member_files;
-    let is_leftover = matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::UnreadableFile);
+    let is_leftover = matches!(
+        report.origin,
+        ReportedFileOrigin::UnusedFileInDataDir | ReportedFileOrigin::UnreadableFile
+    );
     if !is_leftover || is_db_from_leader || is_users_own_file {
         return None;
     }

@@ -21,7 +21,7 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::Recovery,
-                    final_checks::{CheckedDecision, RecoveryObstacle},
+                    final_checks::{CheckedRecoveryDecision, RecoveryObstacle},
                 },
                 comparison::{
                     facts::Facts,
@@ -30,13 +30,16 @@ use crate::{
             },
         },
         input_index::PerInput,
-        ledger::{LedgerStatus, PartOrigin},
+        ledger::{LedgerStatus, ReportedFileOrigin},
     },
 };
 
 /// Returns the verdict on all inputs together. Verdicts are ordered from best to worst.
-pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Verdict {
-    let Some(chosen_verdict) = gathered.chosen().and_then(Facts::verdict) else {
+pub(super) fn overall_verdict(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> Verdict {
+    let Some(chosen_verdict) = gathered.recovery_source().and_then(Facts::verdict) else {
         let mildest_verdict = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
         let best_possible_without_choice = Verdict::RecoverableWithLoss;
@@ -54,7 +57,7 @@ pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &CheckedDecision
     }
 }
 
-fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
+fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
     let uncommitted_conf_change_blocks_election =
         gathered.quorum().is_some_and(|quorum| quorum.outvoted.is_some());
     let has_unreadable_input =
@@ -88,7 +91,10 @@ fn lacks_majority(gathered: &Gathered<'_>) -> bool {
 
 /// Returns the text after the verdict, in up to three sentences: the most important fact about the
 /// data, any hindrance such as a lock or an alarm, and whether enough voters can start.
-pub(super) fn summarize_diagnosis(gathered: &Gathered<'_>, checked: &CheckedDecision) -> String {
+pub(super) fn summarize_diagnosis(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> String {
     let is_running = gathered.has_running_member();
     if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
         return why_no_recovery_source_was_chosen(gathered).to_owned();
@@ -121,7 +127,7 @@ fn wiped_voters_sentence(gathered: &Gathered<'_>) -> Option<String> {
     })
 }
 
-fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Option<String> {
+fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> Option<String> {
     let running_count = gathered.facts.iter().filter(|input| input.running).count() as u64;
     let sentence = match &checked.obstacle {
         Some(RecoveryObstacle::UnreadableInputs(inputs)) => {
@@ -144,7 +150,7 @@ fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Option<S
 
 fn recovery_sentence(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     recovery: &Recovery,
 ) -> Option<String> {
     const MAX_LISTED_PATHS: usize = 2;
@@ -183,7 +189,7 @@ fn recovery_sentence(
 
 fn start_blocker_or_alarm_sentence(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Option<&'static str> {
     let has_wrong_member_list = checked
         .start_predictions
@@ -208,14 +214,18 @@ fn start_blocker_or_alarm_sentence(
         .find_map(|(code, sentence)| gathered.has_finding(code).then_some(sentence))
 }
 
-fn learner_limit_sentence(checked: &CheckedDecision) -> Option<String> {
+fn learner_limit_sentence(checked: &CheckedRecoveryDecision) -> Option<String> {
     let predictions = checked.start_predictions.iter().flatten();
     predictions
         .filter(|prediction| prediction.max_learners.is_some())
         .find_map(|prediction| prediction.why.clone())
 }
 
-fn quorum_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision, quorum: &Quorum) -> String {
+fn quorum_sentence(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+    quorum: &Quorum,
+) -> String {
     let voters = quorum.conf.voters.len();
     let voters_among_inputs = quorum.here.len();
     let intact = quorum.intact.len();
@@ -253,7 +263,7 @@ fn quorum_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision, quorum: &
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
-fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
+fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
     let etcd_rebuilds_only_voter_from_wal = |quorum: &Quorum| {
         let can_elect_leader = quorum.majority;
         quorum.conf.voters.len() == 1
@@ -265,7 +275,7 @@ fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedDecision) -
         input.has(Code::NewWal) || has_leftovers_with_unique_data
     };
     gathered.quorum().is_some_and(etcd_rebuilds_only_voter_from_wal)
-        && gathered.chosen().is_some_and(Facts::is_data_dir)
+        && gathered.recovery_source().is_some_and(Facts::is_data_dir)
         && checked.divergence.is_none()
         && !gathered.facts.iter().any(hints_at_more_writes)
         && possible_loss_caveat(gathered, checked).is_none()
@@ -280,7 +290,7 @@ fn only_voter_phrase(quorum: &Quorum) -> &'static str {
 /// Predicts what happens if etcd is started on the unchanged data dir of a cluster's only voter.
 fn describe_start_of_only_voter(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     quorum: &Quorum,
 ) -> String {
     let voters_among_inputs = &quorum.here;
@@ -336,8 +346,13 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.status == LedgerStatus::LeftOut);
     let parts_without_intact_copy = &recovery.holes;
     let has_no_other_loss = parts_without_intact_copy.is_empty()
-        && losses()
-            .all(|report| matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::Sibling));
+        && losses().all(|report| {
+            matches!(
+                report.origin,
+                ReportedFileOrigin::UnusedFileInDataDir
+                    | ReportedFileOrigin::UnchosenFileInBackupFolder
+            )
+        });
     let first_loss = losses().next()?;
     has_no_other_loss.then_some(first_loss.path.as_str())
 }

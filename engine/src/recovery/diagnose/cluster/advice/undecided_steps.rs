@@ -15,7 +15,7 @@ use crate::{
         diagnose::{
             Verdict, Way,
             cluster::{
-                choice::{best_state::Choice, final_checks::CheckedDecision},
+                choice::{best_state::Choice, final_checks::CheckedRecoveryDecision},
                 comparison::facts::{Facts, LogFacts},
             },
         },
@@ -27,10 +27,10 @@ use crate::{
 /// what is left of each input.
 pub(super) fn add_steps_without_recovery_source(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
     next: &mut StepList,
 ) {
-    if let [first, second, ..] = checked.choices.as_slice() {
+    if let [first, second, ..] = checked.recoveries_to_choose_from.as_slice() {
         next.steps.extend(compare_choices_step(gathered, first, second));
         next.add_with_headline(
             "see where the inputs differ",
@@ -51,7 +51,7 @@ pub(super) fn add_steps_without_recovery_source(
         let needs_salvage =
             input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
         let can_salvage_read_it = !input.has(Code::BigEndian);
-        let is_salvage_already_offered = checked.salvage.is_some();
+        let is_salvage_already_offered = checked.newer_recovery_with_missing_data.is_some();
         if needs_salvage && can_salvage_read_it && !is_salvage_already_offered {
             steps.push(list_readable_data_step(gathered, input));
         }
@@ -126,10 +126,10 @@ fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
 /// this answer.
 pub(super) fn check_each_recovery_alternative_steps(
     gathered: &Gathered<'_>,
-    checked: &CheckedDecision,
+    checked: &CheckedRecoveryDecision,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
-    for choice in &checked.choices {
+    for choice in &checked.recoveries_to_choose_from {
         let omits_an_input = choice.inputs_for_recover_command.len() < gathered.facts.len();
         if omits_an_input {
             let why = format!(

@@ -9,7 +9,7 @@ use crate::{
     },
     recovery::diagnose::compare,
     recovery::input_index::InputIndex,
-    recovery::ledger::{PartKind, PartOrigin},
+    recovery::ledger::{ReportedFileKind, ReportedFileOrigin},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -125,7 +125,8 @@ fn compare_backup(
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
     // damage in this backup's db.
     let db_loss_check = proposal.loss_checks_of(backup).find(|loss_check| {
-        loss_check.origin == PartOrigin::Input && loss_check.kind != PartKind::Wal
+        loss_check.origin == ReportedFileOrigin::InputItself
+            && loss_check.kind != ReportedFileKind::Wal
     });
     if let Some(loss_check) = db_loss_check
         && reports_loss_or_damage(loss_check)

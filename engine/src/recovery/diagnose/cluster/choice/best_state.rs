@@ -18,15 +18,15 @@ pub(crate) enum RecoveryRule {
     #[default]
     NewestMember,
     /// A db with the log of another input.
-    ContinuedLog,
+    DbWithWalOfOtherInput,
     /// A backup with the log of a cluster that was restored from it.
-    RestoredLog,
+    BackupWithPostRestoreWal,
     /// The intact parts of damaged copies.
-    JoinedCopies,
+    MergedDamagedCopies,
     /// A backup that is newer than the members.
-    NewerBackup,
+    BackupNewerThanMembers,
     /// A backup, because no member has data.
-    NewestBackup,
+    BackupWithoutMemberData,
 }
 
 impl RecoveryRule {
@@ -34,11 +34,11 @@ impl RecoveryRule {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::NewestMember => "newest-member",
-            Self::ContinuedLog => "continued-log",
-            Self::RestoredLog => "restored-log",
-            Self::JoinedCopies => "joined-copies",
-            Self::NewerBackup => "newer-backup",
-            Self::NewestBackup => "newest-backup",
+            Self::DbWithWalOfOtherInput => "continued-log",
+            Self::BackupWithPostRestoreWal => "restored-log",
+            Self::MergedDamagedCopies => "joined-copies",
+            Self::BackupNewerThanMembers => "newer-backup",
+            Self::BackupWithoutMemberData => "newest-backup",
         }
     }
 }
@@ -124,18 +124,21 @@ impl Recovery {
     /// Whether the recovered state is pieced together from the intact pages and WAL entries of
     /// damaged inputs.
     pub fn is_joined(&self) -> bool {
-        self.proposed_by == RecoveryRule::JoinedCopies
+        self.proposed_by == RecoveryRule::MergedDamagedCopies
     }
 
     /// Whether the recovered state is just a backup, with no member's WAL replayed on it.
     pub(crate) fn is_backup_alone(&self) -> bool {
-        matches!(self.proposed_by, RecoveryRule::NewerBackup | RecoveryRule::NewestBackup)
+        matches!(
+            self.proposed_by,
+            RecoveryRule::BackupNewerThanMembers | RecoveryRule::BackupWithoutMemberData
+        )
     }
 
     /// Whether the recovered state is built by replaying the WAL of a restored cluster on the
     /// backup that it was restored from.
     pub(crate) fn is_restored_log(&self) -> bool {
-        self.proposed_by == RecoveryRule::RestoredLog
+        self.proposed_by == RecoveryRule::BackupWithPostRestoreWal
     }
 
     /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept

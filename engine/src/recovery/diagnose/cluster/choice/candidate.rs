@@ -4,7 +4,7 @@ use std::{cmp::Reverse, path::Path};
 
 use super::best_state::RecoveryRule;
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{Code, Finding, Severity},
     input::clock::Clock,
     input::member::{self, Opened, Options},
@@ -46,7 +46,7 @@ pub(crate) struct RecoveryCandidate {
     pub repaired_damage: Vec<Finding>,
     pub remaining_damage: Vec<Finding>,
     /// Set if it is joined from several copies. `db_input` then only stands for it.
-    pub join_report: Option<JoinReport>,
+    pub merged_copies_report: Option<JoinReport>,
 }
 
 /// The result of a replay, a repair or a join.
@@ -80,7 +80,7 @@ impl RecoveryCandidate {
             restore_origin: None,
             repaired_damage: Vec::new(),
             remaining_damage: Vec::new(),
-            join_report: None,
+            merged_copies_report: None,
         }
     }
 
@@ -99,18 +99,18 @@ impl RecoveryCandidate {
             is_data_dir || is_wal_replayed
         });
 
-        if self.join_report.is_some() {
-            RecoveryRule::JoinedCopies
+        if self.merged_copies_report.is_some() {
+            RecoveryRule::MergedDamagedCopies
         } else if self.restore_origin.is_some() {
-            RecoveryRule::RestoredLog
+            RecoveryRule::BackupWithPostRestoreWal
         } else if !self.applied_logs.is_empty() {
-            RecoveryRule::ContinuedLog
+            RecoveryRule::DbWithWalOfOtherInput
         } else if is_member {
             RecoveryRule::NewestMember
         } else if inputs.facts.iter().any(Facts::is_member_with_data) {
-            RecoveryRule::NewerBackup
+            RecoveryRule::BackupNewerThanMembers
         } else {
-            RecoveryRule::NewestBackup
+            RecoveryRule::BackupWithoutMemberData
         }
     }
 
@@ -203,7 +203,7 @@ impl RecoveryCandidate {
         let wal_input = db_and_wal.wal_input();
         let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
-        if db_facts.differs_from_log() || data_groups.is_in_wrong_group(db_input) {
+        if db_facts.differs_from_log() || data_groups.is_known_to_hold_wrong_data(db_input) {
             return Ok(None);
         }
 
@@ -283,7 +283,7 @@ impl RecoveryCandidate {
         let Some(opened) = self.opened(inputs) else { return Ok(None) };
         let Some(facts) = self.facts(inputs) else { return Ok(None) };
         let Some(state) = &facts.state else { return Ok(None) };
-        if input == self.input_with_last_entry() || facts.has_ambiguous_state() {
+        if input == self.input_with_last_entry() || facts.has_unresolved_db_wal_conflict() {
             return Ok(None);
         }
 
@@ -294,7 +294,7 @@ impl RecoveryCandidate {
             rebuilt_state: None,
             repaired_damage: self.repaired_damage.clone(),
             remaining_damage: self.remaining_damage.clone(),
-            join_report: None,
+            merged_copies_report: None,
             ..*self
         };
 
@@ -341,7 +341,7 @@ impl RecoveryCandidate {
         self.applied_entry_count += last_index.saturating_sub(index_before);
         self.applied_logs.push(AppliedWal {
             input_index: archive_input,
-            index_before,
+            consistent_index_before: index_before,
             revision_before: state_before.revision,
             last_index,
         });
@@ -443,7 +443,7 @@ fn distinct_backups_newest_first<'f, 'i>(
     inputs: &'f RecoveryInputs<'i>,
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
-    backups.shared_sort_by_key(|backup| {
+    backups.stable_sort_by_key(|backup| {
         let consistent_index = backup.facts.recoverable_state().map(StateFacts::consistent_index);
         (Reverse(consistent_index), &backup.facts.path)
     });

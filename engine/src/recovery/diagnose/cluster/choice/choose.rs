@@ -13,7 +13,7 @@ use super::{
     rules::{AmbiguousRestore, RecoveryProposalSearch},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
@@ -144,7 +144,7 @@ fn compare_members_after_repair(
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
     };
-    let all_agree_after_repair = !data_groups.has_differing_groups();
+    let all_agree_after_repair = !data_groups.do_inputs_hold_different_data();
     if all_agree_after_repair {
         inputs_with_wrong_data.retain(|&input| !repaired_members.contains(input));
     }
@@ -176,7 +176,7 @@ fn shortlist_newest_first<'p>(
         .enumerate()
         .map(|(position, proposal)| ShortlistEntry { position, proposal })
         .collect();
-    newest_first.shared_sort_by_key(|entry| {
+    newest_first.stable_sort_by_key(|entry| {
         let candidate = &entry.proposal.candidate;
         // Two backups of etcd 3.4 that differ only in leases have the same index.
         let bolt_txid =
@@ -228,10 +228,10 @@ fn state_to_compare_backups_with<'p>(
 /// Having the writes of all others is not enough, because a member that has applied entries twice
 /// has them too.
 fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDivergence) -> bool {
-    let are_wrong_members_known = divergence.evidence() != DivergenceEvidence::Missing;
-    let is_repaired =
-        proposal.candidate.join_report.is_some() || !proposal.candidate.repaired_damage.is_empty();
-    let do_some_members_agree = divergence.contents.groups.iter().any(|group| group.len() > 1);
+    let are_wrong_members_known = divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
+    let is_repaired = proposal.candidate.merged_copies_report.is_some()
+        || !proposal.candidate.repaired_damage.is_empty();
+    let do_some_members_agree = divergence.data_groups.groups.iter().any(|group| group.len() > 1);
 
     let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
     let looks_like_random_damage = || divergence.may_be_damage() && !do_some_members_agree;
@@ -241,7 +241,7 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
 impl RecoveryDecision {
     pub(super) fn inputs_grouped_by_equal_data(&self) -> &Contents {
         let groups_including_snapshots =
-            self.divergence.as_ref().map(|divergence| &divergence.contents);
+            self.divergence.as_ref().map(|divergence| &divergence.data_groups);
         groups_including_snapshots.unwrap_or(&self.data_groups)
     }
 
@@ -302,10 +302,12 @@ impl RecoveryDecision {
             .iter()
             .filter_map(|entry| describe_choice(inputs, entry.proposal, shortlist))
             .collect();
-        self.choices.shared_sort_by_key(|choice| choice.input_with_last_entry);
+        self.choices.stable_sort_by_key(|choice| choice.input_with_last_entry);
 
-        let differs_within_one_log =
-            self.divergence.as_ref().is_some_and(|divergence| divergence.shares_wal);
+        let differs_within_one_log = self
+            .divergence
+            .as_ref()
+            .is_some_and(|divergence| divergence.do_differing_dirs_share_wal_entries);
         let is_cause_of_conflict_known =
             self.log_comparison.is_contradictory() || differs_within_one_log;
         if !is_cause_of_conflict_known
@@ -343,7 +345,7 @@ fn describe_choice(
         paths: inputs_for_recover_command.iter().map(|&input| inputs.display_path(input)).collect(),
         revision: state.revision,
         keys: state.keys,
-        ledger: proposal.ledger.lines.clone(),
+        ledger: proposal.loss_report.reports.clone(),
         db_input: candidate.db_input,
         input_with_last_entry: candidate.input_with_last_entry(),
         inputs_for_recover_command,

@@ -50,17 +50,17 @@ pub(crate) enum RecoveryObstacle {
 
 /// The result of the check.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CheckedDecision {
+pub(crate) struct CheckedRecoveryDecision {
     /// `None` if no state was chosen, or there is an obstacle.
     pub recovery: Option<Recovery>,
     /// A newer state with holes.
-    pub salvage: Option<Recovery>,
+    pub newer_recovery_with_missing_data: Option<Recovery>,
     pub obstacle: Option<RecoveryObstacle>,
     pub restore_origin: Option<InferredRestore>,
     /// The entries that the state lacks or may lack, also those that were never acknowledged.
     pub missing_entries: Vec<(Alone, Held)>,
     /// The states among which the user must choose.
-    pub choices: Vec<Choice>,
+    pub recoveries_to_choose_from: Vec<Choice>,
     /// The data dirs with another history, whose writes the state has.
     pub dirs_of_other_histories: Vec<InputIndex>,
     /// Set if members hold different data after the same entries.
@@ -71,7 +71,7 @@ pub(crate) struct CheckedDecision {
     pub start_predictions: Vec<Option<ServerStart>>,
 }
 
-impl CheckedDecision {
+impl CheckedRecoveryDecision {
     /// Whether etcd may fail to start, or start with wrong data, on the unchanged files of `input`.
     /// Returns `false` for an etcd release that was not tested, because the prediction is then
     /// unknown for that reason alone.
@@ -102,12 +102,12 @@ fn predict_start_in_cluster(
         .predict_server_start(inputs.settings.release, findings)?;
 
     let data_groups = decision.inputs_grouped_by_equal_data();
-    if data_groups.has_differing_groups() && data_groups.is_in_any_group(input) {
+    if data_groups.do_inputs_hold_different_data() && data_groups.is_in_any_group(input) {
         let reason = "this member's data differs from that of other members";
         let is_correct_group_known = data_groups.inputs_with_correct_data().is_some();
         if !is_correct_group_known {
             prediction.override_if_safe(StartOutcome::Unknown, reason);
-        } else if data_groups.is_in_wrong_group(input) {
+        } else if data_groups.is_known_to_hold_wrong_data(input) {
             prediction.override_if_safe(StartOutcome::WrongData, reason);
         }
     }
@@ -127,14 +127,14 @@ fn predict_start_in_cluster(
 pub(crate) fn check_decision(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
-) -> Result<CheckedDecision, AgainstError> {
+) -> Result<CheckedRecoveryDecision, AgainstError> {
     let has_single_history = decision.log_comparison.has_single_history();
-    let mut checked = CheckedDecision {
+    let mut checked = CheckedRecoveryDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
-        choices: decision.choices.clone(),
+        recoveries_to_choose_from: decision.choices.clone(),
         dirs_of_other_histories: decision.dirs_of_other_histories.clone(),
         divergence: if has_single_history { decision.divergence.clone() } else { None },
-        ..CheckedDecision::default()
+        ..CheckedRecoveryDecision::default()
     };
 
     let may_offer_salvage = checked.obstacle.is_none() && has_single_history;
@@ -142,11 +142,11 @@ pub(crate) fn check_decision(
         && let Some(salvage) = &decision.newer_state_with_missing_data
         && let Some(state) = salvage.candidate.state_facts(inputs)
     {
-        checked.salvage = Some(describe_recovery(inputs, salvage, state)?);
+        checked.newer_recovery_with_missing_data = Some(describe_recovery(inputs, salvage, state)?);
     }
 
     if let Some(divergence) = &checked.divergence {
-        for choice in &mut checked.choices {
+        for choice in &mut checked.recoveries_to_choose_from {
             attribute_losses_to_divergence(divergence, choice.db_input, &mut choice.ledger);
         }
     }
@@ -180,7 +180,7 @@ fn find_obstacle_in_inputs(
 
 /// The recovery is withheld if there is an obstacle.
 fn add_chosen_recovery(
-    checked: &mut CheckedDecision,
+    checked: &mut CheckedRecoveryDecision,
     inputs: &RecoveryInputs<'_>,
     chosen: &RecoveryProposal,
     state: &StateFacts,
@@ -194,7 +194,7 @@ fn add_chosen_recovery(
 
     if checked.obstacle.is_none() {
         let was_never_written_to = !state.has_stored_keys() && recovery.is_complete_and_intact();
-        if candidate.facts(inputs).is_some_and(Facts::has_ambiguous_state) {
+        if candidate.facts(inputs).is_some_and(Facts::has_unresolved_db_wal_conflict) {
             checked.obstacle = Some(RecoveryObstacle::DbAndWalDisagree);
         } else if was_never_written_to {
             checked.obstacle = Some(RecoveryObstacle::NoKeysWritten);
@@ -219,8 +219,8 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
     let proposed_input = proposal.candidate.input_with_last_entry();
 
     let mut missing_ranges = Vec::new();
-    for loss_check in &proposal.ledger.lines {
-        let is_about_input_itself = loss_check.origin == ledger::PartOrigin::Input;
+    for loss_check in &proposal.loss_report.reports {
+        let is_about_input_itself = loss_check.origin == ledger::ReportedFileOrigin::InputItself;
         if !is_about_input_itself || loss_check.is_inconclusive() {
             continue;
         }
@@ -257,11 +257,13 @@ fn attribute_losses_to_divergence(
         ledger_lines.iter_mut().filter(|loss_check| loss_check.is_possible_loss());
 
     for loss in possible_losses {
-        let is_in_db =
-            loss.origin == ledger::PartOrigin::Input && loss.kind != ledger::PartKind::Wal;
-        let has_diverged =
-            divergence.contents.difference_between(recovered_db_input, loss.input_index).is_some();
-        if is_in_db && has_diverged && !loss.cause.suggests_damaged_state() {
+        let is_in_db = loss.origin == ledger::ReportedFileOrigin::InputItself
+            && loss.kind != ledger::ReportedFileKind::Wal;
+        let has_diverged = divergence
+            .data_groups
+            .difference_between(recovered_db_input, loss.input_index)
+            .is_some();
+        if is_in_db && has_diverged && !loss.cause.suggests_damage_in_recovered_data() {
             loss.blame_divergence();
         }
     }
@@ -317,8 +319,8 @@ fn describe_recovery(
     proposal: &RecoveryProposal,
     state: &StateFacts,
 ) -> Result<Recovery, AgainstError> {
-    let RecoveryProposal { candidate, ledger, .. } = proposal;
-    let join_report = candidate.join_report.clone().unwrap_or_default();
+    let RecoveryProposal { candidate, loss_report: ledger, .. } = proposal;
+    let join_report = candidate.merged_copies_report.clone().unwrap_or_default();
     let rule = candidate.classify_by_origin(inputs);
     let mut remaining_damage = candidate.remaining_damage.clone();
     remaining_damage.extend(candidate.restore_origin.and_then(check_for_wrong_backup_or_bump));
@@ -335,11 +337,11 @@ fn describe_recovery(
         entries_applied: candidate.applied_entry_count,
         revision: state.revision,
         keys: state.keys,
-        restored_with_bump: candidate.restore_origin.and_then(|origin| origin.bump),
+        restored_with_bump: candidate.restore_origin.and_then(|origin| origin.bump_if_known),
         repairs: [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat(),
         unsettled: remaining_damage,
-        left_out: ledger.lines.iter().filter_map(LeftOut::from_ledger_line).collect(),
-        ledger: ledger.lines.clone(),
+        left_out: ledger.reports.iter().filter_map(LeftOut::from_ledger_line).collect(),
+        ledger: ledger.reports.clone(),
         highest_revision: ledger.highest_revision,
         bump_revision: choose_revision_bump(proposal, state.revision),
         db_bytes: state.bytes,
@@ -360,10 +362,11 @@ fn describe_recovery(
 /// The bump passes the highest revision of any input. It is much larger if that revision is
 /// unknown.
 fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) -> u64 {
-    let mut gap_to_highest_revision = proposal.ledger.highest_revision.abs_diff(recovered_revision);
+    let mut gap_to_highest_revision =
+        proposal.loss_report.highest_revision.abs_diff(recovered_revision);
     let is_earlier_bump_unknown =
-        proposal.candidate.restore_origin.is_some_and(|origin| origin.bump.is_none());
-    if proposal.ledger.is_highest_revision_unknown || is_earlier_bump_unknown {
+        proposal.candidate.restore_origin.is_some_and(|origin| origin.bump_if_known.is_none());
+    if proposal.loss_report.is_highest_revision_unknown || is_earlier_bump_unknown {
         gap_to_highest_revision += ALLOWANCE_FOR_UNKNOWN_BUMP;
     }
 

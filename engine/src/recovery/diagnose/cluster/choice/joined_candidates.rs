@@ -12,7 +12,7 @@ use crate::{
     base::source::Source,
     forensics::salvage::keys_with_overwritten_values,
     formats::pb::wire::EntryRef,
-    input::replay::matching::outcomes::Outcomes,
+    input::replay::matching::outcomes::LostWriteFinder,
     input::{clock::Clock, datadir::Located, member::Opened},
     keyspace::{mvcc, schema::Store},
     recovery::diagnose::cluster::comparison::{
@@ -228,7 +228,10 @@ fn check_for_lost_writes(
     entries: &[EntryRef<'_>],
 ) -> Result<Option<Finding>, mvcc::Error> {
     let seems_intact = candidate.remaining_damage.is_empty()
-        && candidate.join_report.as_ref().is_some_and(|report| report.missing_data.is_empty());
+        && candidate
+            .merged_copies_report
+            .as_ref()
+            .is_some_and(|report| report.missing_data.is_empty());
     if !seems_intact {
         return Ok(None);
     }
@@ -236,7 +239,7 @@ fn check_for_lost_writes(
 
     let store = Store::new(opened.database()?);
     let are_leases_comparable = true;
-    let mut write_checker = Outcomes::new(&store, are_leases_comparable)?;
+    let mut write_checker = LostWriteFinder::new(&store, are_leases_comparable)?;
 
     let applied_index = facts.state.as_ref().map_or(0, StateFacts::consistent_index);
     let forced_start_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
@@ -302,7 +305,7 @@ fn open_inputs_to_merge<'i>(
 fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {
     // A restored WAL that has lost its first records looks like one from before the restore.
     let may_wal_damage_explain_it = || input.has(Code::WalDamaged);
-    let has_two_states = (input.has_ambiguous_state() || input.has(Code::RestoredDb))
+    let has_two_states = (input.has_unresolved_db_wal_conflict() || input.has(Code::RestoredDb))
         && !may_wal_damage_explain_it();
     has_two_states || input.has(Code::ForeignWal) || input.has(Code::MixedHistories)
 }
@@ -356,7 +359,7 @@ fn candidate_from_merged_copies(
         rebuilt_state: Some(RebuiltState { opened, facts }),
         applied_entry_count: applied_index.saturating_sub(start_index),
         remaining_damage: join_report.unverified_data.clone(),
-        join_report: Some(join_report),
+        merged_copies_report: Some(join_report),
         ..RecoveryCandidate::from_unchanged_input(inputs, newest_input.index)
     })
 }

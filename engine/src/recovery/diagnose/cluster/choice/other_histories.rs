@@ -16,7 +16,7 @@ pub(super) fn dirs_of_other_histories(
     log_comparison: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
-    let histories_shown_by_logs = log_comparison.kinship.inputs_by_history();
+    let histories_shown_by_logs = log_comparison.kinship.inputs_by_history_if_several();
 
     if histories_shown_by_logs.is_empty() {
         dirs_separated_by_restore(inputs, proposal)
@@ -89,9 +89,9 @@ fn select_dirs_with_log(
 
 fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
     input == proposal.candidate.input_with_last_entry()
-        || proposal
-            .loss_checks_of(input)
-            .any(|loss_check| loss_check.shares_log_entries() && !loss_check.has_diverged())
+        || proposal.loss_checks_of(input).any(|loss_check| {
+            loss_check.shares_raft_log_with_recovered_data() && !loss_check.has_diverged()
+        })
 }
 
 /// Returns the histories if two data dirs that the user could recover from have diverged. Comparing
@@ -138,8 +138,8 @@ fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
     choice.ledger.iter().any(|loss_check| {
         let may_lack_writes_of_other =
             loss_check.input_index == other.input_with_last_entry && loss_check.is_possible_loss();
-        let is_from_another_raft_log =
-            !loss_check.shares_log_entries() && loss_check.unrecovered_entry_range().is_some();
+        let is_from_another_raft_log = !loss_check.shares_raft_log_with_recovered_data()
+            && loss_check.unrecovered_entry_range().is_some();
         may_lack_writes_of_other && (loss_check.has_diverged() || is_from_another_raft_log)
     })
 }

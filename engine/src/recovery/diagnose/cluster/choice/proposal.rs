@@ -7,14 +7,16 @@ use crate::{
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::inputs::{RecoveryInputs, fail_if_files_changed},
     recovery::input_index::InputIndex,
-    recovery::ledger::{self, Ledger, LedgerLine, LedgerReason, PartKind, PartOrigin},
+    recovery::ledger::{
+        self, DataLossLedger, LedgerLine, LossCheckOutcome, ReportedFileKind, ReportedFileOrigin,
+    },
 };
 
 /// A state that could be recovered, and what that would lose.
 pub(crate) struct RecoveryProposal {
     pub candidate: RecoveryCandidate,
     /// Says for each db, WAL or other file of the inputs whether the state has its writes.
-    pub ledger: Ledger,
+    pub loss_report: DataLossLedger,
     /// Whether damage remains, or its own db and WAL give different states.
     pub has_suspected_damage: bool,
 }
@@ -56,7 +58,7 @@ impl RecoveryProposal {
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
-        let is_ambiguous = facts.has_ambiguous_state();
+        let is_ambiguous = facts.has_unresolved_db_wal_conflict();
 
         let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, joined_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
@@ -79,13 +81,16 @@ impl RecoveryProposal {
         }
 
         let has_suspected_damage = !candidate.remaining_damage.is_empty() || is_ambiguous;
-        Ok(Some(Self { candidate, ledger, has_suspected_damage }))
+        Ok(Some(Self { candidate, loss_report: ledger, has_suspected_damage }))
     }
 
     /// Whether this state was joined from damaged inputs, and lacks data of which none of them has
     /// an intact copy.
     pub fn has_missing_data(&self) -> bool {
-        self.candidate.join_report.as_ref().is_some_and(|report| !report.missing_data.is_empty())
+        self.candidate
+            .merged_copies_report
+            .as_ref()
+            .is_some_and(|report| !report.missing_data.is_empty())
     }
 
     pub(super) fn recency(&self, inputs: &RecoveryInputs<'_>) -> Option<StateRecency> {
@@ -101,12 +106,12 @@ impl RecoveryProposal {
     }
 
     pub fn loss_checks_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
-        self.ledger.lines.iter().filter(move |loss_check| loss_check.input_index == input)
+        self.loss_report.reports.iter().filter(move |loss_check| loss_check.input_index == input)
     }
 
     /// The files with acknowledged writes that the state lacks or may lack.
     pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.ledger.possible_losses()
+        self.loss_report.possible_losses()
     }
 
     pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
@@ -124,10 +129,12 @@ impl RecoveryProposal {
                 if loss.is_proven_loss() { PROVEN_LOSS_WEIGHT } else { POSSIBLE_LOSS_WEIGHT };
             score.all_files += weight;
 
-            let is_in_main_data = loss.origin == PartOrigin::Input
+            let is_in_main_data = loss.origin == ReportedFileOrigin::InputItself
                 && matches!(
                     loss.kind,
-                    PartKind::Db | PartKind::DbAndWal | PartKind::ArchivedTimeline
+                    ReportedFileKind::Db
+                        | ReportedFileKind::DbAndWal
+                        | ReportedFileKind::ArchivedTimeline
                 );
             if is_in_main_data {
                 score.main_data += weight;
@@ -155,7 +162,7 @@ fn check_inputs_for_lost_writes(
     candidate: &RecoveryCandidate,
     opened: &Opened,
     joined_entries: Option<&[EntryRef<'_>]>,
-) -> Result<Ledger, AgainstError> {
+) -> Result<DataLossLedger, AgainstError> {
     // The WAL of a restored cluster continues the backup that was restored. The candidate's db is
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
     // proves that an earlier recovery produced it.
@@ -165,11 +172,11 @@ fn check_inputs_for_lost_writes(
         opened,
         base_input: candidate.db_input,
         applied_wals: &candidate.applied_logs,
-        is_restore_confirmed: is_db_confirmed_as_restored_backup,
-        joined_entries,
+        has_user_confirmed_restore_from_base: is_db_confirmed_as_restored_backup,
+        entries_merged_from_damaged_inputs: joined_entries,
     };
     let file_access_options = inputs.settings.read_options.with_only_file_access_options();
-    let ledger_result = Ledger::check_inputs(
+    let ledger_result = DataLossLedger::check_inputs(
         &state,
         &inputs.to_ledger_inputs(),
         &file_access_options,
@@ -186,23 +193,26 @@ fn check_inputs_for_lost_writes(
     // The backup may have been rebuilt by repeating an earlier recovery. Carry over what that left
     // out, and the highest revision in its inputs, which the next revision bump must exceed.
     if let Some(earlier_recovery) = &inputs.settings.restore_source {
-        ledger.lines.extend_from_slice(&earlier_recovery.ledger);
+        ledger.reports.extend_from_slice(&earlier_recovery.ledger);
         ledger.highest_revision = ledger.highest_revision.max(earlier_recovery.highest_revision);
     }
 
     Ok(ledger)
 }
 
-fn is_db_reported_as_fully_recovered_from_same_log(ledger: &Ledger, input: InputIndex) -> bool {
-    let mut db_lines = ledger
-        .lines
-        .iter()
-        .filter(|loss_check| loss_check.input_index == input && loss_check.kind != PartKind::Wal);
+fn is_db_reported_as_fully_recovered_from_same_log(
+    ledger: &DataLossLedger,
+    input: InputIndex,
+) -> bool {
+    let mut db_lines = ledger.reports.iter().filter(|loss_check| {
+        loss_check.input_index == input && loss_check.kind != ReportedFileKind::Wal
+    });
 
-    db_lines
-        .any(|loss_check| loss_check.shares_log_entries() && !reports_loss_or_damage(loss_check))
+    db_lines.any(|loss_check| {
+        loss_check.shares_raft_log_with_recovered_data() && !reports_loss_or_damage(loss_check)
+    })
 }
 
 pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {
-    loss_check.is_possible_loss() || loss_check.cause == LedgerReason::DiffersOnlyByDamage
+    loss_check.is_possible_loss() || loss_check.cause == LossCheckOutcome::DiffersOnlyByDamage
 }

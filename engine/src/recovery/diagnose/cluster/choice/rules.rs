@@ -10,7 +10,7 @@ use super::{
     proposal::{RecoveryProposal, StateRecency},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
@@ -19,7 +19,7 @@ use crate::{
         repaired_members::RepairedMembers,
         survey::Survey,
     },
-    recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::PartOrigin},
+    recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::ReportedFileOrigin},
 };
 
 type ProposalRule = fn(&mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError>;
@@ -125,12 +125,17 @@ impl<'p> RecoveryProposalSearch<'p> {
         let mut wals_with_unrecovered_entries =
             Vec::from_iter(proposal.possible_losses().filter(|loss_check| {
                 let has_unrecovered_entries = loss_check.unrecovered_entry_range().is_some();
-                let is_about_input_itself = loss_check.origin == PartOrigin::Input;
+                let is_about_input_itself = loss_check.origin == ReportedFileOrigin::InputItself;
                 has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
             }));
-        wals_with_unrecovered_entries.shared_sort_by_key(|&wal| {
+        wals_with_unrecovered_entries.stable_sort_by_key(|&wal| {
             let last_index = wal.unrecovered_entry_range().map(|(_, last_index)| last_index);
-            (Reverse(wal.shares_log_entries()), Reverse(last_index), &wal.path, wal.input_index)
+            (
+                Reverse(wal.shares_raft_log_with_recovered_data()),
+                Reverse(last_index),
+                &wal.path,
+                wal.input_index,
+            )
         });
 
         for wal in wals_with_unrecovered_entries {
@@ -199,7 +204,7 @@ fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut usable = Vec::from_iter(
         inputs.all_opened().filter(|input| input.facts.recoverable_state().is_some()),
     );
-    usable.shared_sort_by_key(|input| {
+    usable.stable_sort_by_key(|input| {
         let recency = input.facts.recoverable_state().map(|state| StateRecency {
             revision: state.revision,
             applied_index: state.consistent_index(),
@@ -218,7 +223,7 @@ fn propose_newest_wal_of_each_history(
         return search.propose_newest_wal(log_comparison, &inputs.facts);
     }
 
-    for history in log_comparison.kinship.inputs_by_history() {
+    for history in log_comparison.kinship.inputs_by_history_if_several() {
         if search.has_found_lossless_state() {
             break;
         }
@@ -246,8 +251,8 @@ fn propose_backups_with_restored_wals(
     for wal_input in post_restore_wals_without_own_db(search.inputs) {
         let accounts_for_wal = |proposal: &RecoveryProposal| {
             let is_in_same_raft_log = proposal.loss_checks_of(wal_input).any(|loss_check| {
-                loss_check.origin == PartOrigin::Input
-                    && loss_check.shares_log_entries()
+                loss_check.origin == ReportedFileOrigin::InputItself
+                    && loss_check.shares_raft_log_with_recovered_data()
                     && loss_check.unrecovered_entry_range().is_some()
             });
             is_in_same_raft_log || proposal.has_all_writes_of(wal_input)
@@ -280,7 +285,7 @@ fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputInd
         begins_with_restore && (input.facts.has_lost_db() || input.facts.is_backup_file())
     }));
 
-    wal_inputs.shared_sort_by_key(|input| {
+    wal_inputs.stable_sort_by_key(|input| {
         let last_entry = input.facts.log.as_ref().map(LogFacts::last);
         (Reverse(last_entry), &input.facts.path, input.index)
     });
@@ -302,8 +307,8 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
         return Ok(());
     }
 
-    let may_have_hidden_damage =
-        search.data_groups.has_differing_groups() || search.proposals.iter().any(may_be_damaged);
+    let may_have_hidden_damage = search.data_groups.do_inputs_hold_different_data()
+        || search.proposals.iter().any(may_be_damaged);
     let suspected_inputs = if may_have_hidden_damage {
         InputsSuspectedOfDamage::All
     } else {
@@ -311,7 +316,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
     };
     let mut merged_proposals = merge_intact_parts_of_damaged_inputs(inputs, suspected_inputs)?;
     merged_proposals
-        .shared_sort_by_key(|merged| (merged.has_missing_data(), Reverse(merged.recency(inputs))));
+        .stable_sort_by_key(|merged| (merged.has_missing_data(), Reverse(merged.recency(inputs))));
 
     for merged in merged_proposals {
         let mut earlier_proposals =
@@ -337,7 +342,9 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
 
 fn may_be_damaged(proposal: &RecoveryProposal) -> bool {
     proposal.has_suspected_damage
-        || proposal.possible_losses().any(|loss_check| loss_check.cause.suggests_damaged_state())
+        || proposal
+            .possible_losses()
+            .any(|loss_check| loss_check.cause.suggests_damage_in_recovered_data())
 }
 
 /// Higher is better, and earlier fields matter more.

@@ -7,7 +7,7 @@ use std::{
 
 use crate::recovery::diagnose::{Difference, compare, records};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::progress::Progress,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
     input::member::Opened,
@@ -199,7 +199,7 @@ impl Contents {
         }
 
         let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_indexes));
-        groups.shared_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
+        groups.stable_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
         Ok(Self { groups, differences, ..Self::default() })
     }
 
@@ -207,7 +207,7 @@ impl Contents {
         self.groups.iter().map(|group| group.iter().copied().map(InputIndex::new).collect())
     }
 
-    pub(crate) fn has_differing_groups(&self) -> bool {
+    pub(crate) fn do_inputs_hold_different_data(&self) -> bool {
         self.groups.len() > 1
     }
 
@@ -215,7 +215,7 @@ impl Contents {
         self.group_number_of(input).is_some()
     }
 
-    pub(crate) fn is_in_wrong_group(&self, input: InputIndex) -> bool {
+    pub(crate) fn is_known_to_hold_wrong_data(&self, input: InputIndex) -> bool {
         self.is_in_any_group(input)
             && self
                 .inputs_with_correct_data()
@@ -296,7 +296,7 @@ impl Contents {
 pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
     let mut sorted = Vec::from_iter(inputs);
     sorted
-        .shared_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input()));
+        .stable_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input()));
     sorted
 }
 

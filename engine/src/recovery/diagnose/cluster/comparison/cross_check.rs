@@ -13,7 +13,7 @@ use super::{
     replay_check::{DbAtFault, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::finding::{self, Code, Finding, Place},
     recovery::diagnose::{AgainstError, Verdict, Way},
     recovery::input_index::{InputIndex, PerInput},
@@ -76,7 +76,7 @@ fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> V
     }));
 
     // Among equals, a backup comes first: it has a checksum.
-    checkable.shared_sort_by_key(|input| {
+    checkable.stable_sort_by_key(|input| {
         let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index());
         (applied_index, input.facts.is_data_dir(), &input.facts.path, input.index)
     });

@@ -20,7 +20,7 @@ use super::{
     survey::Survey,
 };
 use crate::{
-    base::collections::{CollectTree, SharedSort},
+    base::collections::{CollectTree, StableSort},
     base::ids::MemberId,
     keyspace::mvcc,
     recovery::diagnose::{AgainstError, Difference},
@@ -38,21 +38,21 @@ pub(crate) enum DivergenceEvidence {
     /// The WAL contradicts the db of each member outside one group, or of every member.
     Wal,
     /// Nothing does.
-    Missing,
+    CorrectDataUnknown,
 }
 
 /// Inputs from members that should hold the same data, but do not.
 #[derive(Clone, Debug)]
 pub(crate) struct DataDivergence {
     /// The inputs that agree with each other, and the differences between these groups.
-    pub contents: Contents,
+    pub data_groups: Contents,
     pub voters: Vec<MemberId>,
     member_by_input: BTreeMap<InputIndex, MemberId>,
     /// The raft position of each snapshot file among the inputs.
     snapshot_file_positions: BTreeMap<InputIndex, PositionInRaftLog>,
     /// Whether the WALs of the data dirs that differ have an entry in common, which excludes a
     /// restore between them.
-    pub shares_wal: bool,
+    pub do_differing_dirs_share_wal_entries: bool,
 }
 
 /// A snapshot file that stands for the member that it was taken from.
@@ -103,18 +103,18 @@ impl DataDivergence {
         });
 
         Self {
-            contents: data_groups.clone(),
+            data_groups: data_groups.clone(),
             voters,
             member_by_input,
             snapshot_file_positions: BTreeMap::new(),
-            shares_wal,
+            do_differing_dirs_share_wal_entries: shares_wal,
         }
     }
 
     /// Returns `self` if the inputs fall into several groups with different data, and `None` if no
     /// divergence was found.
     pub fn none_if_all_agree(self) -> Option<Self> {
-        self.contents.has_differing_groups().then_some(self)
+        self.data_groups.do_inputs_hold_different_data().then_some(self)
     }
 
     /// If no data dir names the voters, the newest snapshot does.
@@ -123,14 +123,14 @@ impl DataDivergence {
         inputs: &RecoveryInputs<'_>,
         log_comparison: &Survey,
     ) -> Result<(), AgainstError> {
-        let has_dirs = self.contents.has_compared_inputs();
+        let has_dirs = self.data_groups.has_compared_inputs();
         let mut snapshots = self.find_snapshots_representing_members(inputs)?;
         let snapshots_needed_to_compare = if has_dirs { 1 } else { 2 };
         if snapshots.len() < snapshots_needed_to_compare {
             return Ok(());
         }
 
-        snapshots.shared_sort_by_key(|snapshot| {
+        snapshots.stable_sort_by_key(|snapshot| {
             (Reverse(snapshot.state.consistent_index()), snapshot.content.input())
         });
         if (self.voters.is_empty() || !has_dirs)
@@ -151,7 +151,7 @@ impl DataDivergence {
         }
 
         let members_as_on_disk = RepairedMembers::default();
-        self.contents = members_as_on_disk.group_dirs_and_snapshots_by_data(
+        self.data_groups = members_as_on_disk.group_dirs_and_snapshots_by_data(
             inputs,
             log_comparison,
             &snapshot_contents,
@@ -166,7 +166,7 @@ impl DataDivergence {
         &self,
         inputs: &'a RecoveryInputs<'_>,
     ) -> Result<Vec<MemberSnapshot<'a>>, mvcc::Error> {
-        let has_dirs = self.contents.has_compared_inputs();
+        let has_dirs = self.data_groups.has_compared_inputs();
         let member_has_dir = |member| self.member_by_input.values().any(|&id| id == member);
 
         let mut snapshots = Vec::new();
@@ -255,12 +255,12 @@ impl DataDivergence {
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
     pub fn compared_inputs(&self) -> Vec<InputIndex> {
-        Vec::from_iter(self.contents.input_groups().flatten().collect_set())
+        Vec::from_iter(self.data_groups.input_groups().flatten().collect_set())
     }
 
     /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that
     /// were grouped by their data. If not, the divergence is between data dirs alone.
-    pub fn has_snapshots(&self) -> bool {
+    pub fn involves_snapshot_files(&self) -> bool {
         self.compared_inputs().into_iter().any(|input| self.is_snapshot(input))
     }
 
@@ -268,7 +268,7 @@ impl DataDivergence {
     /// then have gone back to older data between them, so the difference is weaker evidence that
     /// members have diverged.
     pub fn has_distant_snapshots(&self) -> bool {
-        self.contents.differences.iter().any(|pair| {
+        self.data_groups.differences.iter().any(|pair| {
             let raft_positions =
                 pair.inputs().map(|input| self.snapshot_file_positions.get(&input));
             matches!(raft_positions, [Some(a), Some(b)] if !a.is_at_similar_raft_index(b))
@@ -317,9 +317,9 @@ impl DataDivergence {
 
     /// The groups of inputs with equal data that may be correct.
     fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
-        self.contents
-            .input_groups()
-            .filter(|group| group.iter().any(|&input| !self.contents.is_contradicted_by_wal(input)))
+        self.data_groups.input_groups().filter(|group| {
+            group.iter().any(|&input| !self.data_groups.is_contradicted_by_wal(input))
+        })
     }
 
     /// The indexes of the inputs that hold equal data and come from a majority of the voters, if
@@ -330,7 +330,7 @@ impl DataDivergence {
     /// member, and the result is `None`.
     fn quorum_group(&self) -> Option<Vec<InputIndex>> {
         let counted_voters: usize =
-            self.contents.input_groups().map(|group| self.voter_count(&group)).sum();
+            self.data_groups.input_groups().map(|group| self.voter_count(&group)).sum();
         let is_some_voter_counted_twice = counted_voters > self.voters.len();
         if is_some_voter_counted_twice {
             return None;
@@ -351,7 +351,7 @@ impl DataDivergence {
         if does_wal_identify_wrong_members {
             DivergenceEvidence::Wal
         } else {
-            DivergenceEvidence::Missing
+            DivergenceEvidence::CorrectDataUnknown
         }
     }
 
@@ -407,12 +407,16 @@ impl DataDivergence {
     /// Whether the diverged inputs all have the same keys at the same revisions, so that only
     /// stored values differ.
     pub fn differs_only_in_values(&self) -> bool {
-        self.contents.differences.iter().all(|pair| !pair.difference.other_revisions)
+        self.data_groups.differences.iter().all(|pair| !pair.difference.other_revisions)
     }
 
     /// Whether damage to single values explains every difference.
     pub fn may_be_damage(&self) -> bool {
-        self.contents.differences.iter().map(|pair| &pair.difference).all(Difference::may_be_damage)
+        self.data_groups
+            .differences
+            .iter()
+            .map(|pair| &pair.difference)
+            .all(Difference::may_be_damage)
     }
 
     /// Whether the db of input `base` must not be used to check the db of `checked_input` by
@@ -427,14 +431,14 @@ impl DataDivergence {
         base: InputIndex,
         checked_input: InputIndex,
     ) -> bool {
-        let diverged_within_one_log =
-            self.shares_wal && self.contents.difference_between(base, checked_input).is_some();
+        let diverged_within_one_log = self.do_differing_dirs_share_wal_entries
+            && self.data_groups.difference_between(base, checked_input).is_some();
         if !diverged_within_one_log {
             return false;
         }
 
         match self.evidence() {
-            DivergenceEvidence::Missing => {
+            DivergenceEvidence::CorrectDataUnknown => {
                 seems_to_have_applied_entries_twice(facts, base, checked_input)
             }
             DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {

@@ -15,7 +15,7 @@ use crate::{
     base::ids::{ClusterId, MemberId},
     base::limits::Limits,
     base::parallel,
-    base::progress::{Beside, Progress},
+    base::progress::{CancellationOnly, Progress},
     input::archive,
     input::clock::Clock,
     input::datadir::{self, MemberFiles, Nearby},
@@ -27,8 +27,8 @@ use crate::{
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
         founded::recent_bootstrap_finding,
-        in_the_way::{files_blocking_start, has_renamed_member_or_wal_dir},
-        member::{diagnose_without_unused_files, with_usage_advice},
+        in_the_way::{files_to_move_if_start_is_possible, has_renamed_member_or_wal_dir},
+        member::{diagnose_without_listing_leftover_files, with_usage_advice},
     },
 };
 
@@ -256,7 +256,7 @@ impl InputExaminer<'_> {
     ) -> Result<InitialDiagnosis, AgainstError> {
         let Self { opened, options, progress, .. } = *self;
         let running = datadir::is_running(files)
-            .map(|is_locked| is_locked && datadir::foreign_lock(files).is_none());
+            .map(|is_locked| is_locked && datadir::non_etcd_process_locking_db(files).is_none());
         let dbs_received_from_leader = opened.received(options.access, progress)?;
         let mut unused_files = opened.strays(options.access)?;
 
@@ -266,7 +266,7 @@ impl InputExaminer<'_> {
         let (wal_comparison, prefetched_revision_times) = parallel::join(
             || against_log(opened, options, progress),
             || {
-                let silent_progress = Beside(progress);
+                let silent_progress = CancellationOnly(progress);
                 needs_revision_times.then(|| Clock::read(opened, &silent_progress))
             },
         );
@@ -281,7 +281,7 @@ impl InputExaminer<'_> {
             received: &dbs_received_from_leader,
             strays: &unused_files,
         };
-        let diagnosis = diagnose_without_unused_files(&evidence).map_err(Error::from)?;
+        let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
 
         // For an empty member, the diagnosis uses the received db.
         let does_diagnosis_cover_received_dbs = diagnosis.verdict == Verdict::Empty;
@@ -388,7 +388,7 @@ fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<Path
         return None;
     }
 
-    files_blocking_start(opened, is_rebuilt_from_wal)
+    files_to_move_if_start_is_possible(opened, is_rebuilt_from_wal)
 }
 
 fn stored_cluster_version(opened: &Opened) -> Option<Version> {

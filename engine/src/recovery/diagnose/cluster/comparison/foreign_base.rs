@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use super::{facts::Facts, history::relate, pair::Pair, survey::Survey};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -53,7 +53,7 @@ impl Survey {
             }
         }
 
-        ranked_inputs.shared_sort_by_key(|&(rank, input)| (Reverse(rank), input));
+        ranked_inputs.stable_sort_by_key(|&(rank, input)| (Reverse(rank), input));
         ranked_inputs.into_iter().map(|(_, input)| input).collect()
     }
 }
@@ -120,7 +120,7 @@ fn pair_wal_with_other_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> 
         }
     }
     let best_start_first = |base: &ReplayBase| (Reverse(base.start), base.db_input);
-    bases.shared_sort_by_key(best_start_first);
+    bases.stable_sort_by_key(best_start_first);
 
     let to_pair = |base: &ReplayBase| Pair {
         log: wal_input.as_usize(),

@@ -7,7 +7,7 @@ use crate::{
     input::member::Options,
     keyspace::schema::servers::Server,
     recovery::input_index::InputIndex,
-    recovery::ledger::{LedgerLine, SiblingFile},
+    recovery::ledger::{LedgerLine, UnchosenBackupFile},
 };
 
 /// What no file shows.
@@ -36,7 +36,7 @@ pub(crate) struct RecoverySettings {
     /// The settings of one node.
     pub node_launch: Option<NodeLaunchSettings>,
     /// For each input that was taken from a folder: the other files there.
-    pub unselected_backups: Vec<Vec<SiblingFile>>,
+    pub unselected_backups: Vec<Vec<UnchosenBackupFile>>,
 }
 
 /// A path as the caller gave it.

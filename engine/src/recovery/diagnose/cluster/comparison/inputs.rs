@@ -96,7 +96,7 @@ impl<'i> RecoveryInputs<'i> {
         copies
     }
 
-    pub fn to_ledger_inputs(&self) -> Vec<ledger::LedgerInput<'i>> {
+    pub fn to_ledger_inputs(&self) -> Vec<ledger::RecoveryInput<'i>> {
         let mut ledger_inputs = Vec::new();
         for (input, examined) in self.examined.with_input_indexes() {
             let Examined { opened, facts, verification, .. } = examined;
@@ -108,11 +108,11 @@ impl<'i> RecoveryInputs<'i> {
                 facts.is_wiped() && verification.as_ref().is_some_and(Verification::is_usable);
             let open_error = facts.open_error().unwrap_or_default();
 
-            ledger_inputs.push(ledger::LedgerInput {
+            ledger_inputs.push(ledger::RecoveryInput {
                 path: &facts.path,
                 opened: opened.as_ref().ok_or(open_error),
                 is_intact: has_intact_state || is_intact_and_empty,
-                siblings: self
+                unchosen_files_in_backup_folder: self
                     .settings
                     .unselected_backups
                     .for_input(input)

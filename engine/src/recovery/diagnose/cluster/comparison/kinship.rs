@@ -10,7 +10,7 @@ use super::{
     survey::{Kinship, Parting},
 };
 use crate::{
-    base::{collections::SharedSort, ids::ClusterId},
+    base::{collections::StableSort, ids::ClusterId},
     recovery::input_index::{InputIndex, PerInput},
 };
 
@@ -22,7 +22,7 @@ impl Kinship {
     }
 
     /// The inputs of each cluster or history. Empty if there is only one.
-    pub(crate) fn inputs_by_history(&self) -> Vec<Vec<InputIndex>> {
+    pub(crate) fn inputs_by_history_if_several(&self) -> Vec<Vec<InputIndex>> {
         let to_input_indexes =
             |group: &Vec<usize>| group.iter().copied().map(InputIndex::new).collect();
 
@@ -57,7 +57,7 @@ pub(super) fn group_by_cluster_and_history(facts: &[Facts], data_groups: &Conten
 
     // Keep the order of the paths.
     let mut clusters = Vec::from_iter(inputs_by_cluster);
-    clusters.shared_sort_by(|(_, inputs_a), (_, inputs_b)| inputs_a.cmp(inputs_b));
+    clusters.stable_sort_by(|(_, inputs_a), (_, inputs_b)| inputs_a.cmp(inputs_b));
     Kinship::Clusters(clusters)
 }
 
@@ -110,7 +110,7 @@ fn add_inputs_to_every_compatible_history(
         });
 
         group.extend(additions);
-        group.shared_sort();
+        group.stable_sort();
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
         wire::EntryRef,
     },
     formats::wal::{Log, LogEnd, LoggedEntry},
-    input::clock::Sender,
+    input::clock::RequestOrigin,
     input::replay::{
         Line, ReadSnapfile,
         membership::{Membership, Start},
@@ -118,9 +118,9 @@ impl Proposer {
     /// A starting etcd publishes its attributes, and serves clients only once it has applied that
     /// entry. A later request (one with a higher id) therefore proves that the member had applied
     /// the publication.
-    fn record_proposal(&mut self, raft_index: u64, request_origin: Sender) {
+    fn record_proposal(&mut self, raft_index: u64, request_origin: RequestOrigin) {
         let publishes_member_attributes = request_origin.publishes;
-        let request_id = request_origin.id;
+        let request_id = request_origin.request_id;
         if publishes_member_attributes {
             self.last_publication = Some(AttributePublication { raft_index, request_id });
         } else if let Some(publication) = self.last_publication
@@ -216,7 +216,7 @@ impl LogFacts {
         facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
         facts.known = commit_index.min(facts.last_entry_in_wal_or_db().index);
 
-        let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.shows_lost_end(log))
+        let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.proves_wal_is_truncated(log))
             || commit_index > facts.last().index;
         facts.whole = !is_damaged && !facts.lacks_beginning() && !has_lost_end;
 
@@ -520,13 +520,13 @@ fn replay_membership_changes(
 
 fn collect_proposers(
     entries: &[&LoggedEntry<'_>],
-    request_origins: Vec<Option<Sender>>,
+    request_origins: Vec<Option<RequestOrigin>>,
 ) -> BTreeMap<u16, Proposer> {
     let mut proposers = BTreeMap::new();
     for (LoggedEntry { entry, .. }, request_origin) in entries.iter().zip(request_origins) {
         let Some(request_origin) = request_origin else { continue };
         let new_proposer = || Proposer { term: entry.term, ..Proposer::default() };
-        let low_bits_of_member_id = request_origin.member;
+        let low_bits_of_member_id = request_origin.member_id_low_bits;
         let proposer = proposers.entry(low_bits_of_member_id).or_insert_with(new_proposer);
         proposer.record_proposal(entry.index, request_origin);
     }
@@ -534,8 +534,8 @@ fn collect_proposers(
     proposers
 }
 
-fn request_origin_of(logged: &LoggedEntry<'_>) -> Option<Sender> {
-    Sender::of(logged.entry.r#type.unwrap_or_default(), logged.entry.data)
+fn request_origin_of(logged: &LoggedEntry<'_>) -> Option<RequestOrigin> {
+    RequestOrigin::of(logged.entry.r#type.unwrap_or_default(), logged.entry.data)
 }
 
 /// An entry without a type is a normal one, as protobuf's default says.

@@ -8,7 +8,7 @@ use super::{
     history::{Relation, relate},
     survey::{Quorum, Standing},
 };
-use crate::base::{collections::SharedSort, ids::MemberId};
+use crate::base::{collections::StableSort, ids::MemberId};
 
 /// Uses the membership of `newest_log`, which belongs to `newest_input`. The unreliable dirs must
 /// already be marked in `log_statuses`.
@@ -118,7 +118,7 @@ impl<'a> DirsWithTrustedWal<'a> {
         };
         let mut last_indexes: Vec<u64> = conf.voter_ids().filter_map(last_index_of_voter).collect();
 
-        last_indexes.shared_sort_by_key(|index| Reverse(*index));
+        last_indexes.stable_sort_by_key(|index| Reverse(*index));
         last_indexes.get(conf.majority().saturating_sub(1)).copied()
     }
 }

@@ -172,7 +172,7 @@ fn index_at_which_members_must_agree(opened: &Opened) -> Option<u64> {
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing
     // more.
-    let all_members_apply_entries_alike = replay.divergent_transactions.is_empty();
+    let all_members_apply_entries_alike = replay.txns_writing_on_some_members_only.is_empty();
     let was_member_removed = replay.removed_self.is_some();
     let must_members_agree = all_members_apply_entries_alike && !was_member_removed;
     must_members_agree.then(|| replay.applied_to())

@@ -222,9 +222,9 @@ impl ReplayCheck<'_> {
             return Ok(DbAtFault::Unknown);
         }
 
-        let older_may_lack_records = mismatch.has_record_missing_from_base;
+        let older_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
         // A stale page may have brought back, in the older db, what the newer one lacks.
-        let older_may_have_stale_records = mismatch.may_lack_stale_record_of_base;
+        let older_may_have_stale_records = mismatch.may_be_due_to_stale_page_in_older_db;
         if is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records)
         {
@@ -237,7 +237,7 @@ impl ReplayCheck<'_> {
     }
 
     fn can_loss_in_older_db_explain(&self, mismatch: &ReplayMismatch) -> bool {
-        let older_may_lack_records = mismatch.has_record_missing_from_base;
+        let older_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
         let older_revision = self.older_db.key_space.current_revision();
         let shares_older_revisions = mismatch
             .first_unexpected_revision
@@ -277,9 +277,9 @@ impl ReplayCheck<'_> {
             return Ok(None);
         };
 
-        let revision_in_member_db = member_replay.revision_before;
+        let revision_in_member_db = member_replay.revision_before_replay;
         let has_written_since_restore = revision_in_member_db > start_revision;
-        let backup_may_lack_records = mismatch.has_record_missing_from_base;
+        let backup_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
         let is_bump_plausible =
             || (start_revision - backup_revision) % TYPICAL_REVISION_BUMP_UNIT == 0;
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
@@ -315,7 +315,7 @@ impl ReplayCheck<'_> {
             None => Line::detect(&newer_db.meta, wal_entries.last_wal),
         };
         let revision_in_db_file = match newer_wal_replay {
-            Some(replay) if replay.base != Base::Empty => replay.revision_before,
+            Some(replay) if replay.base != Base::Empty => replay.revision_before_replay,
             _ => newer_db.key_space.current_revision(),
         };
 
@@ -333,7 +333,7 @@ impl ReplayCheck<'_> {
             entries,
             log: wal_entries.last_wal,
             line: etcd_release,
-            with_values: false,
+            keeps_values_in_memory: false,
         };
 
         let mismatch_search = ReplayMismatch::find(rerun, &expected, self.inputs.progress);

@@ -2,7 +2,7 @@
 
 use super::{inputs::RecoveryInputs, log_facts::decode_entry};
 use crate::{
-    base::collections::SharedSort,
+    base::collections::StableSort,
     base::ids::MemberId,
     formats::bolt::Db,
     formats::pb::{
@@ -76,7 +76,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
         target_db: &IndexedDb<'_>,
     ) -> Option<Self> {
         let mut inputs_by_path = Vec::from_iter(inputs.all_opened());
-        inputs_by_path.shared_sort_by_key(|input| &input.facts.path);
+        inputs_by_path.stable_sort_by_key(|input| &input.facts.path);
 
         let has_replayed_wal = target_input.wal_replay().is_some();
         let mut wal_entries = if has_replayed_wal {
@@ -113,7 +113,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
             Vec::from_iter(consecutive_entries.into_iter().map(|logged| logged.entry));
 
         let is_only_voter = input.wal_replay().is_some_and(|replay| replay.is_member_only_voter());
-        let last_overridden_index = wal.last_index_overridden_by_force(is_only_voter);
+        let last_overridden_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
         entries.retain(|entry| Some(entry.index) > last_overridden_index);
         if entries.is_empty() {
             return None;
@@ -229,7 +229,11 @@ impl<'a> ConsecutiveWalEntries<'a> {
         let is_last_put = |write: KeyWrite<'_>| {
             let KeyWrite::Put(put) = write else { return false };
             put.key == last_record.kv.key
-                && db.key_space.value_form().value(last_record.kv.value).is(&put.value)
+                && db
+                    .key_space
+                    .value_encoding()
+                    .decode(last_record.kv.value)
+                    .matches_bytes(&put.value)
         };
         let contains_last_put = |entry: &EntryRef<'_>| {
             decode_entry(entry).operations().any(|operation| is_last_put(operation.change))

@@ -266,8 +266,8 @@ fn last_shared_revision(
     for item in old_view.prefix(PREFIX_OF_ALL_KEYS) {
         let (key, Record { kv: old_kv, .. }) = item?;
         let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
-        let is_same_record =
-            old.value_form().comparable(old_kv) == new.value_form().comparable(new_kv);
+        let is_same_record = old.value_encoding().decode_for_comparison(old_kv)
+            == new.value_encoding().decode_for_comparison(new_kv);
         if is_same_record {
             shared_revision = shared_revision.max(old_kv.mod_revision);
         } else if old_kv.create_revision == new_kv.create_revision
@@ -305,8 +305,8 @@ fn has_same_last_write(
         let may_come_from_same_entry = revisions_since_record <= entries_between;
         if may_come_from_same_entry
             && record.kv.key == last_old_write.kv.key
-            && new_keys.value_form().value(record.kv.value)
-                == old_keys.value_form().value(last_old_write.kv.value)
+            && new_keys.value_encoding().decode(record.kv.value)
+                == old_keys.value_encoding().decode(last_old_write.kv.value)
         {
             return Ok(true);
         }

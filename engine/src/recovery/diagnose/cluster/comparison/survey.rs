@@ -566,7 +566,7 @@ impl Survey {
         facts: &[Facts],
         data_groups: &Contents,
     ) {
-        if !data_groups.has_differing_groups() || !self.has_single_history() {
+        if !data_groups.do_inputs_hold_different_data() || !self.has_single_history() {
             return;
         }
 
