@@ -10,7 +10,7 @@ use super::{
     },
     records,
     replayed::{CheckedDb, ReplayMismatch, none_if_wal_unusable},
-    unusable_db::has_intact_db,
+    unusable_db::is_own_db_intact,
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted, join_first_of_total},
@@ -55,7 +55,7 @@ pub struct Against {
 
 impl Against {
     fn full_comparison(findings: Vec<Finding>) -> Self {
-        let ways = trustworthy_sources_if_damaged(&findings);
+        let ways = recovery_methods_if_damaged(&findings);
         Self { is_whole: true, findings, ways }
     }
 
@@ -67,8 +67,16 @@ impl Against {
         Self { is_whole: false, findings, ways: None }
     }
 
+    pub(super) fn recovery_methods(&self) -> Option<&[Way]> {
+        self.ways.as_deref()
+    }
+
     fn is_unclear_which_is_right(&self) -> bool {
-        self.ways.as_ref().is_some_and(|ways_to_read| ways_to_read.len() > 1)
+        self.recovery_methods().is_some_and(|methods| methods.len() > 1)
+    }
+
+    fn mark_as_unclear_which_is_right(&mut self) {
+        self.ways = Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec());
     }
 }
 
@@ -76,10 +84,9 @@ impl Against {
 /// db, or the db is damaged. A damaged log only gives a result if its intact beginning shows a
 /// changed value.
 ///
-/// A check of the pages does not detect a changed value, but the log shows what was written. If the
-/// db has other revisions than a log with all entries since the first gives it, the files do not
-/// show which is right. It is a note if a replay shows that a request explains it which servers
-/// apply differently.
+/// A check of the pages does not detect a changed value, but the WAL shows what was written. If the
+/// db's revisions differ from those rebuilt from a complete WAL, the files do not show which is
+/// right. The difference is only a note if a replay traces it to a request whose outcome can vary.
 ///
 /// # Errors
 /// If the log cannot be opened again, or a page is damaged.
@@ -91,11 +98,12 @@ pub fn against_log(
     let Some(replay) = opened.wal_replay() else { return Ok(None) };
     let Some(wal) = opened.wal() else { return Ok(None) };
     let db_has_applied_entries = replay.base == Base::Db && replay.consistent_index > 0;
-    if !db_has_applied_entries || !has_intact_db(opened) {
+    if !db_has_applied_entries || !is_own_db_intact(opened) {
         return Ok(None);
     }
-    // Nothing shows which of its entries the server skipped.
-    if wal.was_recreated_for_existing_db {
+    // After losing its WAL, etcd skips the new entries up to the consistent index of its db.
+    let may_etcd_have_skipped_entries = wal.was_recreated_for_existing_db;
+    if may_etcd_have_skipped_entries {
         return Ok(None);
     }
 
@@ -106,7 +114,7 @@ pub fn against_log(
     let comparison = if wal.can_rebuild_db() {
         compare_with_complete_wal(opened, replay, options, progress)?
     } else {
-        compare_newest_records(opened, replay)?
+        check_db_has_writes_in_wal(opened, replay)?
     };
 
     if let Some(comparison) = &comparison {
@@ -145,8 +153,9 @@ fn compare_with_wal_before_damage(
     Ok(Some(Against::partial_comparison(findings)))
 }
 
-/// Uses the entries since the beginning of the WAL, or since a forced start.
-fn compare_newest_records(
+/// Ignores the entries before the last `--force-new-cluster`, and those that reuse a discarded
+/// index: etcd skips them if its db has already reached that index.
+fn check_db_has_writes_in_wal(
     opened: &Opened,
     replay: &Report,
 ) -> Result<Option<Against>, AgainstError> {
@@ -154,11 +163,13 @@ fn compare_newest_records(
     let Ok(db) = opened.database() else { return Ok(None) };
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
-    if let Some(forced_start) = force_new_cluster_position(opened, replay) {
-        let last_skipped_index =
-            wal.last_index_discarded_by_force_new_cluster(replay.is_member_only_voter());
-        wal.to_mut().entries.drain(..forced_start);
-        wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
+    if let Some(new_cluster_start) = force_new_cluster_position(opened, replay) {
+        let last_reused_index = last_index_discarded_by_force_new_cluster(opened, replay);
+        let may_etcd_have_skipped = |index: u64| Some(index) <= last_reused_index;
+
+        let entries = &mut wal.to_mut().entries;
+        entries.drain(..new_cluster_start);
+        entries.retain(|logged| !may_etcd_have_skipped(logged.entry.index));
     }
 
     let findings = differences::find_wal_writes_missing_from_db(
@@ -184,26 +195,33 @@ fn compare_with_complete_wal(
         && !comparison.findings.is_empty()
     {
         if did_db_apply_entries_discarded_by_force_new_cluster(opened, replay, progress)? {
-            return compare_newest_records(opened, replay);
+            return check_db_has_writes_in_wal(opened, replay);
         }
-        report_damage_unless_replay_explains_differences(comparison, opened, replay, progress)?;
+        escalate_notes_unless_other_request_outcomes_reproduce_db(
+            comparison, opened, replay, progress,
+        )?;
     }
 
     let db_may_have_extra_writes = opened.known_current_revision()
         > rebuilt.known_current_revision()
         || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
     if db_may_have_extra_writes && force_new_cluster_position(opened, replay).is_some() {
-        return compare_newest_records(opened, replay);
+        return check_db_has_writes_in_wal(opened, replay);
     }
     Ok(comparison)
 }
 
-/// The position among the WAL's entries at which a forced start overrode earlier ones.
+/// The position among the WAL's entries at which `--force-new-cluster` overwrote earlier ones.
 pub(super) fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
     opened
         .raft_files()?
         .as_log()
         .position_of_last_overwrite_by_force_new_cluster(replay.is_member_only_voter())
+}
+
+fn last_index_discarded_by_force_new_cluster(opened: &Opened, replay: &Report) -> Option<u64> {
+    let wal = opened.raft_files()?.as_log();
+    wal.last_index_discarded_by_force_new_cluster(replay.is_member_only_voter())
 }
 
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
@@ -214,7 +232,7 @@ fn are_leases_comparable(replay: &Report) -> bool {
 }
 
 /// Whether some server gets the data in `opened` from `entries` alone.
-fn can_entries_reproduce_db(
+fn can_any_outcome_of_entries_reproduce_db(
     entries: &[EntryRef<'_>],
     opened: &Opened,
     replay: &Report,
@@ -262,18 +280,20 @@ fn did_db_apply_entries_discarded_by_force_new_cluster(
     const MAX_REPLAYS: usize = 8;
 
     let Some(raft_files) = opened.raft_files() else { return Ok(false) };
-    let Some(forced_start) = force_new_cluster_position(opened, replay) else { return Ok(false) };
+    let Some(new_cluster_start) = force_new_cluster_position(opened, replay) else {
+        return Ok(false);
+    };
     let wal_entries = &raft_files.as_log().entries;
-    let Some(first_forced) = wal_entries.get(forced_start) else { return Ok(false) };
+    let Some(first_forced) = wal_entries.get(new_cluster_start) else { return Ok(false) };
     let first_forced_index = first_forced.entry.index;
 
-    let before_forced_start = &wal_entries[..forced_start];
-    let first_overridden = before_forced_start
+    let old_cluster_entries = &wal_entries[..new_cluster_start];
+    let first_overridden = old_cluster_entries
         .iter()
         .rposition(|logged| logged.entry.index <= first_forced_index)
         .unwrap_or_default();
     let overridden = Vec::from_iter(
-        before_forced_start.iter().skip(first_overridden).map(|logged| logged.entry),
+        old_cluster_entries.iter().skip(first_overridden).map(|logged| logged.entry),
     );
     let current = applied_entries(opened, replay);
 
@@ -283,35 +303,39 @@ fn did_db_apply_entries_discarded_by_force_new_cluster(
         entries.extend(overridden.iter().take_while(|entry| entry.index <= last_applied.index));
         entries.extend(current.iter().skip_while(|entry| entry.index <= last_applied.index));
 
-        if can_entries_reproduce_db(&entries, opened, replay, progress)? {
+        if can_any_outcome_of_entries_reproduce_db(&entries, opened, replay, progress)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// A difference that the rules of another server might explain only stays a note if a replay shows
-/// that they do.
-fn report_damage_unless_replay_explains_differences(
+/// These notes only assume that an ambiguous request caused the difference. A replay must prove it.
+fn escalate_notes_unless_other_request_outcomes_reproduce_db(
     comparison: &mut Against,
     opened: &Opened,
     replay: &Report,
     progress: &dyn Progress,
 ) -> Result<(), AgainstError> {
-    let is_presumed_harmless = |finding: &Finding| finding.severity == Severity::Note;
-    if !comparison.findings.iter().any(is_presumed_harmless) {
+    let blames_ambiguous_request = |finding: &Finding| finding.severity == Severity::Note;
+    if !comparison.findings.iter().any(blames_ambiguous_request) {
         return Ok(());
     }
-    if can_entries_reproduce_db(&applied_entries(opened, replay), opened, replay, progress)? {
+    if can_any_outcome_of_entries_reproduce_db(
+        &applied_entries(opened, replay),
+        opened,
+        replay,
+        progress,
+    )? {
         return Ok(());
     }
 
     let message = "the db differs from the data rebuilt from its WAL. Some WAL entries can have \
         more than one valid result, but replaying the WAL does not confirm that those entries \
         explain the difference";
-    comparison.findings.retain(|finding| !is_presumed_harmless(finding));
+    comparison.findings.retain(|finding| !blames_ambiguous_request(finding));
     comparison.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
-    comparison.ways = Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec());
+    comparison.mark_as_unclear_which_is_right();
     Ok(())
 }
 
@@ -347,15 +371,21 @@ fn compare_with_rebuilt_db(
     Ok(Some(Against::full_comparison(findings)))
 }
 
-fn trustworthy_sources_if_damaged(findings: &[Finding]) -> Option<Vec<Way>> {
+fn recovery_methods_if_damaged(findings: &[Finding]) -> Option<Vec<Way>> {
     let damage =
         Vec::from_iter(findings.iter().filter(|finding| finding.severity == Severity::Damage));
     if damage.is_empty() {
         return None;
     }
 
-    let may_db_be_right = damage.iter().all(|finding| finding.code == Code::LogDiffers);
-    Some(if may_db_be_right { EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec() } else { vec![Way::FromWal] })
+    // Changed values and lost revisions are faults of the db. Any other difference may also mean
+    // that etcd applied an entry differently.
+    let proves_db_wrong = |finding: &Finding| finding.code != Code::LogDiffers;
+    if damage.into_iter().any(proves_db_wrong) {
+        Some(vec![Way::FromWal])
+    } else {
+        Some(EITHER_DB_OR_WAL_MAY_BE_RIGHT.to_vec())
+    }
 }
 
 /// Finds a pending compaction that no entry of the whole log asked for. A server would delete that
@@ -390,22 +420,24 @@ impl DifferenceExplainer<'_> {
     fn explain_key_difference(&self, difference: KeySpaceDifference) -> Finding {
         let KeySpaceDifference { first_revision, finding } = difference;
         self.note_if_txn_varies_between_members(first_revision)
-            .or_else(|| self.note_if_entry_varies_after_restart(&finding, first_revision))
+            .or_else(|| self.note_if_request_outcome_depends_on_restart(&finding, first_revision))
             .unwrap_or(finding)
     }
 
     fn explain_bucket_difference(&self, finding: Finding) -> Finding {
         // Who may revoke a lease depends on its keys.
         let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
-        let may_follow_from_differing_keys = is_lease && finding.code == Code::LogDiffers;
+        let exists_on_one_side_only = finding.code == Code::LogDiffers;
+        let may_txn_have_affected_revocation = is_lease && exists_on_one_side_only;
         let unknown_revision = None;
-        if may_follow_from_differing_keys
+        if may_txn_have_affected_revocation
             && let Some(note) = self.note_if_txn_varies_between_members(unknown_revision)
         {
             return note;
         }
 
-        self.note_if_entry_varies_after_restart(&finding, unknown_revision).unwrap_or(finding)
+        self.note_if_request_outcome_depends_on_restart(&finding, unknown_revision)
+            .unwrap_or(finding)
     }
 
     fn note_if_txn_varies_between_members(
@@ -428,22 +460,20 @@ impl DifferenceExplainer<'_> {
     }
 
     /// An upgrade of the member has the same effect as a restart.
-    fn note_if_entry_varies_after_restart(
+    fn note_if_request_outcome_depends_on_restart(
         &self,
         finding: &Finding,
         first_differing_revision: Option<i64>,
     ) -> Option<Finding> {
-        let restart_dependent_entry = self.rebuild_report.first_request_with_ambiguous_outcome?;
-        if first_differing_revision
-            .is_some_and(|revision| revision <= restart_dependent_entry.revision)
-        {
+        let ambiguous_request = self.rebuild_report.first_request_with_ambiguous_outcome?;
+        if first_differing_revision.is_some_and(|revision| revision <= ambiguous_request.revision) {
             return None;
         }
 
         // One request more or less shifts the revisions. It cannot change a value alone.
-        let only_values_differ = finding.code == Code::ValueChanged
+        let have_same_requests_succeeded = finding.code == Code::ValueChanged
             && self.opened.known_current_revision() == self.rebuilt.known_current_revision();
-        if only_values_differ {
+        if have_same_requests_succeeded {
             return None;
         }
 
@@ -451,7 +481,7 @@ impl DifferenceExplainer<'_> {
             "the db differs from the data rebuilt from its WAL, because etcd applies entry {} \
              differently before and after a restart of this member. etcd serves the data in the \
              db",
-            restart_dependent_entry.index
+            ambiguous_request.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
     }

@@ -6,12 +6,12 @@ use crate::base::finding::{self, Code, Finding, Place};
 pub(super) struct DiagnosisBuilder {
     pub findings: Vec<Finding>,
     pub verdict: Verdict,
-    pub ways_to_read: Vec<Way>,
+    pub recovery_methods: Vec<Way>,
 }
 
 impl DiagnosisBuilder {
     pub fn healthy() -> Self {
-        Self { findings: Vec::new(), verdict: Verdict::Healthy, ways_to_read: vec![Way::Plain] }
+        Self { findings: Vec::new(), verdict: Verdict::Healthy, recovery_methods: vec![Way::Plain] }
     }
 
     pub fn add(&mut self, verdict: Verdict, finding: Finding) {
@@ -19,8 +19,16 @@ impl DiagnosisBuilder {
         self.findings.push(finding);
     }
 
+    pub fn add_without_changing_verdict(&mut self, finding: Finding) {
+        self.findings.push(finding);
+    }
+
+    pub fn warn_without_changing_verdict(&mut self, code: Code, message: impl Into<String>) {
+        self.add_without_changing_verdict(Finding::warning(code, Place::File, message));
+    }
+
     pub fn add_note(&mut self, code: Code, message: impl Into<String>) {
-        self.add(Verdict::Healthy, Finding::note(code, Place::File, message));
+        self.add_without_changing_verdict(Finding::note(code, Place::File, message));
     }
 
     pub fn add_warning(&mut self, verdict: Verdict, code: Code, message: impl Into<String>) {
@@ -35,8 +43,12 @@ impl DiagnosisBuilder {
         self.findings.retain(|finding| finding.code != code);
     }
 
+    pub fn is_salvage_only_or_empty(&self) -> bool {
+        matches!(self.verdict, Verdict::SalvageOnly | Verdict::Empty)
+    }
+
     pub fn finish(mut self) -> Diagnosis {
         finding::sort(&mut self.findings);
-        Diagnosis { verdict: self.verdict, findings: self.findings, ways: self.ways_to_read }
+        Diagnosis { verdict: self.verdict, findings: self.findings, ways: self.recovery_methods }
     }
 }

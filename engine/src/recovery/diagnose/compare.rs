@@ -59,8 +59,9 @@ pub fn compare(
     };
 
     let mut keys_revision = common_revision;
-    let mut differing = if compact_revision > common_revision {
-        compare_keys_unchanged_since_older(left, right, progress)?
+    let is_common_revision_compacted = compact_revision > common_revision;
+    let mut differing = if is_common_revision_compacted {
+        compare_keys_unchanged_since_common_revision(left, right, progress)?
     } else {
         compare_keys_at(left, right, common_revision, progress)?
     };
@@ -81,7 +82,7 @@ pub fn compare(
         keys_at: keys_revision,
         keys: differing.first_keys,
         count: differing.count,
-        other_revisions: differing.differ_in_metadata_or_existence,
+        other_revisions: differing.any_differs_in_more_than_value,
     }))
 }
 
@@ -125,7 +126,7 @@ struct DifferingKeys {
     right_value_encoding: ValueEncoding,
     first_keys: Vec<Vec<u8>>,
     count: u64,
-    differ_in_metadata_or_existence: bool,
+    any_differs_in_more_than_value: bool,
 }
 
 impl DifferingKeys {
@@ -135,7 +136,7 @@ impl DifferingKeys {
             right_value_encoding: right.value_encoding(),
             first_keys: Vec::new(),
             count: 0,
-            differ_in_metadata_or_existence: false,
+            any_differs_in_more_than_value: false,
         }
     }
 
@@ -154,7 +155,7 @@ impl DifferingKeys {
         }
 
         self.count += 1;
-        self.differ_in_metadata_or_existence |= match (left, right) {
+        self.any_differs_in_more_than_value |= match (left, right) {
             (Some(left), Some(right)) => !are_equal_except_value(&left.kv, &right.kv),
             (None, _) | (_, None) => true,
         };
@@ -223,7 +224,7 @@ fn items_from<'a>(
 
 /// Compares the keys that the newer member has not changed since the newest revision of the older
 /// one. These are in every file, whatever was compacted since.
-fn compare_keys_unchanged_since_older(
+fn compare_keys_unchanged_since_common_revision(
     left: &KeySpace<'_>,
     right: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -231,14 +232,16 @@ fn compare_keys_unchanged_since_older(
     let is_left_older = left.current_revision() <= right.current_revision();
     let older = if is_left_older { left } else { right };
     let newer = if is_left_older { right } else { left };
+    let common_revision = older.current_revision();
     let latest_revision = None;
     let older_view = View::at(older, latest_revision, progress)?;
-    let newer_view = View::at(newer, Some(newer.compact_revision()), progress)?;
+    let earliest_readable_revision = newer.compact_revision();
+    let newer_view = View::at(newer, Some(earliest_readable_revision), progress)?;
 
     let mut differing = DifferingKeys::new(newer, older);
     for item in newer_view.prefix(b"") {
         let (key, record) = item?;
-        if record.kv.mod_revision <= older.current_revision() {
+        if record.kv.mod_revision <= common_revision {
             differing.add_if_different(key, Some(record), older_view.get(key)?);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     Verdict,
     builder::DiagnosisBuilder,
-    membership::{members_bucket, members_proven_by_wal},
+    membership::{members_at_last_applied_entry, members_bucket},
     versions,
 };
 use crate::{
@@ -24,8 +24,8 @@ pub(super) fn check_cluster_records(
     diagnosis: &mut DiagnosisBuilder,
 ) -> Result<(), bolt::Error> {
     let (meta, _) = MetaRecords::read(store)?;
-    if let Some(finding) = versions::downgrade(&meta) {
-        diagnosis.add(Verdict::Healthy, finding);
+    if let Some(downgrade_warning) = versions::downgrade(&meta) {
+        diagnosis.add_without_changing_verdict(downgrade_warning);
     }
     check_alarms(store, diagnosis)?;
 
@@ -107,25 +107,30 @@ fn check_members_against_raft(
             "the db lists member {member}, which is not in the raft configuration. Restores by \
              etcd 3.4 and some 3.5 releases leave such members behind"
         );
-        diagnosis
-            .add(Verdict::Healthy, Finding::warning(Code::ZombieMember, members_bucket(), message));
+        diagnosis.add_without_changing_verdict(Finding::warning(
+            Code::ZombieMember,
+            members_bucket(),
+            message,
+        ));
     }
 
     for member in raft_members.difference(db_members) {
         let message =
             format!("member {member} is in the raft configuration, but the db does not list it");
-        diagnosis.add(
-            Verdict::Healthy,
-            Finding::warning(Code::MissingMember, members_bucket(), message),
-        );
+        diagnosis.add_without_changing_verdict(Finding::warning(
+            Code::MissingMember,
+            members_bucket(),
+            message,
+        ));
     }
 }
 
 /// Like the db, this includes the changes that are possibly uncommitted.
 fn raft_members_after_replay(opened: &Opened, replay: &Report) -> BTreeSet<MemberId> {
+    let Report { notable: uncommitted_changes, .. } = replay;
     let has_uncommitted_member_change =
-        replay.notable.iter().any(|change| matches!(change.what, NotableKind::Membership));
-    if has_uncommitted_member_change && let Some(members) = members_proven_by_wal(opened) {
+        uncommitted_changes.iter().any(|change| matches!(change.what, NotableKind::Membership));
+    if has_uncommitted_member_change && let Some(members) = members_at_last_applied_entry(opened) {
         return members.iter().map(|member| member.id).collect_set();
     }
 

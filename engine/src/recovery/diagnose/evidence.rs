@@ -25,3 +25,17 @@ pub struct Evidence<'e> {
     /// The data that no server reads.
     pub strays: &'e [Stray],
 }
+
+impl<'e> Evidence<'e> {
+    pub(super) fn db_wal_comparison(&self) -> Option<&'e Against> {
+        self.against
+    }
+
+    pub(super) fn data_files_ignored_by_etcd(&self) -> &'e [Stray] {
+        self.strays
+    }
+
+    pub(super) fn dbs_received_from_leader(&self) -> &'e [ReceivedDb] {
+        self.received
+    }
+}

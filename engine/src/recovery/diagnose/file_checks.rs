@@ -5,7 +5,7 @@
 use super::{
     Against, AgainstError, find_logical_damage,
     unusable_db::{
-        has_intact_db, is_built_from_wal_alone, is_intact_db_ignored, unusable_db_finding,
+        is_built_from_wal_alone, is_intact_db_ignored, is_own_db_intact, unusable_db_finding,
         uses_db_from_leader,
     },
     wal_end::truncated_wal_warning,
@@ -27,25 +27,25 @@ pub(crate) const AGAINST_WAL: &str = "against-wal";
 
 const MAX_LISTED_RANGES: usize = 3;
 
-/// Checks the files of `opened`. `data_checks` verified the data that was built from them.
+/// Checks the files of `opened`. `replayed_data_checks` verified the data that was built from them.
 /// `options` must be those with which it was opened.
 ///
 /// # Errors
 /// If the work was interrupted, or the WAL cannot be opened again.
 pub(crate) fn check_files(
     opened: &Opened,
-    data_checks: Verification,
+    replayed_data_checks: Verification,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verification, AgainstError> {
-    let is_data_usable = data_checks.is_usable();
-    let mut checks = check_db_file(opened, data_checks, progress)?;
+    let can_compare_records = replayed_data_checks.is_usable();
+    let mut checks = check_db_file(opened, replayed_data_checks, progress)?;
     let is_data_dir = opened.located().member.is_some();
     if is_data_dir {
         // The db of a member never has a checksum, and the check `trailer` says so.
-        checks.findings.retain(|finding| finding.code != Code::NoTrailer);
+        remove_missing_checksum_finding(&mut checks);
     }
-    let is_db_unused = !checks.is_usable() || is_built_from_wal_alone(opened);
+    let is_db_file_damaged_or_bypassed = !checks.is_usable() || is_built_from_wal_alone(opened);
 
     let RaftFindings { wal, raft_snapshots, mut db_wal_mismatches } = RaftFindings::collect(opened);
     if let Some(detail) = describe_wal(opened, &wal) {
@@ -53,22 +53,37 @@ pub(crate) fn check_files(
         add_raft_snapshot_check(opened, raft_snapshots, &mut checks);
     }
 
-    if is_db_unused {
-        // These only follow from the lack of a usable db.
-        if unopenable_db_beside_wal(opened).is_some() {
-            db_wal_mismatches.iter_mut().for_each(mark_as_consequence_of_unusable_db);
-        }
-        checks.add_findings_outside_checks(std::mem::take(&mut db_wal_mismatches));
+    if is_db_file_damaged_or_bypassed {
+        report_mismatches_without_blaming_wal(
+            opened,
+            std::mem::take(&mut db_wal_mismatches),
+            &mut checks,
+        );
     }
 
-    // Damaged records cannot be compared.
     let record_comparison =
-        if is_data_usable { find_logical_damage(opened, options, progress)? } else { None };
+        if can_compare_records { find_logical_damage(opened, options, progress)? } else { None };
     add_db_against_wal_check(opened, record_comparison, db_wal_mismatches, &mut checks);
     Ok(checks)
 }
 
-fn mark_as_consequence_of_unusable_db(finding: &mut Finding) {
+fn remove_missing_checksum_finding(checks: &mut Verification) {
+    checks.findings.retain(|finding| finding.code != Code::NoTrailer);
+}
+
+/// These mismatches only follow from the lack of a usable db, so they fail no further check.
+fn report_mismatches_without_blaming_wal(
+    opened: &Opened,
+    mut db_wal_mismatches: Vec<Finding>,
+    checks: &mut Verification,
+) {
+    if unopenable_db_beside_wal(opened).is_some() {
+        db_wal_mismatches.iter_mut().for_each(mark_as_symptom_of_db_damage);
+    }
+    checks.add_findings_outside_checks(db_wal_mismatches);
+}
+
+fn mark_as_symptom_of_db_damage(finding: &mut Finding) {
     finding.follows = Some(Place::File);
 }
 
@@ -100,8 +115,9 @@ fn add_db_against_wal_check(
         if let Some(record_comparison) = record_comparison {
             continuity_problems.extend(record_comparison.findings);
         }
-        let was_wal_applied = opened.wal_replay().is_some();
-        let detail = if was_wal_applied {
+        // A raft snapshot that is ahead of the db is the only such problem that allows a replay.
+        let does_wal_continue_db = opened.wal_replay().is_some();
+        let detail = if does_wal_continue_db {
             "the db is older than the newest raft snapshot"
         } else {
             "the WAL entries do not continue from where this db ends"
@@ -130,24 +146,28 @@ fn check_db_file(
         DbOnDisk::BaseOfReplay(file_before_replay) => file_before_replay,
     };
 
-    if let Some(checksum) = file.sha256 {
-        checks.findings.retain(|finding| finding.code != Code::NoTrailer);
-        checks.replace_check_result("trailer", format!("sha256 {checksum} matches"), Vec::new());
+    // Nothing is applied to a file whose checksum is wrong.
+    if let Some(verified_checksum) = file.sha256 {
+        remove_missing_checksum_finding(&mut checks);
+        checks.replace_check_result(
+            "trailer",
+            format!("sha256 {verified_checksum} matches"),
+            Vec::new(),
+        );
     }
 
     let detail_suffix = match opened.applied_index_range() {
-        Some(_wal_entries) => ", with the WAL applied",
+        Some(_) => ", with the WAL applied",
         None if opened.has_applied_deltas() => ", with the deltas applied",
         None => return Ok(checks),
     };
 
     let are_pages_intact = checks.checks.iter().any(|check| check.name == "pages" && check.sound);
     if are_pages_intact {
-        checks.findings.retain(|finding| !opened.file_findings().contains(finding));
-        checks.replace_check_result(
-            "pages",
+        set_page_check_without_duplicating_findings(
             pages_detail(&file.meta),
-            opened.file_findings().to_vec(),
+            opened.file_findings(),
+            &mut checks,
         );
     }
 
@@ -161,19 +181,27 @@ fn check_db_file(
     Ok(checks)
 }
 
-/// Checks a db file whose place the WAL or a db from the leader has taken.
+fn set_page_check_without_duplicating_findings(
+    detail: String,
+    page_findings: &[Finding],
+    checks: &mut Verification,
+) {
+    checks.findings.retain(|finding| !page_findings.contains(finding));
+    checks.replace_check_result("pages", detail, page_findings.to_vec());
+}
+
+/// Checks a db file that was replaced by a db rebuilt from the WAL or received from the leader.
 fn check_replaced_db(
     opened: &Opened,
     db_bytes: &[u8],
     replacement_checks: Verification,
     progress: &dyn Progress,
 ) -> Result<Verification, AgainstError> {
-    // A server replaces its intact db with the newer one from the leader, so that is the db to
-    // check.
-    if uses_db_from_leader(opened) && has_intact_db(opened) {
+    let will_etcd_switch_to_leader_db = uses_db_from_leader(opened) && is_own_db_intact(opened);
+    if will_etcd_switch_to_leader_db {
         return Ok(replacement_checks);
     }
-    let mut checks = verify_unused_db(db_bytes, unusable_db_finding(opened), progress)?;
+    let mut checks = verify_db_file(db_bytes, unusable_db_finding(opened), progress)?;
 
     let is_replacement_intact = replacement_checks.is_sound();
     let mut new_findings = replacement_checks.findings;
@@ -190,25 +218,25 @@ fn check_replaced_db(
     Ok(checks)
 }
 
-fn verify_unused_db(
+fn verify_db_file(
     db_bytes: &[u8],
-    damage_summary: Option<Finding>,
+    root_cause: Option<Finding>,
     progress: &dyn Progress,
 ) -> Result<Verification, AgainstError> {
     let image = Image::of_member(db_bytes);
     let mut checks = match snapshot::verify(&image, Limits::default(), progress) {
         Ok(checks) => checks,
-        Err(ReadError::Bolt(_)) => return Ok(checks_of_unopenable_db(damage_summary)),
+        Err(ReadError::Bolt(_)) => return Ok(checks_of_unopenable_db(root_cause)),
         Err(interrupted) => return Err(AgainstError::KeySpace(interrupted.into())),
     };
 
-    if let Some(summary) = damage_summary {
+    if let Some(root_cause) = root_cause {
         for finding in &mut checks.findings {
             if finding.severity == Severity::Damage {
-                mark_as_consequence_of_unusable_db(finding);
+                mark_as_symptom_of_db_damage(finding);
             }
         }
-        checks.add_findings_outside_checks([summary]);
+        checks.add_findings_outside_checks([root_cause]);
     }
     Ok(checks)
 }
@@ -259,6 +287,8 @@ impl RaftFindings {
         for finding in raft_file_findings(opened) {
             let group = match finding.code {
                 Code::SnapfileDamaged | Code::V2Unreadable => &mut grouped.raft_snapshots,
+                // Purged entries are only a problem if the raft snapshot or the db that should
+                // cover them does not.
                 Code::WalPurged if lacks_raft_snapshot => &mut grouped.raft_snapshots,
                 Code::WalPurged if !was_wal_applied => &mut grouped.db_wal_mismatches,
                 Code::WalBehind if !is_wal_truncated => &mut grouped.db_wal_mismatches,

@@ -11,46 +11,46 @@ use crate::base::collections::set_of;
 /// Maximum number of guesses before a difference that are changed one by one.
 const MAX_SUSPECTS: usize = 16;
 
-/// When a replay accepts a request.
+/// When a replay lets a request with an ambiguous outcome succeed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum AssumeEtcdApplied {
+enum AssumeRequestSucceeded {
     #[default]
-    IfDbHasItsRecordOrLikely,
-    IfLikely,
+    IfDbHasItsRecordOrSimulationSucceeds,
+    IfSimulationSucceeds,
     IfDbHasItsRecord,
     Always,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct SignsOfBeingApplied {
+pub(super) struct SignsOfSuccess {
     /// A later request may still have written that record.
     pub matches_db_record: bool,
-    pub is_likely_applied: bool,
+    pub succeeds_in_simulation: bool,
 }
 
 /// The outcomes for one replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct AppliedOrRefusedGuesses {
-    rule: AssumeEtcdApplied,
+pub(super) struct RequestOutcomeGuesses {
+    rule: AssumeRequestSucceeded,
     /// The entries that get the opposite outcome.
     indexes_with_opposite_guess: BTreeSet<u64>,
 }
 
-impl AppliedOrRefusedGuesses {
-    pub fn assumes_etcd_applied(&self, index: u64, signs: SignsOfBeingApplied) -> bool {
-        let is_applied_by_rule = match self.rule {
-            AssumeEtcdApplied::IfDbHasItsRecordOrLikely => {
-                signs.matches_db_record || signs.is_likely_applied
+impl RequestOutcomeGuesses {
+    pub fn assumes_request_succeeded(&self, index: u64, signs: SignsOfSuccess) -> bool {
+        let succeeded_by_rule = match self.rule {
+            AssumeRequestSucceeded::IfDbHasItsRecordOrSimulationSucceeds => {
+                signs.matches_db_record || signs.succeeds_in_simulation
             }
-            AssumeEtcdApplied::IfLikely => signs.is_likely_applied,
-            AssumeEtcdApplied::IfDbHasItsRecord => signs.matches_db_record,
-            AssumeEtcdApplied::Always => true,
+            AssumeRequestSucceeded::IfSimulationSucceeds => signs.succeeds_in_simulation,
+            AssumeRequestSucceeded::IfDbHasItsRecord => signs.matches_db_record,
+            AssumeRequestSucceeded::Always => true,
         };
 
         if self.indexes_with_opposite_guess.contains(&index) {
-            !is_applied_by_rule
+            !succeeded_by_rule
         } else {
-            is_applied_by_rule
+            succeeded_by_rule
         }
     }
 
@@ -67,34 +67,34 @@ pub(super) struct GuessedEntry {
     pub revision_before: i64,
 }
 
-/// A replay with a higher score came closer to the db.
+/// How close the result of a replay is to the db. Greater is closer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ReplayScore {
-    pub first_wrong_revision: i64,
+pub(super) struct SimilarityToDb {
+    pub first_revision_differing_from_db: i64,
     pub difference_count: Reverse<usize>,
 }
 
-/// The search begins with the default [`AppliedOrRefusedGuesses`].
+/// The search begins with the default [`RequestOutcomeGuesses`].
 #[derive(Default)]
-pub(super) struct AppliedOrRefusedSearch {
-    tried: BTreeSet<AppliedOrRefusedGuesses>,
-    pending_stack: Vec<AppliedOrRefusedGuesses>,
-    /// The entries for which flips have become pending.
+pub(super) struct RequestOutcomeSearch {
+    tried: BTreeSet<RequestOutcomeGuesses>,
+    guesses_to_try: Vec<RequestOutcomeGuesses>,
+    /// The entries whose opposite outcome has been added to `guesses_to_try`.
     suspected_indexes: BTreeSet<u64>,
-    best_score: Option<ReplayScore>,
+    best_similarity: Option<SimilarityToDb>,
 }
 
-impl AppliedOrRefusedSearch {
-    pub fn next_guesses_after(
+impl RequestOutcomeSearch {
+    pub fn next_guesses_after_failed_replay(
         &mut self,
-        failed: AppliedOrRefusedGuesses,
+        failed: RequestOutcomeGuesses,
         guessed_entries: &[GuessedEntry],
-        score: ReplayScore,
-    ) -> Option<AppliedOrRefusedGuesses> {
+        similarity: SimilarityToDb,
+    ) -> Option<RequestOutcomeGuesses> {
         let possibly_misguessed: Vec<u64> = guessed_entries
             .iter()
             .rev()
-            .filter(|entry| entry.revision_before < score.first_wrong_revision)
+            .filter(|entry| entry.revision_before < similarity.first_revision_differing_from_db)
             .map(|entry| entry.index)
             .take(MAX_SUSPECTS)
             .collect();
@@ -102,12 +102,13 @@ impl AppliedOrRefusedSearch {
         // If a request is flipped, its record may match the next one.
         let has_new_suspect =
             possibly_misguessed.iter().any(|index| !self.suspected_indexes.contains(index));
-        let is_promising =
-            self.best_score.is_none_or(|best| score > best || (score == best && has_new_suspect));
+        let is_promising = self
+            .best_similarity
+            .is_none_or(|best| similarity > best || (similarity == best && has_new_suspect));
         if is_promising {
-            self.best_score = Some(score);
-            for indexes in index_sets_to_flip(&possibly_misguessed).iter().rev() {
-                self.pending_stack.push(failed.with_opposite_guess_for(indexes));
+            self.best_similarity = Some(similarity);
+            for indexes in candidate_sets_of_misguessed_entries(&possibly_misguessed).iter().rev() {
+                self.guesses_to_try.push(failed.with_opposite_guess_for(indexes));
             }
             self.suspected_indexes.extend(possibly_misguessed);
         }
@@ -119,40 +120,45 @@ impl AppliedOrRefusedSearch {
         self.next_untried_guesses()
     }
 
-    fn next_untried_guesses(&mut self) -> Option<AppliedOrRefusedGuesses> {
+    fn next_untried_guesses(&mut self) -> Option<RequestOutcomeGuesses> {
         let rules = [
-            AssumeEtcdApplied::IfLikely,
-            AssumeEtcdApplied::IfDbHasItsRecord,
-            AssumeEtcdApplied::Always,
+            AssumeRequestSucceeded::IfSimulationSucceeds,
+            AssumeRequestSucceeded::IfDbHasItsRecord,
+            AssumeRequestSucceeded::Always,
         ];
-        let without_flips = rules.map(|rule| AppliedOrRefusedGuesses {
+        let rules_without_exceptions = rules.map(|rule| RequestOutcomeGuesses {
             rule,
             indexes_with_opposite_guess: BTreeSet::new(),
         });
-        let pending = std::iter::from_fn(|| self.pending_stack.pop());
+        let pending = std::iter::from_fn(|| self.guesses_to_try.pop());
 
-        without_flips.into_iter().chain(pending).find(|guesses| !self.tried.contains(guesses))
+        rules_without_exceptions
+            .into_iter()
+            .chain(pending)
+            .find(|guesses| !self.tried.contains(guesses))
     }
 }
 
-/// The likely sets come first. `possibly_misguessed` begins with the latest entry.
+/// Returns sets of raft indexes, the most likely first.
 ///
-/// A crash flips consecutive suspects. A pair moves an accepted request to another place.
-fn index_sets_to_flip(possibly_misguessed: &[u64]) -> Vec<BTreeSet<u64>> {
-    let consecutive =
-        |first: usize, last: usize| set_of(possibly_misguessed[first..=last].iter().copied());
+/// A crash changes the outcome of consecutive requests. Two outcomes are swapped if a record was
+/// attributed to the wrong request.
+fn candidate_sets_of_misguessed_entries(raft_indexes_newest_first: &[u64]) -> Vec<BTreeSet<u64>> {
+    let run_reapplied_after_crash =
+        |first: usize, last: usize| set_of(raft_indexes_newest_first[first..=last].iter().copied());
 
-    let mut index_sets = Vec::new();
-    for (position, &suspect) in possibly_misguessed.iter().enumerate() {
-        index_sets.push(consecutive(0, position));
-        index_sets.push(set_of([suspect]));
+    let mut likeliest_first = Vec::new();
+    for (position, &index) in raft_indexes_newest_first.iter().enumerate() {
+        likeliest_first.push(run_reapplied_after_crash(0, position));
+        likeliest_first.push(set_of([index]));
     }
 
-    for (last, &last_suspect) in possibly_misguessed.iter().enumerate() {
-        for (first, &first_suspect) in possibly_misguessed[..last].iter().enumerate() {
-            index_sets.push(consecutive(first, last));
-            index_sets.push(set_of([first_suspect, last_suspect]));
+    for (last, &older_index) in raft_indexes_newest_first.iter().enumerate() {
+        for (first, &newer_index) in raft_indexes_newest_first[..last].iter().enumerate() {
+            let pair_with_swapped_outcomes = set_of([newer_index, older_index]);
+            likeliest_first.push(run_reapplied_after_crash(first, last));
+            likeliest_first.push(pair_with_swapped_outcomes);
         }
     }
-    index_sets
+    likeliest_first
 }

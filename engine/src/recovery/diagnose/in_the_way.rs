@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::unusable_db::{has_intact_db, uses_db_from_leader};
+use super::unusable_db::{is_own_db_intact, uses_db_from_leader};
 use crate::{
     input::member::{DbState, Opened},
     input::replay::{Base, Line},
@@ -28,12 +28,14 @@ pub fn files_to_move_if_start_is_possible(
     let lacks_raft_snapshot = replay.without_snapfile.is_some();
     // Tested: etcd 3.5.35, 3.6.16 and 3.7.3 use a db that a leader sent only in place of one that
     // they can open.
-    let cannot_switch_to_leader_db = uses_db_from_leader(opened) && !has_intact_db(opened);
-    if has_oversized_record || lacks_raft_snapshot || cannot_switch_to_leader_db {
+    let fails_on_own_db_before_using_leader_db =
+        uses_db_from_leader(opened) && !is_own_db_intact(opened);
+    if has_oversized_record || lacks_raft_snapshot || fails_on_own_db_before_using_leader_db {
         return None;
     }
 
-    let mut files_to_move = opened.foreign_files().to_vec();
+    let files_from_another_history = opened.foreign_files();
+    let mut files_to_move = files_from_another_history.to_vec();
     let must_rebuild_db = replay.base == Base::Empty || should_etcd_rebuild_db;
     // A server refuses a symlink without a target, too.
     if must_rebuild_db && (opened.db_state() != Some(DbState::Missing) || files.db.is_symlink()) {
@@ -53,7 +55,8 @@ pub fn files_to_move_if_start_is_possible(
     } else if is_db_behind_snapshot || must_rebuild_db {
         let later_snapshots =
             Vec::from_iter(files.snapfiles.iter().filter(|(name, _)| name.index > db_index));
-        if is_db_behind_snapshot && later_snapshots.is_empty() {
+        let cannot_move_blocking_snapshot = is_db_behind_snapshot && later_snapshots.is_empty();
+        if cannot_move_blocking_snapshot {
             return None;
         }
         for (_, path) in later_snapshots {

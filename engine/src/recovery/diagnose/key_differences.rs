@@ -30,15 +30,15 @@ pub(super) fn find_key_space_difference(
     let db_revision = db_keys.current_revision();
     let wal_revision = wal_keys.current_revision();
 
-    let last_compaction =
+    let higher_compact_revision =
         compact_revision_or_zero(&db_keys).max(compact_revision_or_zero(&wal_keys));
-    let have_common_revision = last_compaction <= db_revision.min(wal_revision);
+    let have_common_revision = higher_compact_revision <= db_revision.min(wal_revision);
     if have_common_revision && let Some(difference) = compare(&db_keys, &wal_keys, progress)? {
         let finding = describe_difference(&db_keys, &wal_keys, &difference, progress)?;
         return Ok(Some(KeySpaceDifference { first_revision: difference.first_revision, finding }));
     }
 
-    let misplaced_record = find_record_under_wrong_revision(&db_keys, &wal_keys)?
+    let misplaced_record = find_record_under_wrong_compacted_revision(&db_keys, &wal_keys)?
         .map(|finding| KeySpaceDifference { first_revision: None, finding });
     Ok(compare_current_revisions(db_revision, wal_revision).or(misplaced_record))
 }
@@ -67,19 +67,24 @@ fn describe_difference(
         return Ok(changed.into_finding());
     }
 
-    let last_compaction = db_compaction.max(wal_compaction);
-    let uncompacted_revisions = last_compaction.saturating_add(1)..=last_revision;
+    let higher_compact_revision = db_compaction.max(wal_compaction);
+    let uncompacted_revisions = higher_compact_revision.saturating_add(1)..=last_revision;
     let changed_since_compaction =
         changed_values_if_revisions_match(db_keys, wal_keys, uncompacted_revisions)?;
-    let keys = inspect_differing_keys(db_keys, wal_keys, difference, last_compaction, progress)?;
+    let keys =
+        inspect_differing_keys(db_keys, wal_keys, difference, higher_compact_revision, progress)?;
 
-    if let Some(mut changed) = changed_since_compaction
-        && keys.older_keys_differ_only_in_value
+    if let Some(changed_records) = changed_since_compaction
+        && keys.metadata_matches_up_to_compaction
     {
-        if changed.count < difference.count {
-            changed = ChangedValues { count: difference.count, first_records: keys.descriptions };
-        }
-        return Ok(changed.into_finding());
+        let differing_key_count = difference.count;
+        let do_records_omit_some_keys = changed_records.count < differing_key_count;
+        let most_complete_list = if do_records_omit_some_keys {
+            ChangedValues { count: differing_key_count, first_records: keys.descriptions }
+        } else {
+            changed_records
+        };
+        return Ok(most_complete_list.into_finding());
     }
 
     let message = format!(
@@ -95,14 +100,14 @@ fn describe_difference(
 struct InspectedKeys {
     descriptions: Vec<String>,
     /// The comparison of the records since the last compaction covers the other keys.
-    older_keys_differ_only_in_value: bool,
+    metadata_matches_up_to_compaction: bool,
 }
 
 fn inspect_differing_keys(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
     difference: &Difference,
-    last_compaction: i64,
+    higher_compact_revision: i64,
     progress: &dyn Progress,
 ) -> Result<InspectedKeys, mvcc::Error> {
     let compared_revision = Some(difference.keys_at);
@@ -110,15 +115,15 @@ fn inspect_differing_keys(
     let wal_view = View::at(wal_keys, compared_revision, progress)?;
 
     let mut descriptions = Vec::new();
-    let mut older_keys_differ_only_in_value = true;
+    let mut metadata_matches_up_to_compaction = true;
     for key in &difference.keys {
         let records = [db_view.get(key)?, wal_view.get(key)?];
         let mod_revisions = records.iter().flatten().map(|record| record.kv.mod_revision);
         let last_modified = mod_revisions.max().unwrap_or_default();
         descriptions.push(describe_record(key, last_modified));
 
-        if last_modified <= last_compaction {
-            older_keys_differ_only_in_value &= match records {
+        if last_modified <= higher_compact_revision {
+            metadata_matches_up_to_compaction &= match records {
                 [Some(from_db), Some(from_wal)] => {
                     are_equal_except_value(&from_db.kv, &from_wal.kv)
                 }
@@ -126,12 +131,11 @@ fn inspect_differing_keys(
             };
         }
     }
-    Ok(InspectedKeys { descriptions, older_keys_differ_only_in_value })
+    Ok(InspectedKeys { descriptions, metadata_matches_up_to_compaction })
 }
 
-/// Searches the revisions that both have compacted. With such a record no key differs, but HashKV
-/// can.
-fn find_record_under_wrong_revision(
+/// Such a record changes no key, but it can change HashKV. [`compare()`] covers later revisions.
+fn find_record_under_wrong_compacted_revision(
     db_keys: &KeySpace<'_>,
     wal_keys: &KeySpace<'_>,
 ) -> Result<Option<Finding>, mvcc::Error> {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Evidence, RUNNING, Verdict, builder::DiagnosisBuilder, unusable_db::has_intact_db};
+use super::{Evidence, RUNNING, Verdict, builder::DiagnosisBuilder, unusable_db::is_own_db_intact};
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::progress::{Interrupted, Progress},
@@ -13,12 +13,12 @@ use crate::{
     input::replay::Base,
 };
 
-pub(super) fn check_locks_and_extra_files(
+pub(super) fn check_locks_and_unused_data(
     evidence: &Evidence<'_>,
     diagnosis: &mut DiagnosisBuilder,
 ) {
     if evidence.running == Some(true) {
-        diagnosis.add_warning(Verdict::Healthy, Code::Running, RUNNING);
+        diagnosis.warn_without_changing_verdict(Code::Running, RUNNING);
     }
 
     let Some(files) = evidence.opened.member_files() else { return };
@@ -30,11 +30,14 @@ pub(super) fn check_locks_and_extra_files(
         diagnosis.add_warning(Verdict::Recoverable, Code::DbLocked, message);
     }
 
-    for finding in unused_data_findings(evidence.opened, evidence.strays) {
+    for finding in findings_about_data_only_in_unused_files(
+        evidence.opened,
+        evidence.data_files_ignored_by_etcd(),
+    ) {
         diagnosis.add(verdict_for_unused_data(&finding), finding);
     }
-    for received_db in evidence.received {
-        diagnosis.add(Verdict::Healthy, received_db_finding(evidence.opened, received_db));
+    for received_db in evidence.dbs_received_from_leader() {
+        diagnosis.add_without_changing_verdict(received_db_finding(evidence.opened, received_db));
     }
 }
 
@@ -48,7 +51,7 @@ fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
 
     let is_used =
         opened.wal_replay().is_some_and(|replay| replay.base == Base::Received(received.index));
-    let consequence = if is_used && has_intact_db(opened) {
+    let consequence = if is_used && is_own_db_intact(opened) {
         "etcd will use this db at startup, and etcdsnap also uses it"
     } else if is_used {
         "etcdsnap reads the received db, but etcd will not start because the member's own db \
@@ -69,13 +72,16 @@ fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
     Finding::new(severity, Code::ReceivedDb, Place::File, message)
 }
 
-/// A finding for each of `unused_files` that has data which the member lacks.
-pub(super) fn unused_data_findings(
+pub(super) fn findings_about_data_only_in_unused_files(
     opened: &Opened,
     unused_files: &[Stray],
 ) -> impl Iterator<Item = Finding> {
-    let files_with_data_member_lacks = unused_files.iter().filter(|file| file.is_needed);
-    files_with_data_member_lacks.map(move |file| unused_data_finding(opened, file))
+    let files = unused_files.iter().filter(|file| has_data_that_member_lacks(file));
+    files.map(move |file| unused_data_finding(opened, file))
+}
+
+pub(super) fn has_data_that_member_lacks(unused_file: &Stray) -> bool {
+    unused_file.is_needed
 }
 
 fn verdict_for_unused_data(finding: &Finding) -> Verdict {
@@ -116,8 +122,9 @@ fn describe_contents(unused_file: &Stray) -> String {
                 "a partial WAL containing entry {first}, which is missing from the member's WAL"
             )
         }
-        StrayKind::Log { lacking, .. } => {
-            let (first, last) = lacking.unwrap_or_default();
+        StrayKind::Log { lacking: missing_index_range, .. } => {
+            // Only segments with missing entries are reported, so the range is always set.
+            let (first, last) = missing_index_range.unwrap_or_default();
             format!(
                 "a partial WAL containing entries {first} to {last}, which are missing from the \
                  member's WAL"
@@ -126,24 +133,28 @@ fn describe_contents(unused_file: &Stray) -> String {
     }
 }
 
-/// Describes the unused files, except those of `examined_files` that are needed. Without a ledger,
-/// nothing shows that one of them can go.
+/// Skips the dbs from a leader and the files with data that the member lacks. Without a ledger,
+/// nothing shows that any of the other files can be removed.
 pub(super) fn describe_unused_files(
     opened: &Opened,
-    examined_files: &[Stray],
+    unused_data_files: &[Stray],
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Interrupted> {
-    let mut paths_with_own_finding = Vec::new();
+    let mut paths_reported_elsewhere = Vec::new();
     if let Some(files) = opened.member_files() {
-        paths_with_own_finding
+        paths_reported_elsewhere
             .extend(files.received.iter().map(|(_, db_from_leader)| db_from_leader));
     }
-    paths_with_own_finding
-        .extend(examined_files.iter().filter(|file| file.is_needed).map(|file| &file.path));
+    paths_reported_elsewhere.extend(
+        unused_data_files
+            .iter()
+            .filter(|file| has_data_that_member_lacks(file))
+            .map(|file| &file.path),
+    );
 
     let mut findings = Vec::new();
     for entry in opened.list_extra_files_in_data_dir(progress)? {
-        if !paths_with_own_finding.contains(&&entry.path) {
+        if !paths_reported_elsewhere.contains(&&entry.path) {
             findings.extend(unused_file_finding(opened, &entry));
         }
     }
@@ -180,10 +191,10 @@ pub(crate) fn unused_data_warnings(
     access: Access,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, member::Error> {
-    let unused_files = opened.strays(access)?;
+    let files_ignored_by_etcd = opened.strays(access)?;
 
-    let mut findings = describe_unused_files(opened, &unused_files, progress)?;
-    findings.extend(unused_data_findings(opened, &unused_files));
+    let mut findings = describe_unused_files(opened, &files_ignored_by_etcd, progress)?;
+    findings.extend(findings_about_data_only_in_unused_files(opened, &files_ignored_by_etcd));
     findings.retain(|finding| finding.severity == Severity::Warning);
     Ok(findings)
 }

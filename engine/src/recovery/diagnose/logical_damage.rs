@@ -17,14 +17,15 @@ pub(crate) fn find_logical_damage(
     let mut wal_comparison = against_log(opened, options, progress)?;
 
     let is_data_dir = opened.located().member.is_some() && opened.member_files().is_some();
-    let are_later_entries_unwanted = options.to.is_some();
+    let are_later_entries_unwanted = options.last_index_or_delta_revision().is_some();
     if !is_data_dir || are_later_entries_unwanted {
         return Ok(wal_comparison);
     }
 
     let unused_files = opened.strays(options.access)?;
-    for finding in leftovers::unused_data_findings(opened, &unused_files) {
-        if finding.severity == Severity::Damage {
+    for finding in leftovers::findings_about_data_only_in_unused_files(opened, &unused_files) {
+        let reports_entries_moved_out_of_wal = finding.severity == Severity::Damage;
+        if reports_entries_moved_out_of_wal {
             let wal_comparison =
                 wal_comparison.get_or_insert_with(|| Against::partial_comparison(Vec::new()));
             wal_comparison.findings.push(finding);

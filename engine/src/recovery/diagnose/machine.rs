@@ -41,7 +41,7 @@ pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut 
     }
 
     if let Some(missing) = missing_permission(opened) {
-        let cause = missing.describe_for_owner();
+        let cause = missing.describe_as_denied_to_dir_owner();
         let message = format!(
             "{cause}, so etcd will not start as this user. To fix this, run: {}",
             missing.command

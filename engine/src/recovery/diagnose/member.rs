@@ -29,10 +29,13 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
     let mut diagnosis = diagnose_without_listing_leftover_files(evidence)?;
 
     // Nothing interrupts silent work.
-    let unused_file_findings =
-        leftovers::describe_unused_files(evidence.opened, evidence.strays, &Silent)
-            .unwrap_or_default();
-    diagnosis.findings.extend(unused_file_findings);
+    let leftover_findings = leftovers::describe_unused_files(
+        evidence.opened,
+        evidence.data_files_ignored_by_etcd(),
+        &Silent,
+    )
+    .unwrap_or_default();
+    diagnosis.findings.extend(leftover_findings);
 
     finding::sort(&mut diagnosis.findings);
     Ok(diagnosis)
@@ -49,30 +52,28 @@ pub(super) fn diagnose_without_listing_leftover_files(
     let mut diagnosis = DiagnosisBuilder::healthy();
     check_db(evidence, &mut diagnosis);
     check_raft_files(evidence.opened, &mut diagnosis);
-    if let Some(wal_comparison) = evidence.against {
+    if let Some(wal_comparison) = evidence.db_wal_comparison() {
         add_wal_comparison(wal_comparison, &mut diagnosis);
     }
-    leftovers::check_locks_and_extra_files(evidence, &mut diagnosis);
+    leftovers::check_locks_and_unused_data(evidence, &mut diagnosis);
     machine::check_disk_space_and_permissions(evidence.opened, &mut diagnosis);
 
     if let Some(store) = evidence.store
-        && diagnosis.verdict < Verdict::SalvageOnly
+        && !diagnosis.is_salvage_only_or_empty()
     {
         contents::check_cluster_records(evidence.opened, store, &mut diagnosis)?;
         membership::check_member_roles_and_urls(evidence.opened, store, &mut diagnosis)?;
     }
 
-    offer_leader_db_if_nothing_else_is_readable(evidence, &mut diagnosis);
+    fall_back_to_db_received_from_leader(evidence, &mut diagnosis);
     Ok(diagnosis.finish())
 }
 
-/// Findings about a member's log, and about a db that the log replaces.
+/// Findings about a member's WAL, and those about its db file that the replayed data hides.
 pub fn log_findings(opened: &Opened) -> Vec<Finding> {
     let mut findings = raft_file_findings(opened);
     match opened.db_on_disk() {
-        DbOnDisk::BypassedByRebuildOrSalvage(_unused_db) => {
-            findings.extend(unusable_db_finding(opened))
-        }
+        DbOnDisk::BypassedByRebuildOrSalvage(_) => findings.extend(unusable_db_finding(opened)),
         DbOnDisk::Unchanged | DbOnDisk::BaseOfReplay(_) => {
             findings.extend_from_slice(opened.file_findings());
         }
@@ -86,13 +87,14 @@ fn add_wal_comparison(comparison: &Against, diagnosis: &mut DiagnosisBuilder) {
     for finding in &comparison.findings {
         let verdict = match finding.severity {
             Severity::Note => Verdict::Healthy,
+            // Either the db or the WAL still has the right data.
             Severity::Warning | Severity::Damage => Verdict::Recoverable,
         };
         diagnosis.add(verdict, finding.clone());
     }
 
-    if let Some(ways_to_read) = &comparison.ways {
-        diagnosis.ways_to_read.clone_from(ways_to_read);
+    if let Some(recovery_methods) = comparison.recovery_methods() {
+        diagnosis.recovery_methods = recovery_methods.to_vec();
     }
 }
 
@@ -112,10 +114,13 @@ fn has_never_stored_data(evidence: &Evidence<'_>) -> bool {
     };
 
     // A server writes the raft snapshot first, then the WAL.
-    let readable_leader_dbs = evidence.received.iter().filter(|db| db.contents.is_some());
+    let readable_leader_dbs =
+        evidence.dbs_received_from_leader().iter().filter(|db| db.contents.is_some());
     let last_received_index = readable_leader_dbs.map(|db| db.index).max().unwrap_or_default();
-    let has_signs_of_earlier_data = evidence.strays.iter().any(|unused_file| unused_file.is_needed)
-        || newest_raft_snapshot_index(opened) > last_received_index;
+    let can_interrupted_transfer_explain_snapshots =
+        newest_raft_snapshot_index(opened) <= last_received_index;
+    let has_signs_of_earlier_data = !can_interrupted_transfer_explain_snapshots
+        || evidence.data_files_ignored_by_etcd().iter().any(leftovers::has_data_that_member_lacks);
 
     has_intact_empty_wal && is_db_empty && !has_signs_of_earlier_data
 }
@@ -142,7 +147,7 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
     let mut diagnosis = DiagnosisBuilder {
         findings: Vec::new(),
         verdict: Verdict::Empty,
-        ways_to_read: Vec::new(),
+        recovery_methods: Vec::new(),
     };
     diagnosis.add_note(
         Code::Empty,
@@ -155,21 +160,19 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
         diagnosis.add_note(Code::WalMissing, message);
     }
 
-    leftovers::check_locks_and_extra_files(evidence, &mut diagnosis);
-    offer_leader_db_if_nothing_else_is_readable(evidence, &mut diagnosis);
+    leftovers::check_locks_and_unused_data(evidence, &mut diagnosis);
+    fall_back_to_db_received_from_leader(evidence, &mut diagnosis);
     diagnosis.finish()
 }
 
-fn offer_leader_db_if_nothing_else_is_readable(
-    evidence: &Evidence<'_>,
-    diagnosis: &mut DiagnosisBuilder,
-) {
+fn fall_back_to_db_received_from_leader(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     let is_nothing_else_readable =
-        diagnosis.ways_to_read.is_empty() && diagnosis.verdict >= Verdict::SalvageOnly;
-    let newest_readable = evidence.received.iter().rev().find(|db| db.contents.is_some());
+        diagnosis.recovery_methods.is_empty() && diagnosis.is_salvage_only_or_empty();
+    let newest_readable =
+        evidence.dbs_received_from_leader().iter().rev().find(|db| db.contents.is_some());
 
     if is_nothing_else_readable && let Some(db) = newest_readable {
-        diagnosis.ways_to_read.push(Way::Received(db.path.clone()));
+        diagnosis.recovery_methods.push(Way::Received(db.path.clone()));
     }
 }
 
@@ -192,7 +195,7 @@ fn check_db(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
 }
 
 fn report_unopenable_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    diagnosis.ways_to_read.clear();
+    diagnosis.recovery_methods.clear();
 
     let can_read_writes_since_restore = opened.wal().is_some_and(|wal| wal.restored.is_some());
     let verdict = if can_read_writes_since_restore {
@@ -234,7 +237,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
     }
 
     if diagnosis.verdict == Verdict::SalvageOnly {
-        diagnosis.ways_to_read.clear();
+        diagnosis.recovery_methods.clear();
         // A plain copy of a db in use has a valid meta but pages of several transactions.
         let message = "the files may have been copied while etcd was running. If so, take a \
             snapshot instead, or recopy them after etcd has stopped";
@@ -247,9 +250,11 @@ fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         if diagnosis.findings.contains(&finding) {
             continue;
         }
-        let verdict =
-            if is_damaged_meta_header(&finding) { Verdict::Recoverable } else { Verdict::Healthy };
-        diagnosis.add(verdict, finding);
+        if is_damaged_meta_header(&finding) {
+            diagnosis.add(Verdict::Recoverable, finding);
+        } else {
+            diagnosis.add_without_changing_verdict(finding);
+        }
     }
 }
 
@@ -257,7 +262,6 @@ fn is_damaged_meta_header(finding: &Finding) -> bool {
     finding.code == Code::MetaHeader && finding.severity == Severity::Damage
 }
 
-/// Adds advice to a finding if the file can be used as it is.
 pub(super) fn with_usage_advice(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if is_damaged_meta_header(&finding) {

@@ -24,9 +24,9 @@ pub(super) fn check_member_roles_and_urls(
     if opened.raft_files().is_none() {
         return Ok(());
     }
-    let wal_members = members_proven_by_wal(opened).unwrap_or_default();
+    let wal_members = members_at_last_applied_entry(opened).unwrap_or_default();
 
-    let mut differences = MemberDifferences::default();
+    let mut differences = MemberDifferencesBetweenDbAndWal::default();
     for in_db in members::members(store)?.records {
         let in_wal = wal_members.iter().find(|member| member.id == in_db.id);
         differences.compare_member(&in_db, in_wal, replay.applied_conf());
@@ -36,7 +36,7 @@ pub(super) fn check_member_roles_and_urls(
     Ok(())
 }
 
-pub(super) fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
+pub(super) fn members_at_last_applied_entry(opened: &Opened) -> Option<Vec<Member>> {
     let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
     members_at_index(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
@@ -47,14 +47,14 @@ pub(super) fn members_bucket() -> Place {
 }
 
 #[derive(Default)]
-struct MemberDifferences {
-    voters_listed_as_learners: Vec<String>,
-    learners_listed_as_voters: Vec<String>,
-    attribute_messages: Vec<String>,
+struct MemberDifferencesBetweenDbAndWal {
+    voters_that_db_lists_as_learners: Vec<String>,
+    learners_that_db_lists_as_voters: Vec<String>,
+    name_and_url_differences: Vec<String>,
     has_wrong_peer_urls: bool,
 }
 
-impl MemberDifferences {
+impl MemberDifferencesBetweenDbAndWal {
     fn compare_member(&mut self, in_db: &Member, in_wal: Option<&Member>, conf_state: &ConfState) {
         let name = display_name(in_wal.unwrap_or(in_db));
         let has_wrong_role = match in_wal {
@@ -64,14 +64,14 @@ impl MemberDifferences {
         };
 
         if has_wrong_role && in_db.is_learner {
-            self.voters_listed_as_learners.push(name);
+            self.voters_that_db_lists_as_learners.push(name);
         } else if has_wrong_role {
-            self.learners_listed_as_voters.push(name);
+            self.learners_that_db_lists_as_voters.push(name);
         } else if let Some(in_wal) = in_wal
             && name_or_urls_differ(in_wal, in_db)
         {
             self.has_wrong_peer_urls |= in_wal.peer_urls != in_db.peer_urls;
-            self.attribute_messages.push(format!(
+            self.name_and_url_differences.push(format!(
                 "the db lists {name} with {}, but the raft log records {}",
                 describe_attributes(in_db),
                 describe_attributes(in_wal)
@@ -80,30 +80,34 @@ impl MemberDifferences {
     }
 
     fn report(&self, diagnosis: &mut DiagnosisBuilder) {
-        let has_lost_promotion = !self.voters_listed_as_learners.is_empty();
+        let has_lost_promotion = !self.voters_that_db_lists_as_learners.is_empty();
         if has_lost_promotion {
-            diagnosis
-                .add(Verdict::Recoverable, lost_promotion_warning(&self.voters_listed_as_learners));
+            diagnosis.add(
+                Verdict::Recoverable,
+                lost_promotion_warning(&self.voters_that_db_lists_as_learners),
+            );
         }
-        if !self.learners_listed_as_voters.is_empty() {
-            diagnosis
-                .add(Verdict::Recoverable, false_voter_warning(&self.learners_listed_as_voters));
+        if !self.learners_that_db_lists_as_voters.is_empty() {
+            diagnosis.add(
+                Verdict::Recoverable,
+                false_voter_warning(&self.learners_that_db_lists_as_voters),
+            );
         }
 
         // Releases that lost a promotion also lost names and URLs.
-        let does_same_etcd_bug_explain_attributes = has_lost_promotion;
-        if self.attribute_messages.is_empty() || does_same_etcd_bug_explain_attributes {
+        let are_symptoms_of_lost_promotion_bug = has_lost_promotion;
+        if self.name_and_url_differences.is_empty() || are_symptoms_of_lost_promotion_bug {
             return;
         }
 
-        let message = self.attribute_messages.join("; ");
+        let message = self.name_and_url_differences.join("; ");
         if self.has_wrong_peer_urls {
             // From 3.6 on, a server looks for its peers at the URLs in the db.
             let warning = Finding::warning(Code::MemberAttributes, members_bucket(), message);
             diagnosis.add(Verdict::Recoverable, warning);
         } else {
             let note = Finding::note(Code::MemberAttributes, members_bucket(), message);
-            diagnosis.add(Verdict::Healthy, note);
+            diagnosis.add_without_changing_verdict(note);
         }
     }
 }

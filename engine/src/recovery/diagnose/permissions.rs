@@ -53,7 +53,7 @@ struct RequiredAccess<'p> {
     permissions: u32,
 }
 
-fn required_accesses<'p>(
+fn accesses_required_by_etcd<'p>(
     data_dir: &'p Path,
     snap_dir: &'p Path,
     files: &'p MemberFiles,
@@ -67,8 +67,8 @@ fn required_accesses<'p>(
     for (_, segment) in &files.segments {
         accesses.push(RequiredAccess { path: segment, permissions: READ_WRITE });
     }
-    if let Some((_, raft_snapshot)) = files.snapfiles.first() {
-        accesses.push(RequiredAccess { path: raft_snapshot, permissions: READ });
+    if let Some((_, newest_raft_snapshot)) = files.snapfiles.first() {
+        accesses.push(RequiredAccess { path: newest_raft_snapshot, permissions: READ });
     }
     accesses
 }
@@ -117,7 +117,9 @@ impl MissingPermission {
         let mut first_denied_path = None;
         let mut commands = Vec::new();
         let mut repaired_roots: Vec<&Path> = Vec::new();
-        for RequiredAccess { path, permissions } in required_accesses(data_dir, &snap_dir, files) {
+        for RequiredAccess { path, permissions } in
+            accesses_required_by_etcd(data_dir, &snap_dir, files)
+        {
             let Ok(file) = path.metadata() else { continue };
             if user.permissions_on(&file) & permissions == permissions {
                 continue;
@@ -143,7 +145,7 @@ impl MissingPermission {
         })
     }
 
-    pub(super) fn describe_for_owner(&self) -> String {
+    pub(super) fn describe_as_denied_to_dir_owner(&self) -> String {
         let path = self.path.display();
         format!("user {} owns the data dir but does not have permission to use {path}", self.uid)
     }

@@ -33,12 +33,12 @@ impl RepairedMember {
     ) -> Result<Self, AgainstError> {
         let is_wal_damaged = unrepaired.wal_replay().is_some_and(|replay| replay.broken.is_some());
         let repairs = if is_wal_damaged {
-            override_values_from_damaged_wal(unrepaired, &mut options, progress)?
+            correct_values_from_damaged_wal(unrepaired, &mut options, progress)?
         } else if unrepaired.wal().is_some_and(|wal| wal.can_rebuild_db()) {
             options.from_wal = true;
             Vec::new()
         } else {
-            override_values_from_partial_wal(unrepaired, &mut options)?
+            correct_values_from_retained_wal_entries(unrepaired, &mut options)?
         };
 
         let repaired = member::open(path, &options, progress)?;
@@ -50,7 +50,7 @@ impl RepairedMember {
     }
 }
 
-fn override_values_from_damaged_wal(
+fn correct_values_from_damaged_wal(
     opened: &Opened,
     options: &mut Options,
     progress: &dyn Progress,
@@ -67,7 +67,7 @@ fn override_values_from_damaged_wal(
     Ok(repairs)
 }
 
-fn override_values_from_partial_wal(
+fn correct_values_from_retained_wal_entries(
     opened: &Opened,
     options: &mut Options,
 ) -> Result<Vec<Finding>, AgainstError> {

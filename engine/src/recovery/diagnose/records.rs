@@ -33,11 +33,11 @@ const REPLICATED_BUCKETS: [&str; 6] = [
 const MAX_LISTED_RECORDS: usize = 20;
 
 /// Finds records in the db that the WAL did not write. The two stores have different password
-/// hashes for `resalted_users`.
+/// hashes for `users_rehashed_by_replay`.
 pub(super) fn compare_with_rebuilt_buckets(
     from_db: &Store<'_>,
     from_wal: &Store<'_>,
-    resalted_users: &BTreeSet<Vec<u8>>,
+    users_rehashed_by_replay: &BTreeSet<Vec<u8>>,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
 
@@ -49,11 +49,11 @@ pub(super) fn compare_with_rebuilt_buckets(
         let mut unmatched = DifferingRecords::new(bucket_name);
         for_each_key(db_bucket.as_ref(), wal_bucket.as_ref(), |key, values| match values {
             BucketValues::InBoth(db_value, wal_value) => {
-                let must_match_exactly =
-                    bucket_name == bucket::AUTH_USERS && !resalted_users.contains(key);
+                let is_password_hash_comparable =
+                    bucket_name == bucket::AUTH_USERS && !users_rehashed_by_replay.contains(key);
                 if db_value != wal_value
-                    && (must_match_exactly
-                        || replicated_parts_differ(bucket_name, db_value, wal_value))
+                    && (is_password_hash_comparable
+                        || differ_ignoring_member_specific_fields(bucket_name, db_value, wal_value))
                 {
                     changed.add(key);
                 }
@@ -88,7 +88,7 @@ pub(super) fn differing_non_key_records<'a>(
         for_each_key(left_bucket.as_ref(), right_bucket.as_ref(), |key, values| {
             let differs = match values {
                 BucketValues::InBoth(left, right) => {
-                    replicated_parts_differ(bucket_name, left, right)
+                    differ_ignoring_member_specific_fields(bucket_name, left, right)
                 }
                 BucketValues::OnlyInOne => true,
             };
@@ -106,27 +106,28 @@ pub(super) struct RecordDifference {
     pub is_only_in_checked_db: bool,
 }
 
-/// `changed_by_replay` is the new content of the bucket, if the replay has changed it.
 pub(super) fn compare_bucket_with_replay(
     bucket_name: &'static str,
     checked_db: &Store<'_>,
     replay_base: &Store<'_>,
-    changed_by_replay: Option<&Records>,
+    bucket_after_replay_if_changed: Option<&Records>,
 ) -> Result<Vec<RecordDifference>, bolt::Error> {
-    let stored = read_replicated_parts(checked_db, bucket_name)?;
-    let before_replay = read_replicated_parts(replay_base, bucket_name)?;
-    let changed = changed_by_replay.map(|records| {
+    let stored = read_bucket_without_member_specific_fields(checked_db, bucket_name)?;
+    let before_replay = read_bucket_without_member_specific_fields(replay_base, bucket_name)?;
+    let changed = bucket_after_replay_if_changed.map(|records| {
         records
             .iter()
-            .map(|(key, value)| (key.as_slice(), replicated_part(bucket_name, value)))
+            .map(|(key, value)| {
+                (key.as_slice(), without_member_specific_fields(bucket_name, value))
+            })
             .collect_map()
     });
     let after_replay = changed.as_ref().unwrap_or(&before_replay);
 
-    let values_depend_on_server_flags = bucket_name == bucket::LEASE;
+    let may_differ_by_configured_min_ttl = bucket_name == bucket::LEASE;
     let differs = |key: &&[u8]| match (stored.get(*key), after_replay.get(*key)) {
         // The shortest time to live depends on the flags of a server.
-        (Some(_), Some(_)) if values_depend_on_server_flags => false,
+        (Some(_), Some(_)) if may_differ_by_configured_min_ttl => false,
         (stored_value, replayed_value) => stored_value != replayed_value,
     };
     let differing_keys = set_of(stored.keys().chain(after_replay.keys()).copied().filter(differs));
@@ -138,14 +139,14 @@ pub(super) fn compare_bucket_with_replay(
     Ok(differences.collect())
 }
 
-fn read_replicated_parts<'a>(
+fn read_bucket_without_member_specific_fields<'a>(
     store: &Store<'a>,
     bucket_name: &'static str,
 ) -> Result<BTreeMap<&'a [u8], Cow<'a, [u8]>>, bolt::Error> {
     let mut records = BTreeMap::new();
     for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
         let item = item?;
-        records.insert(item.key, replicated_part(bucket_name, item.value));
+        records.insert(item.key, without_member_specific_fields(bucket_name, item.value));
     }
     Ok(records)
 }
@@ -171,7 +172,7 @@ pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<
             let item = item?;
             hasher.text(bucket_name);
             hasher.bytes(item.key);
-            hasher.bytes(&replicated_part(bucket_name, item.value));
+            hasher.bytes(&without_member_specific_fields(bucket_name, item.value));
         }
     }
     Ok(hasher.finish())
@@ -286,12 +287,13 @@ fn for_each_key<'a>(
     Ok(())
 }
 
-fn replicated_parts_differ(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
-    replicated_part(bucket_name, left) != replicated_part(bucket_name, right)
+fn differ_ignoring_member_specific_fields(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
+    without_member_specific_fields(bucket_name, left)
+        != without_member_specific_fields(bucket_name, right)
 }
 
 /// The part of a value that is the same on all members, or the whole value if it cannot be decoded.
-fn replicated_part<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
+fn without_member_specific_fields<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
     let without_password = |user| User { password: Vec::new(), ..user }.encode_to_vec();
     let without_remaining_ttl = |lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec();
 

@@ -4,8 +4,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{
     guesses::{
-        AppliedOrRefusedGuesses, AppliedOrRefusedSearch, GuessedEntry, ReplayScore,
-        SignsOfBeingApplied,
+        GuessedEntry, RequestOutcomeGuesses, RequestOutcomeSearch, SignsOfSuccess, SimilarityToDb,
     },
     records::compare_bucket_with_replay,
 };
@@ -15,9 +14,7 @@ use crate::{
     formats::bolt::{self, Bucket},
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
     input::replay::{Error, InMemoryReplay, RequestWithAmbiguousOutcome, State, kv::Interval},
-    keyspace::mvcc::{
-        self, KeyIndex, KeySpace, Record, is_readable_by_clients as is_visible_to_clients,
-    },
+    keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket},
 };
 
@@ -28,7 +25,7 @@ const RETRIES_FOR_SMALL_INPUTS: u64 = 256;
 /// Between these limits, the replays together read this many bytes.
 const RETRY_BUDGET_BYTES: u64 = 64 << 20;
 
-/// The db to check.
+/// The db that the replay should reproduce.
 pub(super) struct CheckedDb<'n> {
     pub store: &'n Store<'n>,
     /// The revision of its file. Later ones come from its log, and inherit its damage.
@@ -51,7 +48,7 @@ pub(super) struct ReplayMismatch {
     /// leaves none.
     pub first_unexpected_revision: Option<i64>,
     /// The same, but also for the records that come from the WAL of that db.
-    first_wrong_revision: Option<i64>,
+    first_revision_differing_from_db: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be
     /// the damaged one.
     pub may_be_due_to_record_lost_in_older_db: bool,
@@ -68,45 +65,50 @@ impl ReplayMismatch {
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let result = Self::replay_with_varied_guesses(replay, checked_db, progress);
+        let result = Self::replay_until_guessed_outcomes_match_db(replay, checked_db, progress);
 
         let may_need_omitted_values = !replay.keeps_values_in_memory
             && matches!(result, Err(Error::KeySpace(mvcc::Error::Value { .. })));
         if may_need_omitted_values {
             let replay_with_values = InMemoryReplay { keeps_values_in_memory: true, ..replay };
-            return Self::replay_with_varied_guesses(replay_with_values, checked_db, progress);
+            return Self::replay_until_guessed_outcomes_match_db(
+                replay_with_values,
+                checked_db,
+                progress,
+            );
         }
         result
     }
 
-    fn replay_with_varied_guesses(
+    fn replay_until_guessed_outcomes_match_db(
         replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let db_keys = KeySpace::open(checked_db.store)?;
-        let mut search = AppliedOrRefusedSearch::default();
-        let mut guesses = AppliedOrRefusedGuesses::default();
-        let mut first_mismatch = None;
+        let mut search = RequestOutcomeSearch::default();
+        let mut guesses = RequestOutcomeGuesses::default();
+        let mut mismatch_with_default_guesses = None;
 
         for _ in 0..=max_retries(replay, checked_db) {
-            let mut guesser =
-                AppliedOrRefusedGuesser::new(&db_keys, checked_db.last_index_in_file, &guesses);
-            let replayed =
-                replay.run(&mut |entry| guesser.guess_whether_etcd_applied(entry), progress)?;
-            let AppliedOrRefusedGuesser { guessed_entries, first_index_without_db_record, .. } =
-                guesser;
+            let mut resolver =
+                AmbiguousRequestResolver::new(&db_keys, checked_db.last_index_in_file, &guesses);
+            let replayed = replay
+                .run(&mut |entry| resolver.guess_whether_request_succeeded(entry), progress)?;
+            let AmbiguousRequestResolver {
+                guessed_entries, first_index_not_confirmed_by_db, ..
+            } = resolver;
 
             let mut mismatch = Self {
                 db_revision: db_keys.current_revision(),
                 replayed_revision: replayed.keys().revision(),
-                first_ambiguous_index: first_index_without_db_record,
+                first_ambiguous_index: first_index_not_confirmed_by_db,
                 ..Self::default()
             };
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
             mismatch.find_live_keys_only_in_db(replay, &replayed, &db_keys, progress)?;
             // Hashing the passwords of a replay takes long.
-            let is_first_attempt = first_mismatch.is_none();
+            let is_first_attempt = mismatch_with_default_guesses.is_none();
             if is_first_attempt || mismatch.keys.is_empty() {
                 mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
@@ -114,14 +116,14 @@ impl ReplayMismatch {
                 return Ok(None);
             }
 
-            let score = mismatch.score();
-            first_mismatch.get_or_insert(mismatch);
-            match search.next_guesses_after(guesses, &guessed_entries, score) {
+            let similarity = mismatch.similarity_to_db();
+            mismatch_with_default_guesses.get_or_insert(mismatch);
+            match search.next_guesses_after_failed_replay(guesses, &guessed_entries, similarity) {
                 Some(next_guesses) => guesses = next_guesses,
                 None => break,
             }
         }
-        Ok(first_mismatch)
+        Ok(mismatch_with_default_guesses)
     }
 
     fn is_empty(&self) -> bool {
@@ -130,9 +132,11 @@ impl ReplayMismatch {
             && self.db_revision == self.replayed_revision
     }
 
-    fn score(&self) -> ReplayScore {
-        ReplayScore {
-            first_wrong_revision: self.first_wrong_revision.unwrap_or(i64::MAX),
+    fn similarity_to_db(&self) -> SimilarityToDb {
+        SimilarityToDb {
+            first_revision_differing_from_db: self
+                .first_revision_differing_from_db
+                .unwrap_or(i64::MAX),
             difference_count: Reverse(self.keys.len() + self.leases_users_and_roles.len()),
         }
     }
@@ -165,6 +169,7 @@ impl ReplayMismatch {
             for difference in differences {
                 self.leases_users_and_roles.push(format!("{noun} {}", difference.printable_key));
                 self.may_be_due_to_record_lost_in_older_db |= difference.is_only_in_checked_db;
+                // These records have no revision, so any of them may be an outdated version.
                 self.may_be_due_to_stale_page_in_older_db = true;
             }
         }
@@ -186,8 +191,8 @@ impl ReplayMismatch {
                 kv: KeyValueRef::decode(&written.value).unwrap_or_default(),
             })
         });
-        let mut expected_records = client_records(&base_keys).chain(new_records);
-        let mut stored_records = client_records(&db_keys);
+        let mut expected_records = records_except_revision_bump(&base_keys).chain(new_records);
+        let mut stored_records = records_except_revision_bump(&db_keys);
 
         let mut next_expected = expected_records.next().transpose()?;
         let mut next_stored = stored_records.next().transpose()?;
@@ -215,6 +220,7 @@ impl ReplayMismatch {
             };
             if differs {
                 self.keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
+                // A stale page can bring back a record that the compaction removed.
                 self.may_be_due_to_stale_page_in_older_db |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
@@ -232,14 +238,13 @@ impl ReplayMismatch {
     }
 
     fn note_unexpected_record(&mut self, revision: i64, checked_db: &CheckedDb<'_>) {
-        self.first_wrong_revision.get_or_insert(revision);
+        self.first_revision_differing_from_db.get_or_insert(revision);
         if revision <= checked_db.last_revision_in_file {
             self.first_unexpected_revision.get_or_insert(revision);
         }
     }
 
-    /// Finds the keys that only the db has. If a page is back from before a compaction, no deletion
-    /// follows its records.
+    /// A stale page from before a compaction can revive keys whose tombstones have been removed.
     fn find_live_keys_only_in_db(
         &mut self,
         replay: InMemoryReplay<'_>,
@@ -264,7 +269,7 @@ impl ReplayMismatch {
                 Ok(Some(expected)) => without_value(expected) == without_value(record.kv),
                 Ok(None) | Err(_) => false,
             };
-            if !matches_replay && is_visible_to_clients(record.kv.key) {
+            if !matches_replay && is_readable_by_clients(record.kv.key) {
                 differing.push(*record);
             }
         })?;
@@ -314,48 +319,48 @@ fn max_retries(replay: InMemoryReplay<'_>, checked_db: &CheckedDb<'_>) -> u64 {
 }
 
 /// Decides the requests on which servers disagree, for one replay.
-struct AppliedOrRefusedGuesser<'d, 'a> {
+struct AmbiguousRequestResolver<'d, 'a> {
     db_keys: &'d KeySpace<'a>,
     last_index_in_db_file: u64,
-    guesses: &'d AppliedOrRefusedGuesses,
+    guesses_to_follow: &'d RequestOutcomeGuesses,
     guessed_entries: Vec<GuessedEntry>,
-    first_index_without_db_record: Option<u64>,
+    first_index_not_confirmed_by_db: Option<u64>,
 }
 
-impl<'d, 'a> AppliedOrRefusedGuesser<'d, 'a> {
+impl<'d, 'a> AmbiguousRequestResolver<'d, 'a> {
     fn new(
         db_keys: &'d KeySpace<'a>,
         last_index_in_db_file: u64,
-        guesses: &'d AppliedOrRefusedGuesses,
+        guesses_to_follow: &'d RequestOutcomeGuesses,
     ) -> Self {
         Self {
             db_keys,
             last_index_in_db_file,
-            guesses,
+            guesses_to_follow,
             guessed_entries: Vec::new(),
-            first_index_without_db_record: None,
+            first_index_not_confirmed_by_db: None,
         }
     }
 
-    fn guess_whether_etcd_applied(&mut self, entry: &RequestWithAmbiguousOutcome<'_>) -> bool {
+    fn guess_whether_request_succeeded(&mut self, entry: &RequestWithAmbiguousOutcome<'_>) -> bool {
         let record_match = match_with_next_db_record(self.db_keys, entry);
         if record_match != RecordMatch::Matches {
-            self.first_index_without_db_record.get_or_insert(entry.index);
+            self.first_index_not_confirmed_by_db.get_or_insert(entry.index);
         }
         if record_match == RecordMatch::Contradicts {
             return false;
         }
 
-        let is_applied_as_after_crash = entry.index > self.last_index_in_db_file;
-        let signs = if is_applied_as_after_crash {
-            SignsOfBeingApplied {
+        let is_replayed_at_startup = entry.index > self.last_index_in_db_file;
+        let signs = if is_replayed_at_startup {
+            SignsOfSuccess {
                 matches_db_record: false,
-                is_likely_applied: entry.succeeds_when_reapplied_after_crash,
+                succeeds_in_simulation: entry.succeeds_when_reapplied_after_crash,
             }
         } else {
-            SignsOfBeingApplied {
+            SignsOfSuccess {
                 matches_db_record: record_match == RecordMatch::Matches,
-                is_likely_applied: entry.succeeds_when_first_applied,
+                succeeds_in_simulation: entry.succeeds_when_first_applied,
             }
         };
 
@@ -363,7 +368,7 @@ impl<'d, 'a> AppliedOrRefusedGuesser<'d, 'a> {
             index: entry.index,
             revision_before: entry.revision_before_request,
         });
-        self.guesses.assumes_etcd_applied(entry.index, signs)
+        self.guesses_to_follow.assumes_request_succeeded(entry.index, signs)
     }
 }
 
@@ -453,8 +458,7 @@ fn is_live_after_replay(
         .is_some_and(|live| live.mod_revision == revision && live.version == record.version))
 }
 
-/// The records in order, without that of a revision bump.
-fn client_records<'a>(
+fn records_except_revision_bump<'a>(
     key_space: &KeySpace<'a>,
 ) -> impl Iterator<Item = Result<Record<'a>, mvcc::Error>> + use<'a> {
     let records = key_space
@@ -464,7 +468,7 @@ fn client_records<'a>(
         .flatten()
         .map(|item| Record::decode(&item?));
     records.filter(|record| {
-        record.as_ref().map_or(true, |record| is_visible_to_clients(record.kv.key))
+        record.as_ref().map_or(true, |record| is_readable_by_clients(record.kv.key))
     })
 }
 

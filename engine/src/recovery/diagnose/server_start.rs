@@ -75,12 +75,14 @@ impl ServerStart {
     /// checks of these files.
     pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], etcd_release: Server) -> Self {
         let problem = find_db_open_problem(opened, etcd_release)
-            .or_else(|| opened.start_obstacle(etcd_release).and_then(start_fails))
+            .or_else(|| find_data_that_release_rejects(opened, etcd_release))
             .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, etcd_release))
             .or_else(|| find_wal_problem(opened, etcd_release))
             .or_else(|| find_db_wal_mismatch(opened, etcd_release))
             .or_else(|| find_problem_in_findings(findings))
-            .or_else(|| outcome_unknown(missing_permission(opened)?.describe_for_owner()));
+            .or_else(|| {
+                outcome_unknown(missing_permission(opened)?.describe_as_denied_to_dir_owner())
+            });
 
         // Only the node's settings show whether the limit was raised from its default of 1.
         const DEFAULT_MAX_LEARNERS: usize = 1;
@@ -96,10 +98,10 @@ impl ServerStart {
             };
         }
 
-        let has_wrong_member_list = matches!(
-            opened.start_obstacle(etcd_release),
-            Some(Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters)
-        );
+        let has_wrong_member_list = opened
+            .start_obstacle(etcd_release)
+            .as_ref()
+            .is_some_and(is_caused_by_member_list_in_db);
         Self { has_wrong_member_list, ..Self::new(etcd_release, problem) }
     }
 
@@ -184,8 +186,18 @@ fn would_bbolt_panic_on_open(opened: &Opened, etcd_release: Server) -> bool {
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
         _ => false,
     };
-    let findings_in_pages_read_on_open = opened.findings_in_pages_read_at_startup();
-    findings_in_pages_read_on_open.iter().any(is_fatal)
+    opened.findings_in_pages_read_at_startup().iter().any(is_fatal)
+}
+
+fn find_data_that_release_rejects(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {
+    opened.start_obstacle(etcd_release).and_then(start_fails)
+}
+
+fn is_caused_by_member_list_in_db(start_failure: &Obstacle) -> bool {
+    matches!(
+        start_failure,
+        Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters
+    )
 }
 
 fn find_unsupported_downgrade(meta: &MetaRecords, etcd_release: Server) -> Option<StartProblem> {
@@ -259,9 +271,9 @@ fn find_problem_in_findings(findings: &[Finding]) -> Option<StartProblem> {
 fn shows_wrong_data(finding: &Finding) -> bool {
     // A finding with a narrower place is about a compaction mark or a sub revision, which need not
     // change any answer.
-    let is_about_values_of_keys = finding.place == Place::File;
+    let is_limited_to_one_bucket_or_record = finding.place != Place::File;
     let affects_clients = match finding.code {
-        Code::ValueChanged => is_about_values_of_keys,
+        Code::ValueChanged => !is_limited_to_one_bucket_or_record,
         Code::WriteNotInDb | Code::RevisionsLost => true,
         _ => false,
     };
@@ -269,10 +281,9 @@ fn shows_wrong_data(finding: &Finding) -> bool {
 }
 
 fn start_problem_for(finding: &Finding) -> Option<StartProblem> {
-    // A server creates the db again from a complete WAL, and rewrites the header of a meta page.
-    let does_etcd_repair_it_itself =
-        matches!(finding.code, Code::DbMissing | Code::DbBlank | Code::MetaHeader);
-    if does_etcd_repair_it_itself {
+    let will_etcd_rebuild_db_from_wal = matches!(finding.code, Code::DbMissing | Code::DbBlank);
+    let will_bbolt_rewrite_meta_page = finding.code == Code::MetaHeader;
+    if will_etcd_rebuild_db_from_wal || will_bbolt_rewrite_meta_page {
         return None;
     }
 

@@ -3,6 +3,7 @@
 use crate::{
     base::finding::{self, Code, Finding, Place, Severity, comma_list_up_to, counted},
     formats::bolt,
+    formats::wal::Summary,
     input::member::{DbState, Opened},
     input::replay::Base,
 };
@@ -17,13 +18,18 @@ pub(super) fn is_built_from_wal_alone(opened: &Opened) -> bool {
     opened.wal_replay().is_some_and(|replay| replay.base == Base::Empty)
 }
 
-pub(super) fn has_intact_db(opened: &Opened) -> bool {
+pub(super) fn is_own_db_intact(opened: &Opened) -> bool {
     opened.db_state() == Some(DbState::Sound)
+}
+
+/// The WAL is only summarized if there is no db.
+pub(super) fn wal_summary_if_db_is_absent(opened: &Opened) -> Option<&Summary> {
+    opened.wal()?.summary.as_ref()
 }
 
 /// Whether the caller has asked for data without the member's db, although that looks intact.
 pub(super) fn is_intact_db_ignored(opened: &Opened) -> bool {
-    has_intact_db(opened) && is_built_from_wal_alone(opened)
+    is_own_db_intact(opened) && is_built_from_wal_alone(opened)
 }
 
 pub(super) fn unusable_db_finding(opened: &Opened) -> Option<Finding> {

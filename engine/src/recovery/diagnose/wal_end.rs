@@ -1,6 +1,9 @@
 //! Findings about the end of a WAL that has no damage. Later writes may still be missing.
 
-use super::{Verdict, builder::DiagnosisBuilder, machine::undersized_next_segment};
+use super::{
+    Verdict, builder::DiagnosisBuilder, machine::undersized_next_segment,
+    unusable_db::wal_summary_if_db_is_absent,
+};
 use crate::{
     base::finding::{Code, Finding, Severity, counted},
     formats::wal::{At as WalPosition, LogEnd, SEGMENT_BYTES},
@@ -77,9 +80,9 @@ fn check_for_truncation_after_last_record(
     wal_end: &WalPosition,
     diagnosis: &mut DiagnosisBuilder,
 ) {
-    // etcd 2.x allocates no space.
-    let lacks_db_like_etcd_2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
-    let is_preallocation_expected = !lacks_db_like_etcd_2;
+    // etcd 2.x has no db, and does not preallocate its segments.
+    let may_be_etcd_2 = wal_summary_if_db_is_absent(opened).is_some();
+    let is_preallocation_expected = !may_be_etcd_2;
     if is_preallocation_expected && truncated_segment_size(opened, wal_end) == Some(wal_end.offset)
     {
         let message = format!(
@@ -87,7 +90,7 @@ fn check_for_truncation_after_last_record(
              {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes \
              are missing. Compare the size with the original"
         );
-        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
     }
 }
 
@@ -97,17 +100,17 @@ fn report_torn_write(opened: &Opened, position: &WalPosition, diagnosis: &mut Di
             "the WAL ends with an incomplete record at {position}, although the files show that \
              the entries up to {commit_index} were committed"
         );
-        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
         return;
     }
 
-    match count_entries_after_torn_write(opened) {
+    match count_unsynced_entries_after_gap(opened) {
         0 => report_partial_last_record(opened, position, diagnosis),
         count => report_unsynced_entries(count, position, diagnosis),
     }
 }
 
-fn count_entries_after_torn_write(opened: &Opened) -> u64 {
+fn count_unsynced_entries_after_gap(opened: &Opened) -> u64 {
     if let Some(replay) = opened.wal_replay() {
         return replay.unsynced;
     }
@@ -129,13 +132,14 @@ fn report_partial_last_record(
              bytes for each segment, and this file has only {size}. If this is an incomplete \
              copy, later writes are missing. Compare the size with the original"
         );
-        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
         return;
     }
 
-    // Without a db, nothing shows whether the record was complete before.
-    let does_db_show_record_was_never_applied = opened.meta_on_disk().is_some();
-    let message = if does_db_show_record_was_never_applied {
+    // The caller found no committed entry beyond the end of the WAL. Without a db, that does not
+    // prove that the record was never complete.
+    let was_wal_end_checked_against_db = opened.meta_on_disk().is_some();
+    let message = if was_wal_end_checked_against_db {
         format!(
             "the last WAL record (at {position}) was only partially written before the crash and \
              was never acknowledged"
@@ -157,5 +161,5 @@ fn report_unsynced_entries(count: u64, position: &WalPosition, diagnosis: &mut D
          are lost",
         counted(count, "entry", "entries")
     );
-    diagnosis.add_warning(Verdict::Healthy, Code::UnsyncedWal, message);
+    diagnosis.warn_without_changing_verdict(Code::UnsyncedWal, message);
 }

@@ -3,8 +3,11 @@
 use std::{error::Error as _, path::PathBuf};
 
 use super::{
-    Verdict, Way, builder::DiagnosisBuilder, in_the_way::files_to_move_if_start_is_possible,
-    unusable_db::has_intact_db, wal_end::check_end_of_wal,
+    Verdict, Way,
+    builder::DiagnosisBuilder,
+    in_the_way::files_to_move_if_start_is_possible,
+    unusable_db::{is_own_db_intact, wal_summary_if_db_is_absent},
+    wal_end::check_end_of_wal,
 };
 use crate::{
     base::finding::{Code, Finding, counted},
@@ -32,23 +35,22 @@ pub(super) fn check_raft_files(opened: &Opened, diagnosis: &mut DiagnosisBuilder
 }
 
 fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    if let Some(damage) = opened.wal_replay().and_then(|replay| replay.broken.clone()) {
+    let damage_found_by_replay = opened.wal_replay().and_then(|replay| replay.broken.clone());
+    let end_found_by_parser = opened.wal().and_then(|wal| wal.end.as_ref());
+
+    if let Some(damage) = damage_found_by_replay {
         let verdict =
             if damage.is_lossless() { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
-        let last_usable_index = damage.good_to;
-        diagnosis.ways_to_read = vec![Way::To(last_usable_index)];
+        let replay_up_to_last_usable_entry = Way::To(damage.good_to);
+        diagnosis.recovery_methods = vec![replay_up_to_last_usable_entry];
         diagnosis.add(verdict, Lacking(damage).finding());
-        return;
-    }
-
-    if let Some(LogEnd::Damaged(position, damage)) = opened.wal().and_then(|wal| wal.end.as_ref()) {
+    } else if let Some(LogEnd::Damaged(position, damage)) = end_found_by_parser {
         let effect_on_etcd = damage.servers();
         let message = format!("the WAL is damaged at {position}: {damage}; {effect_on_etcd}");
         diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::WalDamaged, message);
-        return;
+    } else {
+        check_end_of_wal(opened, diagnosis);
     }
-
-    check_end_of_wal(opened, diagnosis);
 }
 
 fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
@@ -65,7 +67,7 @@ fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBui
         "the raft snapshot {name}{and_more} cannot be read: {error}. etcd 3.6 and earlier require \
          a raft snapshot that matches the WAL, unless the WAL begins with the first entry"
     );
-    diagnosis.add_warning(Verdict::Healthy, Code::SnapfileDamaged, message);
+    diagnosis.warn_without_changing_verdict(Code::SnapfileDamaged, message);
 }
 
 fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
@@ -89,9 +91,11 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
         keys.join(" ")
     );
 
-    let have_peers_already_applied_them = !replay.is_member_only_voter();
+    // Only the member that answers the client refuses such a transaction. If it has peers, they
+    // have applied the writes already.
+    let would_restart_add_writes_to_cluster = replay.is_member_only_voter();
     let verdict =
-        if have_peers_already_applied_them { Verdict::Healthy } else { Verdict::Recoverable };
+        if would_restart_add_writes_to_cluster { Verdict::Recoverable } else { Verdict::Healthy };
     diagnosis.add_warning(verdict, Code::RefusedTxn, message);
 }
 
@@ -110,7 +114,7 @@ fn check_oversized_record(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 }
 
 fn check_wal_without_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    let Some(summary) = opened.wal().and_then(|wal| wal.summary.as_ref()) else { return };
+    let Some(summary) = wal_summary_if_db_is_absent(opened) else { return };
 
     let message = if summary.is_v2() {
         format!(
@@ -150,10 +154,10 @@ fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
             let message = format!(
                 "{error},{source}. etcd 3.6 and earlier cannot start from this raft snapshot"
             );
-            diagnosis.add_warning(Verdict::Healthy, Code::V2Unreadable, message);
+            diagnosis.warn_without_changing_verdict(Code::V2Unreadable, message);
         }
         // Another finding already reports missing entries.
-        Some(Err(_reported_elsewhere)) => {}
+        Some(Err(_)) => {}
         None => {}
     }
 }
@@ -165,7 +169,7 @@ fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         report_failed_replay(opened, failure, diagnosis);
     } else if let Some(wal_created_by_restore_at) = opened.wal().and_then(|wal| wal.restored) {
         // The WAL is not applied to a damaged db, but it still has the writes since the restore.
-        diagnosis.ways_to_read = vec![Way::FromWal];
+        diagnosis.recovery_methods = vec![Way::FromWal];
         let message = BootError::RestoredLog { index: wal_created_by_restore_at }.to_string();
         diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::RestoredLog, message);
     }
@@ -173,13 +177,13 @@ fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 
 fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut DiagnosisBuilder) {
     let code = replay_failure_code(failure);
-    diagnosis.ways_to_read.clear();
-    let does_wal_lack_its_restored_db = code == Code::RestoredLog;
-    if has_intact_db(opened) && !does_wal_lack_its_restored_db {
-        diagnosis.ways_to_read.push(Way::NoWal);
+    diagnosis.recovery_methods.clear();
+    let is_db_missing_restored_data = code == Code::RestoredLog;
+    if is_own_db_intact(opened) && !is_db_missing_restored_data {
+        diagnosis.recovery_methods.push(Way::NoWal);
     }
     if is_wal_usable_without_db(opened, code) {
-        diagnosis.ways_to_read.push(Way::FromWal);
+        diagnosis.recovery_methods.push(Way::FromWal);
     }
 
     let message = match &*failure.error {
@@ -200,19 +204,20 @@ fn was_wal_recreated(opened: &Opened) -> bool {
 }
 
 fn is_wal_usable_without_db(opened: &Opened, replay_failure: Code) -> bool {
+    // A WAL without keys is no alternative to an intact db. etcd begins one if it starts without
+    // its WAL, and derives its ids from its settings again.
+    let is_all_data_in_db = || is_own_db_intact(opened) && has_wal_never_written_keys(opened);
+    let wal = opened.wal();
+
     match replay_failure {
-        // A WAL without keys is no alternative to an intact db. etcd begins one if it starts
-        // without its WAL, and derives its ids from its settings again.
-        Code::ForeignWal | Code::RestoredDb
-            if has_intact_db(opened) && has_wal_never_written_keys(opened) =>
-        {
-            false
-        }
-        // A WAL that a restore created has what was written since.
+        Code::ForeignWal | Code::RestoredDb if is_all_data_in_db() => false,
         Code::ForeignWal => {
-            opened.wal().is_some_and(|wal| wal.can_rebuild_db() || wal.restored.is_some())
+            let has_writes_since_restore = wal.is_some_and(|wal| wal.restored.is_some());
+            has_writes_since_restore || wal.is_some_and(|wal| wal.can_rebuild_db())
         }
-        Code::RestoredDb => opened.wal().is_some_and(|wal| wal.begins_at_first),
+        // The db was restored next to an older WAL, which has the data from before the restore.
+        Code::RestoredDb => wal.is_some_and(|wal| wal.begins_at_first),
+        // The restored db is lost, but the WAL has the writes since the restore.
         Code::RestoredLog => true,
         _ => false,
     }
@@ -249,7 +254,7 @@ fn report_successful_replay(opened: &Opened, replay: &Report, diagnosis: &mut Di
     if was_wal_recreated(opened) {
         let message = "etcd lost its WAL and created a new one next to the existing db. Writes \
             that were only in the old WAL are lost";
-        diagnosis.add_warning(Verdict::Healthy, Code::NewWal, message);
+        diagnosis.warn_without_changing_verdict(Code::NewWal, message);
     }
 
     if replay.applied > 0 && replay.base == Base::Db {
@@ -264,18 +269,18 @@ fn report_successful_replay(opened: &Opened, replay: &Report, diagnosis: &mut Di
     check_raft_snapshot_ahead_of_db(opened, replay, diagnosis);
     check_missing_start_of_wal(opened, replay, diagnosis);
 
+    let Report { notable: uncommitted_changes, resalted: users_with_clear_password, .. } = replay;
     if let Some(message) = replay.uncommitted() {
         diagnosis.add_note(Code::Uncommitted, message);
     }
-    for uncommitted_change in &replay.notable {
-        diagnosis.add_note(Code::UncommittedChange, uncommitted_change.to_string());
+    for change in uncommitted_changes {
+        diagnosis.add_note(Code::UncommittedChange, change.to_string());
     }
 
-    let users_with_clear_password = replay.resalted.len() as u64;
-    if users_with_clear_password > 0 {
+    if !users_with_clear_password.is_empty() {
         let message = format!(
             "the WAL contains the passwords of {} in clear text, which is how etcd 3.4 stores them",
-            counted(users_with_clear_password, "user", "users")
+            counted(users_with_clear_password.len() as u64, "user", "users")
         );
         diagnosis.add_note(Code::ClearPasswords, message);
     }
