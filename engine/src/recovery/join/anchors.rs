@@ -1,4 +1,4 @@
-//! Finds the anchors: the places in the WAL where the revision of the store is known.
+//! Infers which revision the store had at certain entries of the WAL.
 //!
 //! A bbolt commit has both a raft index and a revision. A record that only one put matches links
 //! them too, but values repeat. So such matches count only if they are consistent with a commit
@@ -10,9 +10,9 @@ use hashbrown::HashMap;
 
 use super::{
     chain::JoinedWal,
-    prediction::{WritePrediction, WritePredictor},
-    requests::{can_have_written, decode_request},
-    slot::{FIRST_WRITE_REVISION, RecordOrMarker, history_of_txn},
+    prediction::{NewRevisionPredictor, WritePrediction},
+    requests::{can_create_revision, can_have_written, decode_request},
+    slot::{FIRST_WRITE_REVISION, HistoryItem, history_of_txn},
 };
 use crate::{
     base::collections::StableSort,
@@ -51,7 +51,7 @@ impl RevisionAtIndex {
     }
 }
 
-/// The revision of the store after the first writes of some [`ContiguousEntries`].
+/// The revision of the store after the first writes of some [`ContiguousWalPart`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RevisionAfterWrites {
     pub applied_write_count: usize,
@@ -61,7 +61,7 @@ pub(super) struct RevisionAfterWrites {
 
 impl RevisionAfterWrites {
     /// The last applied write must have created a revision.
-    fn before_last_write(self) -> Self {
+    fn one_write_earlier(self) -> Self {
         Self {
             applied_write_count: self.applied_write_count - 1,
             revision: self.revision - 1,
@@ -79,55 +79,58 @@ pub(super) struct WriteEntry<'w, 'a> {
 }
 
 /// A part of the joined WAL without a missing index.
-pub(super) struct ContiguousEntries<'w, 'a> {
+pub(super) struct ContiguousWalPart<'w, 'a> {
     index_before_first: u64,
     last_index: u64,
     pub writes: Vec<WriteEntry<'w, 'a>>,
+    /// Not checked yet: a put can match a db record by accident.
+    revisions_of_matched_puts: Vec<RevisionAfterWrites>,
     /// Ascending.
-    pub located_revisions: Vec<RevisionAfterWrites>,
+    pub inferred_revisions: Vec<RevisionAfterWrites>,
 }
 
-/// From `first_index_with_auth_or_alarm` on, servers may have refused any write.
-pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
+/// From `first_refusable_index` on, authentication or an alarm may have refused any write.
+pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
     wal: &'w JoinedWal<'a>,
-    history: &[RecordOrMarker<'a>],
+    history: &[HistoryItem<'a>],
     db_commit_positions: &[RevisionAtIndex],
-    first_index_with_auth_or_alarm: u64,
-) -> Vec<ContiguousEntries<'w, 'a>> {
+    first_refusable_index: u64,
+) -> Vec<ContiguousWalPart<'w, 'a>> {
     let mut matcher = PutToRecordMatcher::default();
     let mut wal_parts = Vec::new();
-    for (part_number, entries) in wal.contiguous_parts().enumerate() {
-        wal_parts.push(ContiguousEntries::new(
-            part_number,
+    for (wal_part_number, entries) in wal.contiguous_parts().enumerate() {
+        wal_parts.push(ContiguousWalPart::new(
+            wal_part_number,
             entries,
-            first_index_with_auth_or_alarm,
+            first_refusable_index,
             &mut matcher,
         ));
     }
 
     let trusted_puts =
         history.iter().filter(|item| !item.tombstone && !item.is_unverified_or_disputed());
-    for record in trusted_puts.filter_map(RecordOrMarker::key_value) {
+    for record in trusted_puts.filter_map(HistoryItem::key_value) {
         matcher.add_db_record(&record);
     }
     matcher.assign_revisions_to_uniquely_matched_puts(&mut wal_parts);
 
-    let mut accepted_positions = db_commit_positions.to_vec();
+    let mut inferred_in_other_parts = Vec::new();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.stable_sort_by_key(|part| Reverse(part.located_revisions.len()));
+    most_matches_first.stable_sort_by_key(|part| Reverse(part.revisions_of_matched_puts.len()));
     for part in most_matches_first {
-        part.keep_revisions_consistent_with(db_commit_positions, &accepted_positions);
+        part.infer_revisions_from_commits_and_puts(db_commit_positions, &inferred_in_other_parts);
         let first_and_last =
-            [part.located_revisions.first(), part.located_revisions.last()].into_iter().flatten();
-        accepted_positions.extend(first_and_last.map(|located| part.raft_position(*located)));
-        part.infer_revisions_before_first_located(history);
+            [part.inferred_revisions.first(), part.inferred_revisions.last()].into_iter().flatten();
+        inferred_in_other_parts
+            .extend(first_and_last.map(|inferred| part.raft_position(*inferred)));
+        part.extend_inferred_revisions_backwards(history);
     }
     wal_parts
 }
 
 #[derive(Clone, Copy, PartialEq)]
 struct WriteLocation {
-    part_number: usize,
+    wal_part_number: usize,
     /// Includes this write.
     applied_write_count: usize,
 }
@@ -172,38 +175,38 @@ impl PutToRecordMatcher {
 
     fn assign_revisions_to_uniquely_matched_puts(
         self,
-        wal_parts: &mut [ContiguousEntries<'_, '_>],
+        wal_parts: &mut [ContiguousWalPart<'_, '_>],
     ) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
-            let located = RevisionAfterWrites {
+            let after_put = RevisionAfterWrites {
                 applied_write_count: write.applied_write_count,
                 revision,
                 is_revision_guessed: false,
             };
-            wal_parts[write.part_number].located_revisions.push(located);
+            wal_parts[write.wal_part_number].revisions_of_matched_puts.push(after_put);
         }
     }
 }
 
-impl<'w, 'a> ContiguousEntries<'w, 'a> {
+impl<'w, 'a> ContiguousWalPart<'w, 'a> {
     fn new(
-        part_number: usize,
+        wal_part_number: usize,
         entries: &'w [EntryRef<'a>],
-        first_index_with_auth_or_alarm: u64,
+        first_refusable_index: u64,
         matcher: &mut PutToRecordMatcher,
     ) -> Self {
         let mut writes = Vec::new();
-        let mut predictor = WritePredictor::default();
+        let mut predictor = NewRevisionPredictor::default();
         let mut min_revisions_created_so_far = 0;
 
         for entry in entries {
             let Some(request) = decode_request(entry) else { continue };
-            let may_be_refused_on_apply = entry.index >= first_index_with_auth_or_alarm;
-            let Some(prediction) = predictor.predict_and_apply(&request, may_be_refused_on_apply)
-            else {
+            let may_be_refused_on_apply = entry.index >= first_refusable_index;
+            let prediction = predictor.simulate_request(&request, may_be_refused_on_apply);
+            if !can_create_revision(&request) {
                 continue;
-            };
+            }
 
             if prediction.certainly_creates_revision {
                 min_revisions_created_so_far += 1;
@@ -211,7 +214,7 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
             writes.push(WriteEntry { entry, prediction, min_revisions_created_so_far });
             matcher.add_wal_puts(
                 &request,
-                WriteLocation { part_number, applied_write_count: writes.len() },
+                WriteLocation { wal_part_number, applied_write_count: writes.len() },
             );
         }
 
@@ -219,24 +222,28 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
             index_before_first: entries.first().map_or(0, |first| first.index.saturating_sub(1)),
             last_index: entries.last().map_or(0, |last| last.index),
             writes,
-            located_revisions: Vec::new(),
+            revisions_of_matched_puts: Vec::new(),
+            inferred_revisions: Vec::new(),
         }
     }
 
-    /// Uses the last raft index at which `located` holds.
-    pub fn raft_position(&self, located: RevisionAfterWrites) -> RevisionAtIndex {
-        let index = match self.writes.get(located.applied_write_count) {
+    /// Uses the last raft index at which the store still had that revision.
+    pub fn raft_position(&self, inferred: RevisionAfterWrites) -> RevisionAtIndex {
+        let index = match self.writes.get(inferred.applied_write_count) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
             None => self.last_index,
         };
         RevisionAtIndex {
             index,
-            revision: located.revision,
-            is_revision_guessed: located.is_revision_guessed,
+            revision: inferred.revision,
+            is_revision_guessed: inferred.is_revision_guessed,
         }
     }
 
-    fn locate_among_writes(&self, position: RevisionAtIndex) -> Option<RevisionAfterWrites> {
+    fn to_write_count_if_in_this_part(
+        &self,
+        position: RevisionAtIndex,
+    ) -> Option<RevisionAfterWrites> {
         let RevisionAtIndex { index, revision, is_revision_guessed } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
@@ -246,72 +253,85 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         Some(RevisionAfterWrites { applied_write_count, revision, is_revision_guessed })
     }
 
-    fn last_applied_write(&self, located: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
-        self.writes.get(located.applied_write_count.checked_sub(1)?)
+    fn last_applied_write(&self, inferred: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
+        self.writes.get(inferred.applied_write_count.checked_sub(1)?)
     }
 
-    fn min_revisions_created_up_to(&self, located: RevisionAfterWrites) -> i64 {
-        self.last_applied_write(located).map_or(0, |write| write.min_revisions_created_so_far)
+    fn min_revisions_created_up_to(&self, inferred: RevisionAfterWrites) -> i64 {
+        self.last_applied_write(inferred).map_or(0, |write| write.min_revisions_created_so_far)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
-    pub fn can_lead_to(&self, from: RevisionAfterWrites, to: RevisionAfterWrites) -> bool {
+    pub fn can_writes_explain_revisions_between(
+        &self,
+        from: RevisionAfterWrites,
+        to: RevisionAfterWrites,
+    ) -> bool {
         if from.applied_write_count > to.applied_write_count {
             return false;
         }
 
-        let min_revisions =
+        let write_count = (to.applied_write_count - from.applied_write_count) as i64;
+        let writes_certain_to_create_revision =
             self.min_revisions_created_up_to(to) - self.min_revisions_created_up_to(from);
-        let max_revisions = (to.applied_write_count - from.applied_write_count) as i64;
-        (min_revisions..=max_revisions).contains(&(to.revision - from.revision))
+        let new_revision_count = to.revision - from.revision;
+        (writes_certain_to_create_revision..=write_count).contains(&new_revision_count)
     }
 
-    /// Keeps the longest sequence of matched puts that is consistent with `accepted_positions`, and
-    /// adds anchors for `db_commit_positions`.
-    fn keep_revisions_consistent_with(
+    /// Uses the db commits within this part, and the longest sequence of matched puts that
+    /// contradicts no db commit and no other part.
+    fn infer_revisions_from_commits_and_puts(
         &mut self,
         db_commit_positions: &[RevisionAtIndex],
-        accepted_positions: &[RevisionAtIndex],
+        inferred_in_other_parts: &[RevisionAtIndex],
     ) {
         let at_db_commits = Vec::from_iter(
-            db_commit_positions.iter().filter_map(|position| self.locate_among_writes(*position)),
+            db_commit_positions
+                .iter()
+                .filter_map(|position| self.to_write_count_if_in_this_part(*position)),
         );
 
-        let mut after_puts_found_in_db = std::mem::take(&mut self.located_revisions);
-        after_puts_found_in_db.sort_unstable();
-        after_puts_found_in_db.dedup();
-        after_puts_found_in_db.retain(|&put| {
+        let mut revisions_of_matched_puts = std::mem::take(&mut self.revisions_of_matched_puts);
+        revisions_of_matched_puts.sort_unstable();
+        revisions_of_matched_puts.dedup();
+        revisions_of_matched_puts.retain(|&put| {
             let position = self.raft_position(put);
-            let can_precede_or_follow_put = |&located: &RevisionAfterWrites| {
-                self.can_lead_to(located, put.before_last_write()) || self.can_lead_to(put, located)
+            let can_precede_or_follow_put = |&commit: &RevisionAfterWrites| {
+                self.can_writes_explain_revisions_between(commit, put.one_write_earlier())
+                    || self.can_writes_explain_revisions_between(put, commit)
             };
-            accepted_positions.iter().all(|located| located.is_consistent_with(position))
+            db_commit_positions
+                .iter()
+                .chain(inferred_in_other_parts)
+                .all(|other| other.is_consistent_with(position))
                 && at_db_commits.iter().all(can_precede_or_follow_put)
         });
 
-        let consistent_puts = self.longest_consistent_sequence(after_puts_found_in_db);
+        let consistent_puts = self.longest_consistent_sequence(revisions_of_matched_puts);
         let is_revision_guessed =
             at_db_commits.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
 
-        self.located_revisions = at_db_commits;
+        self.inferred_revisions = at_db_commits;
         for put in consistent_puts {
             let after_put = RevisionAfterWrites { is_revision_guessed, ..put };
-            self.located_revisions.extend([after_put.before_last_write(), after_put]);
+            self.inferred_revisions.extend([after_put.one_write_earlier(), after_put]);
         }
-        self.located_revisions.sort_unstable();
-        self.located_revisions.dedup();
+        self.inferred_revisions.sort_unstable();
+        self.inferred_revisions.dedup();
     }
 
     fn longest_consistent_sequence(
         &self,
-        after_puts_found_in_db: Vec<RevisionAfterWrites>,
+        revisions_of_matched_puts: Vec<RevisionAfterWrites>,
     ) -> Vec<RevisionAfterWrites> {
         let mut sequences: Vec<Vec<RevisionAfterWrites>> = Vec::new();
 
-        for after_put in after_puts_found_in_db {
-            let before_put = after_put.before_last_write();
+        for after_put in revisions_of_matched_puts {
+            let before_put = after_put.one_write_earlier();
             let extensible = sequences.iter_mut().find(|sequence| {
-                sequence.last().is_some_and(|last| self.can_lead_to(*last, before_put))
+                sequence.last().is_some_and(|last| {
+                    self.can_writes_explain_revisions_between(*last, before_put)
+                })
             });
             match extensible {
                 Some(sequence) => sequence.push(after_put),
@@ -325,40 +345,45 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         sequences.into_iter().next().unwrap_or_default()
     }
 
-    fn infer_revisions_before_first_located(&mut self, history: &[RecordOrMarker<'a>]) {
-        self.located_revisions.reverse();
-        while let Some(&earliest) = self.located_revisions.last()
-            && let Some(previous) = self.infer_revision_before_last_write(earliest, history)
+    fn extend_inferred_revisions_backwards(&mut self, history: &[HistoryItem<'a>]) {
+        self.inferred_revisions.reverse();
+        while let Some(&earliest) = self.inferred_revisions.last()
+            && let Some(previous) = self.infer_revision_one_write_earlier(earliest, history)
         {
-            self.located_revisions.push(previous);
+            self.inferred_revisions.push(previous);
         }
-        self.located_revisions.reverse();
+        self.inferred_revisions.reverse();
     }
 
-    fn infer_revision_before_last_write(
+    fn infer_revision_one_write_earlier(
         &self,
-        located: RevisionAfterWrites,
-        history: &[RecordOrMarker<'a>],
+        after_write: RevisionAfterWrites,
+        history: &[HistoryItem<'a>],
     ) -> Option<RevisionAfterWrites> {
-        if located.revision < FIRST_WRITE_REVISION {
+        if after_write.revision < FIRST_WRITE_REVISION {
             return None;
         }
-        let WriteEntry { entry, prediction, .. } = self.last_applied_write(located)?;
+        let WriteEntry { entry, prediction, .. } = self.last_applied_write(after_write)?;
         let request = decode_request(entry)?;
 
-        let matches_db_record = history_of_txn(history, located.revision)
+        let matches_db_record = history_of_txn(history, after_write.revision)
             .iter()
             .filter(|item| !item.is_unverified_or_disputed())
             .find_map(|item| Some(can_have_written(&request, item.tombstone, &item.key_value()?)));
         let created_revision = prediction.certainly_creates_revision
             || matches_db_record.unwrap_or(prediction.likely_creates_revision);
+        // A match proves nothing, because an earlier write may have had the same content.
         let is_revision_from_other_write = matches_db_record == Some(false);
         let is_proven = prediction.certainly_creates_revision || is_revision_from_other_write;
 
         Some(RevisionAfterWrites {
-            applied_write_count: located.applied_write_count - 1,
-            revision: if created_revision { located.revision - 1 } else { located.revision },
-            is_revision_guessed: located.is_revision_guessed || !is_proven,
+            applied_write_count: after_write.applied_write_count - 1,
+            revision: if created_revision {
+                after_write.revision - 1
+            } else {
+                after_write.revision
+            },
+            is_revision_guessed: after_write.is_revision_guessed || !is_proven,
         })
     }
 }

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, io::Cursor};
 
 use super::{
     copy::{OLDEST_SUPPORTED_RELEASE, ReadableCopy},
-    family::COPY_WITH_REUSED_PAGES,
-    plan::{JoinPlan, MergedCopies},
+    family::BASE_DB_POSITION,
+    plan::{DbRebuildPlan, MergedDbsAndWals},
     requests::decode_entry,
-    slot::{ItemContent, RecordOrMarker},
+    slot::{HistoryItem, ItemContent},
     tables::NonKeyBucketGroup,
 };
 use crate::{
@@ -29,14 +29,15 @@ use crate::{
 };
 
 const META_PAGE_COUNT: u64 = 2;
+const FIRST_TXID_AFTER_BBOLT_INIT: TxId = TxId(2);
 
 type PageBuffer = Cursor<Vec<u8>>;
 
 pub(super) fn build_db_at_replay_start(
-    merged: &MergedCopies<'_, '_>,
-    plan: &JoinPlan<'_>,
+    merged: &MergedDbsAndWals<'_, '_>,
+    plan: &DbRebuildPlan<'_>,
 ) -> Result<Source, member::Error> {
-    let base = merged.inputs.copies[COPY_WITH_REUSED_PAGES].copy;
+    let base = merged.inputs.copies[BASE_DB_POSITION].copy;
     let base_page_bytes = base.db.pages.page_size();
     let page_size =
         PageSize::new(u32::try_from(base_page_bytes).unwrap_or_default()).unwrap_or_default();
@@ -65,8 +66,7 @@ pub(super) fn build_db_at_replay_start(
     }
     let written = writer.finish()?;
 
-    let initial_txid = TxId(2);
-    let [first_meta, second_meta] = written.metas(initial_txid)?;
+    let [first_meta, second_meta] = written.metas(FIRST_TXID_AFTER_BBOLT_INIT)?;
     let new_pages = written.get_ref().get_ref().as_slice();
     let new_pages_offset = first_new_page * page_bytes;
     let writes = [(new_pages_offset, new_pages), (0, &first_meta), (page_bytes, &second_meta)];
@@ -85,13 +85,14 @@ fn first_page_after_leaves(db: &SalvagedContents<'_>, leaves: &[PageId]) -> u64 
     last_leaf.map_or(META_PAGE_COUNT, |leaf| leaf.page.0 + db.pages.pages_of(leaf.bytes().len()))
 }
 
-fn buckets_without_key_records(plan: &JoinPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
+fn buckets_without_key_records(plan: &DbRebuildPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
     buckets.extend(plan.non_key_buckets.iter().flat_map(|group| group.buckets.clone()));
 
     let finished_compaction = plan.records.compact_revision;
-    // A watcher must get an error, rather than miss a change.
-    let oldest_watchable_revision = if plan.records.has_full_history {
+    // A watcher must get an error, rather than miss a change. etcd finishes a scheduled
+    // compaction when it starts.
+    let compaction_that_hides_gaps = if plan.records.has_full_history {
         finished_compaction
     } else {
         plan.wal_replay_start.revision
@@ -99,7 +100,7 @@ fn buckets_without_key_records(plan: &JoinPlan<'_>) -> BTreeMap<Vec<u8>, Records
 
     let meta_bucket = buckets.entry(bucket::META.into()).or_default();
     set_compact_revision(meta_bucket, meta::FINISHED_COMPACT, finished_compaction);
-    set_compact_revision(meta_bucket, meta::SCHEDULED_COMPACT, oldest_watchable_revision);
+    set_compact_revision(meta_bucket, meta::SCHEDULED_COMPACT, compaction_that_hides_gaps);
     buckets
 }
 
@@ -141,7 +142,7 @@ impl<'a> ReusableLeaf<'a> {
 
 fn write_records_reusing_leaves<'a>(
     writer: &mut BucketWriter<'_, PageBuffer>,
-    records: &[&RecordOrMarker<'a>],
+    records: &[&HistoryItem<'a>],
     leaves: impl Iterator<Item = SalvagedLeaf<'a>>,
 ) -> Result<(), WriteError> {
     let mut leaves = leaves.filter_map(ReusableLeaf::new).peekable();
@@ -165,34 +166,32 @@ fn write_records_reusing_leaves<'a>(
     Ok(())
 }
 
-fn starts_with_records_of_leaf(records: &[&RecordOrMarker<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
+fn starts_with_records_of_leaf(records: &[&HistoryItem<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
     let borrowed_from_leaf =
         leaf.items().zip(records).filter(|(in_leaf, item)| match item.content {
             ItemContent::FromDb(encoded) => std::ptr::eq(encoded, in_leaf.value),
-            ItemContent::FromWal(_) | ItemContent::TxnStartMarker => false,
+            ItemContent::FromWal(_) | ItemContent::NoRecord => false,
         });
     borrowed_from_leaf.count() == leaf.count()
 }
 
 pub(super) struct ReplayResult {
     pub patch: Patched,
-    /// Whether an entry changed keys while the other buckets caught up with the bucket `key`.
-    pub did_lease_catch_up_delete_keys: bool,
+    /// Whether a revocation deleted keys, although the bucket `key` should already reflect it.
+    pub did_keys_outlive_their_lease: bool,
     pub committed_revision: i64,
 }
 
 /// Brings each bucket of `start_db` to the end of `plan`.
 pub(super) fn replay_joined_wal(
     start_db: &Source,
-    merged: &MergedCopies<'_, '_>,
-    plan: &JoinPlan<'_>,
+    merged: &MergedDbsAndWals<'_, '_>,
+    plan: &DbRebuildPlan<'_>,
     progress: &dyn Progress,
 ) -> Result<ReplayResult, replay::Error> {
     let db = Db::from_bytes(start_db.bytes(), Limits::default())?;
     let mut state = State::load(&Store::new(db), release_of_newest_copy(merged), progress)?;
-    let conf_state = conf_state_from_members(&state);
-    let no_local_member_id = None;
-    state.membership_mut().begin(no_local_member_id, &conf_state);
+    init_raft_config_from_members(&mut state);
 
     let start = plan.wal_replay_start;
     let oldest_applied_index = plan
@@ -206,7 +205,7 @@ pub(super) fn replay_joined_wal(
         merged.bbolt_commits.up_to_index(plan.last_index).filter_map(|commit| commit.term);
 
     let mut last_term = db_terms.fold(0, u64::max);
-    let mut did_lease_catch_up_delete_keys = false;
+    let mut did_keys_outlive_their_lease = false;
     let mut committed_revision = state.keys().revision();
     for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
@@ -217,7 +216,8 @@ pub(super) fn replay_joined_wal(
         }
 
         let revision = state.keys().revision();
-        did_lease_catch_up_delete_keys |= entry.index <= start.index && revision != start.revision;
+        let is_already_in_key_bucket = entry.index <= start.index;
+        did_keys_outlive_their_lease |= is_already_in_key_bucket && revision != start.revision;
         if entry.index <= commit_index {
             committed_revision = revision;
         }
@@ -227,16 +227,16 @@ pub(super) fn replay_joined_wal(
     state.apply(plan.last_index, last_term, &no_op_to_advance_consistent_index)?;
 
     let patch = replay::patch(&db, state)?;
-    Ok(ReplayResult { patch, did_lease_catch_up_delete_keys, committed_revision })
+    Ok(ReplayResult { patch, did_keys_outlive_their_lease, committed_revision })
 }
 
-fn release_of_newest_copy(merged: &MergedCopies<'_, '_>) -> Line {
+fn release_of_newest_copy(merged: &MergedDbsAndWals<'_, '_>) -> Line {
     let copies = merged.inputs.copies_sharing_raft_log();
     let newest = copies.max_by_key(|copy| (copy.last_raft_index(), copy.etcd_release));
     newest.map_or(OLDEST_SUPPORTED_RELEASE, |copy| copy.etcd_release)
 }
 
-fn conf_state_from_members(state: &State<'_>) -> ConfState {
+fn init_raft_config_from_members(state: &mut State<'_>) {
     let mut conf_state = ConfState::default();
     for member in state.membership().members() {
         if member.is_learner {
@@ -245,10 +245,12 @@ fn conf_state_from_members(state: &State<'_>) -> ConfState {
             conf_state.voters.push(member.id.0);
         }
     }
-    conf_state
+
+    let local_member_id = None;
+    state.membership_mut().begin(local_member_id, &conf_state);
 }
 
-fn applied_index_of_affected_buckets(plan: &JoinPlan<'_>, entry: &Decoded) -> u64 {
+fn applied_index_of_affected_buckets(plan: &DbRebuildPlan<'_>, entry: &Decoded) -> u64 {
     let group = NonKeyBucketGroup::changed_by(entry);
     let affected = plan.non_key_buckets.iter().find(|buckets| Some(buckets.group) == group);
     affected.map_or(plan.wal_replay_start.index, |buckets| buckets.applied_index)

@@ -31,11 +31,11 @@ impl<'a> JoinedWal<'a> {
 
         let mut joined = Self::default();
         while let Some(index) = cursors.iter().filter_map(BackwardCursor::next_index).max() {
-            let earliest_joined_entry = joined.entries.last();
+            let later_entry = joined.entries.last();
             let best = cursors
                 .iter_mut()
                 .filter_map(|cursor| cursor.take_entry_at(index))
-                .filter(|candidate| candidate.belongs_to_joined_wal(earliest_joined_entry, &terms))
+                .filter(|candidate| candidate.can_be_prepended_to(later_entry, &terms))
                 .reduce(|best, other| if other.is_better_than(&best) { other } else { best });
 
             if let Some(best) = best {
@@ -105,7 +105,7 @@ impl KnownTerms {
             }
 
             let wal_terms = copy.wal_entries.iter().map(|wal_entry| wal_entry.entry.term);
-            let db_terms = copy.live_bbolt_commits().filter_map(|commit| commit.term);
+            let db_terms = copy.unfreed_db_commits().filter_map(|commit| commit.term);
             newest_term = newest_term.max(wal_terms.chain(db_terms).max());
         }
         Self { commit_index_by_term, newest_term }
@@ -153,31 +153,26 @@ struct EntryCandidate<'a> {
 }
 
 impl EntryCandidate<'_> {
-    fn belongs_to_joined_wal(
-        &self,
-        earliest_joined_entry: Option<&EntryRef<'_>>,
-        terms: &KnownTerms,
-    ) -> bool {
+    fn can_be_prepended_to(&self, later_entry: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
         let entry = &self.wal_entry.entry;
-        let Some(earliest_joined_entry) = earliest_joined_entry else {
-            return terms.is_uncommitted_in_newest_term(entry)
-                || terms.was_committed_in_own_term(entry);
+        let cannot_have_been_overwritten = || terms.was_committed_in_own_term(entry);
+        let Some(later_entry) = later_entry else {
+            return terms.is_uncommitted_in_newest_term(entry) || cannot_have_been_overwritten();
         };
 
-        let is_from_same_leader = earliest_joined_entry.term == entry.term;
-        self.directly_precedes_in_own_wal(earliest_joined_entry)
+        let is_from_same_leader = later_entry.term == entry.term;
+        self.directly_precedes_in_own_wal(later_entry)
             || is_from_same_leader
-            || (earliest_joined_entry.term > entry.term && terms.was_committed_in_own_term(entry))
+            || (later_entry.term > entry.term && cannot_have_been_overwritten())
     }
 
-    fn directly_precedes_in_own_wal(&self, earliest_joined_entry: &EntryRef<'_>) -> bool {
+    fn directly_precedes_in_own_wal(&self, later_entry: &EntryRef<'_>) -> bool {
         let Some(next) = self.next_in_same_wal else { return false };
 
-        let is_same_entry = next.entry.term == earliest_joined_entry.term
-            && next.entry.index == earliest_joined_entry.index;
+        let is_same_entry =
+            next.entry.term == later_entry.term && next.entry.index == later_entry.index;
         let is_consecutive = next.entry.index - 1 == self.wal_entry.entry.index;
-        let has_damage_between = next.damaged_ranges_before != self.wal_entry.damaged_ranges_before;
-        is_same_entry && is_consecutive && !has_damage_between
+        is_same_entry && is_consecutive && !next.is_separated_by_damage_from(self.wal_entry)
     }
 
     fn is_better_than(&self, other: &Self) -> bool {

@@ -44,8 +44,12 @@ pub(super) struct WalEntry<'a> {
 }
 
 impl<'a> WalEntry<'a> {
-    fn before_any_damage(entry: EntryRef<'a>) -> Self {
+    fn from_intact_wal(entry: EntryRef<'a>) -> Self {
         Self { entry, damaged_ranges_before: 0, is_checksum_verified: true }
+    }
+
+    pub fn is_separated_by_damage_from(&self, other: &WalEntry<'_>) -> bool {
+        self.damaged_ranges_before != other.damaged_ranges_before
     }
 }
 
@@ -78,14 +82,14 @@ impl<'a> ReadableCopy<'a> {
         };
 
         for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
-            copy.truncate_and_append(WalEntry::before_any_damage(entry));
-            copy.raise_commit_index(entry.term, entry.index);
+            copy.truncate_and_append(WalEntry::from_intact_wal(entry));
+            copy.raise_commit_index_of_term(entry.term, entry.index);
         }
 
         let applied =
-            copy.live_bbolt_commits().filter_map(|commit| Some((commit.term?, commit.index)));
+            copy.unfreed_db_commits().filter_map(|commit| Some((commit.term?, commit.index)));
         for (term, index) in Vec::from_iter(applied) {
-            copy.raise_commit_index(term, index);
+            copy.raise_commit_index_of_term(term, index);
         }
 
         if let Some(raft_files) = files.wal {
@@ -118,12 +122,12 @@ impl<'a> ReadableCopy<'a> {
         }
 
         began_with_empty_store(wal)
-            && self.live_bbolt_commits().any(has_more_revisions_than_entries)
+            && self.unfreed_db_commits().any(is_revision_too_high_without_restore)
     }
 
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
         for wal_entry in &wal.entries {
-            self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
+            self.truncate_and_append(WalEntry::from_intact_wal(wal_entry.entry));
         }
 
         let Some(after_damage) = wal.detached_records_after_gap() else { return };
@@ -151,15 +155,18 @@ impl<'a> ReadableCopy<'a> {
 
     fn read_commit_indexes(&mut self, raft_files: &'a RaftFiles, wal: &Log<'a>) {
         let segments = raft_files.segments();
-        let ranges_after_damage = wal.behind.iter().flat_map(|rest| &rest.stretches);
+        let ranges_after_damage =
+            wal.detached_records_after_gap().into_iter().flat_map(|rest| &rest.stretches);
         let readable_ranges = wal.stretches.iter().chain(ranges_after_damage);
         let records = readable_ranges.flat_map(|range| range.records(&segments));
 
         for record in records.filter(|record| record.kind != Kind::ENTRY) {
             match record.payload() {
-                Ok(Payload::State(state)) => self.raise_commit_index(state.term(), state.commit()),
+                Ok(Payload::State(state)) => {
+                    self.raise_commit_index_of_term(state.term(), state.commit())
+                }
                 Ok(Payload::Snapshot(snapshot)) => {
-                    self.raise_commit_index(snapshot.term(), snapshot.index());
+                    self.raise_commit_index_of_term(snapshot.term(), snapshot.index());
                 }
                 _ => {}
             }
@@ -172,13 +179,13 @@ impl<'a> ReadableCopy<'a> {
         self.wal_entries.push(new);
     }
 
-    fn raise_commit_index(&mut self, term: u64, index: u64) {
+    fn raise_commit_index_of_term(&mut self, term: u64, index: u64) {
         let commit_index = self.commit_index_by_term.entry(term).or_default();
         *commit_index = index.max(*commit_index);
     }
 
     /// Omits the commits on free pages, which may belong to another history.
-    pub(super) fn live_bbolt_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
+    pub(super) fn unfreed_db_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
         self.db.bolt_commits.iter().filter(|commit| !commit.has_freed_root)
     }
 
@@ -191,14 +198,13 @@ impl<'a> ReadableCopy<'a> {
         self.entries_up_to(index).last().filter(|wal_entry| wal_entry.entry.index == index)
     }
 
-    pub(super) fn is_after_all_damage(&self, entry: &WalEntry<'_>) -> bool {
-        let last_entry = self.wal_entries.last();
-        last_entry.is_some_and(|last| last.damaged_ranges_before == entry.damaged_ranges_before)
+    pub(super) fn may_damage_hide_overwrite_of(&self, entry: &WalEntry<'_>) -> bool {
+        self.wal_entries.last().is_none_or(|last| last.is_separated_by_damage_from(entry))
     }
 
     /// The last entry that the files show to be committed.
     pub(crate) fn commit_index(&self) -> u64 {
-        let applied_indexes = self.live_bbolt_commits().map(|commit| commit.index);
+        let applied_indexes = self.unfreed_db_commits().map(|commit| commit.index);
         self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
@@ -209,7 +215,7 @@ impl<'a> ReadableCopy<'a> {
     /// The last entry that the db or the WAL has.
     pub(crate) fn last_raft_index(&self) -> u64 {
         let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
-        self.live_bbolt_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
+        self.unfreed_db_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
     }
 }
 
@@ -233,7 +239,7 @@ fn is_or_was_member_if_readable(commit: &SalvagedCommit, member: MemberId) -> Op
 }
 
 /// Such a db was restored: from an empty store, each revision takes an entry.
-fn has_more_revisions_than_entries(commit: &SalvagedCommit) -> bool {
+fn is_revision_too_high_without_restore(commit: &SalvagedCommit) -> bool {
     let revision = commit.revision.unwrap_or(scheduled_compact_revision(commit));
     let revisions_since_empty_store = revision.unsigned_abs().saturating_sub(1);
     revisions_since_empty_store > commit.index
@@ -245,7 +251,7 @@ pub(super) fn scheduled_compact_revision(commit: &SalvagedCommit) -> i64 {
 }
 
 fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
-    wal.metadata.or(wal.behind.as_ref().and_then(|after_damage| after_damage.metadata))
+    wal.metadata.or(wal.detached_records_after_gap().and_then(|after_damage| after_damage.metadata))
 }
 
 /// The first hard state of a restore votes for a member.

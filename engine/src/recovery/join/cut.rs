@@ -12,36 +12,33 @@ use std::{
 use hashbrown::HashMap;
 
 use super::{
-    family::COPY_WITH_REUSED_PAGES,
-    slot::{
-        MissingRecords, RecordOrMarker, UnverifiedReason, last_main_revision_before,
-        txn_marker_revision,
-    },
+    family::BASE_DB_POSITION,
+    slot::{GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, start_of_txn},
 };
 
 /// Consecutive transactions that may lack records.
 pub(super) struct HistoryGap {
     first_incomplete_revision: i64,
     last_incomplete_revision: i64,
-    pub missing_records: MissingRecords,
+    pub kind: GapKind,
 }
 
 pub(super) fn gaps_up_to(
-    history: &[RecordOrMarker<'_>],
+    history: &[HistoryItem<'_>],
     revision: i64,
 ) -> impl Iterator<Item = HistoryGap> {
-    let limit = txn_marker_revision(revision.saturating_add(1));
+    let limit = start_of_txn(revision.saturating_add(1));
     let next_revisions = history.iter().skip(1).map(|next| next.revision).chain([limit]);
 
     history
         .iter()
         .take_while(move |item| item.revision < limit)
         .zip(next_revisions)
-        .filter(|(item, _)| item.may_precede_missing_records())
+        .filter(|(item, _)| item.has_gap_after())
         .map(move |(item, next_revision)| HistoryGap {
             first_incomplete_revision: item.revision.main,
-            last_incomplete_revision: last_main_revision_before(next_revision.min(limit)),
-            missing_records: item.missing_before_next,
+            last_incomplete_revision: last_txn_with_records_before(next_revision.min(limit)),
+            kind: item.gap_after,
         })
 }
 
@@ -68,7 +65,7 @@ pub(super) struct RecordSelection<'a> {
 
 impl<'a> RecordSelection<'a> {
     pub fn at_revision(
-        history: &[RecordOrMarker<'a>],
+        history: &[HistoryItem<'a>],
         revision: i64,
         min_compact_revision: i64,
         is_lease_revoked: &dyn Fn(i64) -> bool,
@@ -81,7 +78,7 @@ impl<'a> RecordSelection<'a> {
         };
 
         for gap in gaps_up_to(history, revision) {
-            selection.add_gap(&gap);
+            selection.treat_gap_as_compacted_or_lost(&gap);
         }
         selection.select_records(history, is_lease_revoked);
 
@@ -98,12 +95,11 @@ impl<'a> RecordSelection<'a> {
                 .all(|unverified_reason| unverified_reason.has_value_from_intact_source())
     }
 
-    fn add_gap(&mut self, gap: &HistoryGap) {
+    fn treat_gap_as_compacted_or_lost(&mut self, gap: &HistoryGap) {
         self.last_incomplete_revision = gap.last_incomplete_revision;
 
-        if gap.missing_records.are_all_compacted_at(self.target_revision) {
-            self.compact_revision =
-                self.compact_revision.max(gap.missing_records.dropped_by_compaction_at);
+        if gap.kind.is_explained_by_compaction_at(self.target_revision) {
+            self.compact_revision = self.compact_revision.max(gap.kind.dropped_by_compaction_at);
         } else if let Some(previous) = self.incomplete_revisions.last_mut()
             && *previous.end() >= gap.first_incomplete_revision - 1
         {
@@ -116,7 +112,7 @@ impl<'a> RecordSelection<'a> {
 
     fn select_records(
         &mut self,
-        history: &[RecordOrMarker<'a>],
+        history: &[HistoryItem<'a>],
         is_lease_revoked: &dyn Fn(i64) -> bool,
     ) {
         let mut next_record_by_key = HashMap::new();
@@ -137,15 +133,16 @@ impl<'a> RecordSelection<'a> {
                 next.is_some() && !item.tombstone && item.unverified_reason.is_some();
             let is_selected = belongs_in_db && !is_unverified_old_put;
             let is_after_compaction = mod_revision > self.compact_revision;
-            if !is_selected && (belongs_in_db || is_after_compaction) {
+            let is_needed_for_full_history = belongs_in_db || is_after_compaction;
+            if is_needed_for_full_history && !is_selected {
                 self.has_full_history = false;
             }
 
-            let is_revision_bump_record = kv.key.is_empty();
+            let only_bumps_revision = kv.key.is_empty();
             let may_be_outdated = is_selected
                 && is_latest_put(item, next)
                 && self.may_later_write_be_missing(item)
-                && !is_revision_bump_record;
+                && !only_bumps_revision;
             // The key went with its lease, or a missing record has given it another one.
             let was_likely_deleted_with_lease =
                 may_be_outdated && kv.lease != 0 && is_lease_revoked(kv.lease);
@@ -171,47 +168,47 @@ impl<'a> RecordSelection<'a> {
         self.history_positions.reverse();
     }
 
-    fn may_later_write_be_missing(&self, item: &RecordOrMarker<'_>) -> bool {
-        item.no_update_missing_until < self.last_incomplete_revision
+    fn may_later_write_be_missing(&self, item: &HistoryItem<'_>) -> bool {
+        !item.is_key_history_complete_up_to(self.last_incomplete_revision)
     }
 
     /// Whether a copy lacks the record, although nothing can have replaced it.
-    fn is_live_but_missing_from_a_copy(
+    fn is_live_but_missing_from_some_db(
         &self,
-        item: &RecordOrMarker<'_>,
+        item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
         let live_until = if self.may_later_write_be_missing(item) {
-            item.no_update_missing_until
+            item.key_history_complete_up_to
         } else {
             self.target_revision
         };
-        let is_guess = matches!(
+        let may_never_have_existed = matches!(
             item.unverified_reason,
-            Some(UnverifiedReason::WriteIsGuessed | UnverifiedReason::LaterWriteMayBeLost)
+            Some(UnverifiedReason::RecordIsGuessed | UnverifiedReason::LaterWriteMayBeLost)
         );
 
         is_latest_put(item, next)
-            && item.is_absent_from_a_db_compacted_up_to(live_until)
-            && !is_guess
+            && item.is_absent_from_db_compacted_at_most_to(live_until)
+            && !may_never_have_existed
     }
 
-    fn is_compacted_in_a_copy(
+    fn is_compacted_in_some_db(
         &self,
-        item: &RecordOrMarker<'_>,
+        item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        item.is_absent_from_a_db_compacted_up_to(self.target_revision)
-            && !self.is_live_but_missing_from_a_copy(item, next)
+        item.is_absent_from_db_compacted_at_most_to(self.target_revision)
+            && !self.is_live_but_missing_from_some_db(item, next)
     }
 
     fn belongs_in_compacted_db(
         &self,
-        item: &RecordOrMarker<'_>,
+        item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
         let mod_revision = item.revision.main;
-        let is_compacted = self.is_compacted_in_a_copy(item, next);
+        let is_compacted = self.is_compacted_in_some_db(item, next);
 
         if mod_revision > self.compact_revision {
             let would_revive_deleted_key = is_compacted && is_latest_put(item, next);
@@ -220,9 +217,9 @@ impl<'a> RecordSelection<'a> {
 
         if item.tombstone {
             // Newer servers keep a deletion at the compact revision.
-            let did_server_keep_tombstone_at_compaction = mod_revision == self.compact_revision
-                && item.found_in_dbs.contains(COPY_WITH_REUSED_PAGES);
-            return did_server_keep_tombstone_at_compaction && !is_compacted;
+            let did_base_db_keep_tombstone = mod_revision == self.compact_revision
+                && item.found_in_dbs.contains(BASE_DB_POSITION);
+            return did_base_db_keep_tombstone && !is_compacted;
         }
 
         let Some(next) = next else { return !is_compacted };
@@ -235,7 +232,7 @@ impl<'a> RecordSelection<'a> {
 
     fn why_current_key_is_unverified(
         &self,
-        item: &RecordOrMarker<'_>,
+        item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> Option<UnverifiedReason> {
         let is_latest = next.is_none();
@@ -245,22 +242,23 @@ impl<'a> RecordSelection<'a> {
                 | UnverifiedReason::ValueDamagedInAllCopies => {
                     is_latest && self.belongs_in_compacted_db(item, next)
                 }
-                UnverifiedReason::WriteIsGuessed => is_latest,
+                UnverifiedReason::RecordIsGuessed => is_latest,
                 // The record may belong to another key.
                 UnverifiedReason::IntactCopiesDiffer
                 | UnverifiedReason::OnlyInFileWithBadChecksum
-                | UnverifiedReason::ContradictsWal => !self.is_compacted_in_a_copy(item, next),
+                | UnverifiedReason::ContradictsWal => !self.is_compacted_in_some_db(item, next),
+                // `select_records` derives this reason from the gaps.
                 UnverifiedReason::LaterWriteMayBeLost => false,
             });
 
         if affects_current_key {
             return item.unverified_reason;
         }
-        self.is_live_but_missing_from_a_copy(item, next)
+        self.is_live_but_missing_from_some_db(item, next)
             .then_some(UnverifiedReason::IntactCopiesDiffer)
     }
 }
 
-fn is_latest_put(item: &RecordOrMarker<'_>, next: Option<NextRecordOfKey>) -> bool {
+fn is_latest_put(item: &HistoryItem<'_>, next: Option<NextRecordOfKey>) -> bool {
     next.is_none() && !item.tombstone
 }

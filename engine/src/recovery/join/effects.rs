@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{
     partial_keys::PartialKeySpace,
-    slot::{ItemContent, MissingRecords, RecordOrMarker, UnverifiedReason},
+    slot::{HistoryItem, ItemContent, UnverifiedReason},
 };
 use crate::{
     formats::pb::{
         kvpb::{Compare, PutRequest},
         requestpb::{InternalRaftRequest, KeyWrite},
-        txnpb::{Request, TxnId, TxnRequest},
+        txnpb::{Request, Txn, TxnId, TxnRequest},
         wire::KeyValueRef,
     },
     input::replay::{kv::Interval, matching::writes::keeps as keeps_old_value_or_lease},
@@ -24,15 +24,22 @@ const MAX_TXNS_PER_REQUEST: usize = 6;
 type WriteSequence<'r> = Vec<KeyWrite<'r>>;
 
 pub(super) struct PredictedRecord<'a> {
-    pub item: RecordOrMarker<'a>,
+    pub item: HistoryItem<'a>,
     pub is_certainly_written: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum UnpredictableRequest {
+    Undecodable,
+    TooManyNestedTxns,
+    BytesNotFoundInEntry,
 }
 
 /// The changes on one path through the branches of a request.
 #[derive(Default)]
 pub(super) struct RequestEffect<'a> {
     pub records: Vec<PredictedRecord<'a>>,
-    pub may_delete_lost_keys: bool,
+    pub may_delete_unknown_keys: bool,
     pub puts_or_deletes_live_key: bool,
 }
 
@@ -44,23 +51,23 @@ impl RequestEffect<'_> {
     pub fn are_sub_revisions_known(&self) -> bool {
         let is_order_fixed = self.records.len() <= 1
             || self.records.iter().all(|record| record.is_certainly_written);
-        is_order_fixed && !self.may_delete_lost_keys
+        is_order_fixed && !self.may_delete_unknown_keys
     }
 }
 
-/// The effects that `request` can have as the transaction `revision`, the likeliest first. Returns
-/// `None` if there are too many.
+/// The effects that `request` can have as the transaction `revision`, the likeliest first.
 pub(super) fn possible_effects<'a>(
     keys: &PartialKeySpace<'a>,
     request: &InternalRaftRequest,
-    entry_data: &'a [u8],
+    encoded_request: &'a [u8],
     revision: i64,
-) -> Option<Vec<RequestEffect<'a>>> {
+) -> Result<Vec<RequestEffect<'a>>, UnpredictableRequest> {
     let write_sequences = match &request.txn {
-        Some(txn) if txn.count() > MAX_TXNS_PER_REQUEST => return None,
+        Some(txn) if txn.count() > MAX_TXNS_PER_REQUEST => {
+            return Err(UnpredictableRequest::TooManyNestedTxns);
+        }
         Some(txn) => {
-            let unused_parent_id = TxnId::OUTERMOST;
-            possible_write_sequences(keys, txn, unused_parent_id, TxnId::OUTERMOST, revision)
+            possible_write_sequences(keys, txn, txn.outermost(), TxnId::OUTERMOST, revision)
         }
         None => vec![request.writes().collect()],
     };
@@ -69,7 +76,7 @@ pub(super) fn possible_effects<'a>(
     for writes in write_sequences {
         let mut builder = RequestEffectBuilder {
             keys,
-            entry_data,
+            encoded_request,
             revision,
             effect: RequestEffect::default(),
             written_keys: BTreeSet::new(),
@@ -87,24 +94,17 @@ pub(super) fn possible_effects<'a>(
         }
         effects.push(builder.effect);
     }
-    Some(effects)
+    Ok(effects)
 }
 
 /// The likeliest comes first.
 fn possible_write_sequences<'r>(
     keys: &PartialKeySpace<'_>,
     request: &'r TxnRequest,
-    parent_id: TxnId,
+    txn: &'r Txn,
     txn_id: TxnId,
     revision: i64,
 ) -> Vec<WriteSequence<'r>> {
-    let txn = if txn_id == TxnId::OUTERMOST {
-        Some(request.outermost())
-    } else {
-        request.nested(parent_id, txn_id)
-    };
-    let Some(txn) = txn else { return vec![Vec::new()] };
-
     let mut all_sequences = Vec::new();
     for succeeds in possible_compare_results(keys, &txn.compare, revision) {
         let mut sequences = vec![Vec::new()];
@@ -114,9 +114,10 @@ fn possible_write_sequences<'r>(
                 Some(Request::DeleteRange(delete)) => {
                     append_to_each(&mut sequences, KeyWrite::Delete(delete))
                 }
-                Some(Request::Txn(nested_id)) if *nested_id > txn_id => {
+                Some(Request::Txn(nested_id)) => {
+                    let Some(nested_txn) = request.nested(txn_id, *nested_id) else { continue };
                     let nested =
-                        possible_write_sequences(keys, request, txn_id, *nested_id, revision);
+                        possible_write_sequences(keys, request, nested_txn, *nested_id, revision);
                     sequences = concat_each_pair(&sequences, &nested);
                 }
                 _ => {}
@@ -170,7 +171,7 @@ fn concat_each_pair<'r>(
 
 struct RequestEffectBuilder<'k, 'a> {
     keys: &'k PartialKeySpace<'a>,
-    entry_data: &'a [u8],
+    encoded_request: &'a [u8],
     revision: i64,
     effect: RequestEffect<'a>,
     written_keys: BTreeSet<&'a [u8]>,
@@ -178,75 +179,68 @@ struct RequestEffectBuilder<'k, 'a> {
 
 impl<'a> RequestEffectBuilder<'_, 'a> {
     /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
-    fn try_borrow_from_wal_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
-        let offset = memchr::memmem::find(self.entry_data, bytes)?;
-        self.entry_data.get(offset..)?.get(..bytes.len())
+    fn find_in_encoded_request(&self, bytes: &[u8]) -> Result<&'a [u8], UnpredictableRequest> {
+        memchr::memmem::find(self.encoded_request, bytes)
+            .and_then(|offset| self.encoded_request.get(offset..)?.get(..bytes.len()))
+            .ok_or(UnpredictableRequest::BytesNotFoundInEntry)
     }
 
-    fn add_record(
-        &mut self,
-        kv: KeyValueRef<'a>,
-        unverified_reason: Option<UnverifiedReason>,
-        is_certainly_written: bool,
-    ) {
-        let tombstone = kv.version == 0;
-        self.effect.puts_or_deletes_live_key |=
-            !tombstone || self.keys.look_up_before(kv.key, self.revision).live_record.is_some();
-
-        let is_first_write_of_key = self.written_keys.insert(kv.key);
-        let is_repeated_deletion = tombstone && !is_first_write_of_key;
-        if is_repeated_deletion {
-            return;
-        }
-
+    fn record_at_next_sub_revision(&self, kv: KeyValueRef<'a>) -> HistoryItem<'a> {
         let revision = Revision { main: self.revision, sub: self.effect.records.len() as i64 };
-        let content = ItemContent::FromWal(Box::new(kv));
-        let item = RecordOrMarker {
-            tombstone,
-            content,
-            unverified_reason,
-            ..RecordOrMarker::without_record(revision, MissingRecords::NONE)
-        };
-        self.effect.records.push(PredictedRecord { item, is_certainly_written });
+        let is_tombstone = kv.version == 0;
+        HistoryItem::new_record(revision, ItemContent::FromWal(Box::new(kv)), is_tombstone)
     }
 
-    fn put(&mut self, put: &PutRequest) -> Option<()> {
+    fn add_record(&mut self, key: &'a [u8], record: PredictedRecord<'a>) {
+        let is_put = !record.item.tombstone;
+        self.effect.puts_or_deletes_live_key |=
+            is_put || self.keys.look_up_before(key, self.revision).live_record.is_some();
+
+        // etcd rejects a request that puts and deletes one key, but deletions may overlap.
+        let is_first_write_of_key = self.written_keys.insert(key);
+        if is_put || is_first_write_of_key {
+            self.effect.records.push(record);
+        }
+    }
+
+    fn put(&mut self, put: &PutRequest) -> Result<(), UnpredictableRequest> {
         let lookup = self.keys.look_up_before(&put.key, self.revision);
-        let old_record = lookup.live_record.and_then(RecordOrMarker::key_value);
+        let old_record = lookup.live_record.and_then(HistoryItem::key_value);
         let new_record = self.record_after_put(put, old_record)?;
 
         let old_unverified_reason = lookup.live_record.and_then(|item| item.unverified_reason);
-        let is_old_value_known = lookup.is_certain
+        let is_old_value_known = lookup.is_certain_despite_gaps
             && old_record.is_some()
             && matches!(old_unverified_reason, None | Some(UnverifiedReason::KeyVersionUnproven));
-        let is_old_version_known = lookup.is_certain
+        let is_old_version_known = lookup.is_certain_despite_gaps
             && matches!(
                 old_unverified_reason,
                 None | Some(UnverifiedReason::ValueDamagedInAllCopies)
             );
         let unverified_reason = if keeps_old_value_or_lease(put) && !is_old_value_known {
-            Some(UnverifiedReason::WriteIsGuessed)
+            Some(UnverifiedReason::RecordIsGuessed)
         } else if is_old_version_known {
             None
         } else {
             Some(UnverifiedReason::KeyVersionUnproven)
         };
 
-        let is_certainly_written = true;
-        self.add_record(new_record, unverified_reason, is_certainly_written);
-        Some(())
+        let item =
+            HistoryItem { unverified_reason, ..self.record_at_next_sub_revision(new_record) };
+        self.add_record(new_record.key, PredictedRecord { item, is_certainly_written: true });
+        Ok(())
     }
 
     fn record_after_put(
         &self,
         put: &PutRequest,
         old_record: Option<KeyValueRef<'a>>,
-    ) -> Option<KeyValueRef<'a>> {
-        Some(KeyValueRef {
-            key: self.try_borrow_from_wal_entry(&put.key)?,
+    ) -> Result<KeyValueRef<'a>, UnpredictableRequest> {
+        Ok(KeyValueRef {
+            key: self.find_in_encoded_request(&put.key)?,
             value: match old_record {
                 Some(old) if put.ignore_value => old.value,
-                _ => self.try_borrow_from_wal_entry(&put.value)?,
+                _ => self.find_in_encoded_request(&put.value)?,
             },
             lease: match old_record {
                 Some(old) if put.ignore_lease => old.lease,
@@ -258,46 +252,54 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         })
     }
 
-    fn delete_range(&mut self, range: Interval<'_>) -> Option<()> {
+    fn delete_range(&mut self, range: Interval<'_>) -> Result<(), UnpredictableRequest> {
         if let Some(key) = range.single() {
-            self.delete_key(self.try_borrow_from_wal_entry(key)?);
-            return Some(());
+            self.delete_key(self.find_in_encoded_request(key)?);
+            return Ok(());
         }
 
         let keys = self.keys;
-        self.effect.may_delete_lost_keys |= keys.may_have_lost_live_keys_before(self.revision);
+        self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
-        let first_key = self.try_borrow_from_wal_entry(range.from())?;
+        let first_key = self.find_in_encoded_request(range.from())?;
         for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
             self.delete_key(key);
         }
-        Some(())
+        Ok(())
     }
 
     fn delete_key(&mut self, key: &'a [u8]) {
         let lookup = self.keys.look_up_before(key, self.revision);
-        let may_exist = lookup.live_record.is_some() || !lookup.is_certain;
+        let may_exist = lookup.live_record.is_some() || !lookup.is_certain_despite_gaps;
         if may_exist {
-            let is_certainly_deleted = lookup.is_certain;
-            let content_unverified_reason = None;
-            self.add_record(tombstone_for(key), content_unverified_reason, is_certainly_deleted);
+            let item = self.record_at_next_sub_revision(tombstone_for(key));
+            self.add_record(
+                key,
+                PredictedRecord { item, is_certainly_written: lookup.is_certain_despite_gaps },
+            );
         }
     }
 
     fn revoke_lease(&mut self, lease: i64) {
         let keys = self.keys;
-        self.effect.may_delete_lost_keys |= keys.may_have_lost_live_keys_before(self.revision);
+        self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
         for key in keys.keys_ever_attached_to(lease) {
             let lookup = keys.look_up_before(key, self.revision);
-            let live_record = lookup.live_record.and_then(RecordOrMarker::key_value);
+            let live_record = lookup.live_record.and_then(HistoryItem::key_value);
             if live_record.is_some_and(|kv| kv.lease == lease) {
                 // A missing record may have given the key another lease.
-                let may_have_changed_lease = !lookup.is_certain;
+                let may_have_changed_lease = !lookup.is_certain_despite_gaps;
                 let unverified_reason =
                     may_have_changed_lease.then_some(UnverifiedReason::LaterWriteMayBeLost);
-                let is_certainly_deleted = !may_have_changed_lease;
-                self.add_record(tombstone_for(key), unverified_reason, is_certainly_deleted);
+                let item = HistoryItem {
+                    unverified_reason,
+                    ..self.record_at_next_sub_revision(tombstone_for(key))
+                };
+                self.add_record(
+                    key,
+                    PredictedRecord { item, is_certainly_written: !may_have_changed_lease },
+                );
             }
         }
     }

@@ -48,7 +48,7 @@ impl CopySet {
 }
 
 /// The position in a family of the copy whose leaves stay in place in the joined db.
-pub(super) const COPY_WITH_REUSED_PAGES: usize = 0;
+pub(super) const BASE_DB_POSITION: usize = 0;
 
 const MIN_MEMBERS_TO_OUTVOTE_INTACT_COPY: usize = 2;
 
@@ -91,7 +91,7 @@ impl<'a> RelatedCopy<'a> {
 
 /// The inputs of one history.
 pub(crate) struct SameHistoryCopies<'a> {
-    /// Those that share the raft log come first, beginning with the [`COPY_WITH_REUSED_PAGES`].
+    /// Those that share the raft log come first, beginning with the [`BASE_DB_POSITION`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
 
@@ -112,21 +112,21 @@ impl<'a> SameHistoryCopies<'a> {
         });
 
         let mut families = Vec::new();
-        let mut grouped_positions = BTreeSet::new();
+        let mut positions_with_known_raft_log = BTreeSet::new();
         for copy in &newest_first {
-            if grouped_positions.contains(&copy.position) {
+            if positions_with_known_raft_log.contains(&copy.position) {
                 continue;
             }
 
-            let mut inputs = Self::collect_related_copies(copy, &newest_first);
-            grouped_positions.extend(inputs.positions_sharing_raft_log());
-            inputs.copies.truncate(CopySet::CAPACITY);
-            families.push(inputs);
+            let mut family = Self::sharing_raft_log_or_records_with(copy, &newest_first);
+            positions_with_known_raft_log.extend(family.positions_sharing_raft_log());
+            family.copies.truncate(CopySet::CAPACITY);
+            families.push(family);
         }
         families
     }
 
-    fn collect_related_copies(
+    fn sharing_raft_log_or_records_with(
         first: &ComparableCopy<'a>,
         all_copies: &[ComparableCopy<'a>],
     ) -> Self {
@@ -210,7 +210,7 @@ fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
     copies.stable_sort_by_key(|related| {
         let compact_revision = related
             .copy
-            .live_bbolt_commits()
+            .unfreed_db_commits()
             .map(|commit| commit.compaction.finished_revision)
             .max();
         Reverse((compact_revision, related.copy.db.newest_tree_leaves.len()))

@@ -1,21 +1,20 @@
 //! Takes records from the WAL, where it proves which entry created a revision.
 //!
-//! Between two anchors, a search tries every way in which the entries can have created exactly
-//! these revisions, with the records that the dbs still have. A revision is proven if all
-//! solutions give it the same records.
+//! Between two inferred revisions, a search tries every sequence of transactions by which the
+//! entries can have created exactly the revisions in between, with the records that the dbs still
+//! have. A revision is proven if all such sequences give it the same records.
 
 use super::{
-    anchors::{ContiguousEntries, RevisionAfterWrites, RevisionAtIndex, WriteEntry},
-    effects::{RequestEffect, possible_effects},
+    anchors::{ContiguousWalPart, RevisionAfterWrites, RevisionAtIndex, WriteEntry},
+    effects::{RequestEffect, UnpredictableRequest, possible_effects},
     family::SameHistoryCopies,
     partial_keys::PartialKeySpace,
     requests::decode_request,
     slot::{
-        EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, MissingRecords, NEVER_COMPACTED,
-        RecordOrMarker, UnverifiedReason, history_between, records_missing_after, sort_and_dedup,
-        txn_marker_revision,
+        EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, GapKind, HistoryItem, NEVER_COMPACTED,
+        UnverifiedReason, gap_after_revision, history_between, sort_and_dedup, start_of_txn,
     },
-    transaction::{RebuiltTxn, TxnReconciler, WalMayOverrule},
+    transaction::{ConflictPolicy, RebuiltTxn, TxnReconciler},
 };
 use crate::base::progress::{Interrupted, Progress};
 
@@ -24,59 +23,62 @@ const SEARCH_STEPS_PER_WRITE: usize = 32;
 const TXNS_COMPARED_PER_STEP: usize = 4;
 
 pub(super) struct FilledHistory<'a> {
-    pub history: Vec<RecordOrMarker<'a>>,
+    pub history: Vec<HistoryItem<'a>>,
     /// For each contiguous part of the WAL, the last proven position and the last of all.
     pub replay_start_candidates: Vec<RevisionAtIndex>,
     pub revisions_with_guessed_tombstones: Vec<i64>,
 }
 
-/// Stops at `end_of_dbs`, from where a replay does better.
+/// Stops at `newest_db_position`, because later entries can simply be replayed.
 pub(super) fn fill_history_from_wal<'a>(
     inputs: &SameHistoryCopies<'a>,
-    db_history: &[RecordOrMarker<'a>],
-    wal_parts: &[ContiguousEntries<'_, 'a>],
+    db_history: &[HistoryItem<'a>],
+    wal_parts: &[ContiguousWalPart<'_, 'a>],
     db_commit_positions: &[RevisionAtIndex],
-    end_of_dbs: RevisionAtIndex,
+    newest_db_position: RevisionAtIndex,
     progress: &dyn Progress,
 ) -> Result<FilledHistory<'a>, Interrupted> {
-    let mut filler = WalGapFiller::new(inputs, db_history, end_of_dbs);
+    let mut rebuilder = HistoryRebuilder::new(inputs, db_history, newest_db_position);
 
     for (part_number, wal_part) in wal_parts.iter().enumerate() {
-        let filled_revision = filler.filled_revision;
-        let mut located_revisions = wal_part
-            .located_revisions
+        let last_rebuilt_revision = rebuilder.last_rebuilt_revision;
+        let mut inferred_revisions = wal_part
+            .inferred_revisions
             .iter()
             .copied()
-            .skip_while(|located| located.revision < filled_revision);
-        let first_located = located_revisions
+            .skip_while(|inferred| inferred.revision < last_rebuilt_revision);
+        let first = inferred_revisions
             .next()
-            .or_else(|| filler.guess_revision_before_writes(wal_part, db_commit_positions));
-        let Some(mut located) = first_located else { continue };
+            .or_else(|| rebuilder.guess_revision_at_start_of(wal_part, db_commit_positions));
+        let Some(mut current) = first else { continue };
 
-        filler.copy_db_history_up_to(located.revision);
-        for next_located in located_revisions {
+        rebuilder.copy_db_history_up_to(current.revision);
+        for next in inferred_revisions {
             progress.go_on()?;
-            if next_located.revision >= located.revision {
-                filler.fill_between_located_revisions(wal_part, located, next_located);
-                located = next_located;
+            let contradicts_previous = next.revision < current.revision;
+            if !contradicts_previous {
+                rebuilder.rebuild_txns_between(wal_part, current, next);
+                current = next;
             }
         }
 
         let revision_limit = first_proven_revision(&wal_parts[part_number + 1..]);
-        filler.fill_after_last_located_revision(wal_part, located, revision_limit, progress)?;
+        rebuilder.rebuild_txns_after(wal_part, current, revision_limit, progress)?;
     }
-    filler.copy_db_history_up_to(end_of_dbs.revision);
+    rebuilder.copy_db_history_up_to(newest_db_position.revision);
 
     Ok(FilledHistory {
-        history: filler.key_space.history,
-        replay_start_candidates: filler.replay_start_candidates,
-        revisions_with_guessed_tombstones: filler.revisions_with_guessed_tombstones,
+        history: rebuilder.key_space.history,
+        replay_start_candidates: rebuilder.replay_start_candidates,
+        revisions_with_guessed_tombstones: rebuilder.revisions_with_guessed_tombstones,
     })
 }
 
-fn first_proven_revision(wal_parts: &[ContiguousEntries<'_, '_>]) -> Option<i64> {
-    let mut located_revisions = wal_parts.iter().flat_map(|wal_part| &wal_part.located_revisions);
-    located_revisions.find(|located| !located.is_revision_guessed).map(|located| located.revision)
+fn first_proven_revision(wal_parts: &[ContiguousWalPart<'_, '_>]) -> Option<i64> {
+    let mut inferred_revisions = wal_parts.iter().flat_map(|wal_part| &wal_part.inferred_revisions);
+    inferred_revisions
+        .find(|inferred| !inferred.is_revision_guessed)
+        .map(|inferred| inferred.revision)
 }
 
 enum WriteOutcome<'a> {
@@ -92,112 +94,124 @@ struct SearchFrame<'a> {
     untried_outcomes: Vec<WriteOutcome<'a>>,
 }
 
-struct SolvedTxn<'a> {
+struct LikeliestTxn<'a> {
     txn: RebuiltTxn<'a>,
-    is_same_in_all_solutions: bool,
+    is_same_in_all_sequences: bool,
 }
 
 #[derive(Default)]
-struct SearchResult<'a> {
-    likeliest_solution: Option<Vec<SolvedTxn<'a>>>,
+struct PossibleTxnSequences<'a> {
+    likeliest: Option<Vec<LikeliestTxn<'a>>>,
     is_exhaustive: bool,
 }
 
-impl<'a> SearchResult<'a> {
-    fn add_solution(&mut self, txns: &[RebuiltTxn<'a>]) {
-        let Some(likeliest) = &mut self.likeliest_solution else {
-            let solved =
-                txns.iter().cloned().map(|txn| SolvedTxn { txn, is_same_in_all_solutions: true });
-            self.likeliest_solution = Some(solved.collect());
+impl<'a> PossibleTxnSequences<'a> {
+    /// The likeliest sequence must be added first.
+    fn add_next_likeliest(&mut self, txns: &[RebuiltTxn<'a>]) {
+        let Some(likeliest) = &mut self.likeliest else {
+            let candidates = txns
+                .iter()
+                .cloned()
+                .map(|txn| LikeliestTxn { txn, is_same_in_all_sequences: true });
+            self.likeliest = Some(candidates.collect());
             return;
         };
 
-        for (solved, alternative) in likeliest.iter_mut().zip(txns) {
-            solved.is_same_in_all_solutions &= solved.txn.has_same_records(alternative);
+        for (candidate, alternative) in likeliest.iter_mut().zip(txns) {
+            candidate.is_same_in_all_sequences &= candidate.txn.has_same_records(alternative);
         }
     }
 }
 
-struct WalGapFiller<'f, 'a> {
+struct HistoryRebuilder<'f, 'a> {
     inputs: &'f SameHistoryCopies<'a>,
-    db_history: &'f [RecordOrMarker<'a>],
-    end_of_dbs: RevisionAtIndex,
-    /// The result so far. It ends with the marker after `filled_revision`.
+    db_history: &'f [HistoryItem<'a>],
+    newest_db_position: RevisionAtIndex,
+    /// The result so far. It ends with an empty item at the start of the next transaction.
     key_space: PartialKeySpace<'a>,
-    filled_revision: i64,
+    last_rebuilt_revision: i64,
     replay_start_candidates: Vec<RevisionAtIndex>,
     revisions_with_guessed_tombstones: Vec<i64>,
 }
 
-impl<'f, 'a> WalGapFiller<'f, 'a> {
+impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn new(
         inputs: &'f SameHistoryCopies<'a>,
-        db_history: &'f [RecordOrMarker<'a>],
-        end_of_dbs: RevisionAtIndex,
+        db_history: &'f [HistoryItem<'a>],
+        newest_db_position: RevisionAtIndex,
     ) -> Self {
         let mut key_space = PartialKeySpace::default();
-        key_space.push(RecordOrMarker::marker_before_txn(FIRST_WRITE_REVISION));
+        key_space.push(HistoryItem::empty_at_start_of_txn(FIRST_WRITE_REVISION));
 
         Self {
             inputs,
             db_history,
-            end_of_dbs,
+            newest_db_position,
             key_space,
-            filled_revision: EMPTY_STORE_REVISION,
+            last_rebuilt_revision: EMPTY_STORE_REVISION,
             replay_start_candidates: Vec::new(),
             revisions_with_guessed_tombstones: Vec::new(),
         }
     }
 
-    /// If no db has a later record, entries without an anchor most likely go on from here.
-    fn guess_revision_before_writes(
+    /// If no db has a later record, a part with no inferred revision most likely continues here.
+    fn guess_revision_at_start_of(
         &self,
-        wal_part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousWalPart<'_, 'a>,
         db_commit_positions: &[RevisionAtIndex],
     ) -> Option<RevisionAfterWrites> {
-        let has_reached_last_db_index = self
+        let can_replay_start_in_earlier_part = self
             .replay_start_candidates
             .last()
-            .is_some_and(|last| last.index >= self.end_of_dbs.index);
-        if !wal_part.located_revisions.is_empty() || has_reached_last_db_index {
+            .is_some_and(|last| last.index >= self.newest_db_position.index);
+        if !wal_part.inferred_revisions.is_empty() || can_replay_start_in_earlier_part {
             return None;
         }
 
-        let revision = self.filled_revision.max(self.end_of_dbs.revision);
+        let revision = self.last_rebuilt_revision.max(self.newest_db_position.revision);
         let guess =
             RevisionAfterWrites { applied_write_count: 0, revision, is_revision_guessed: true };
         let index_before_writes = wal_part.raft_position(guess).index;
 
-        let follows_all_db_records = self.filled_revision >= self.end_of_dbs.revision
+        let follows_all_db_records = self.last_rebuilt_revision >= self.newest_db_position.revision
             || db_commit_positions.iter().any(|db| {
-                db.revision >= self.end_of_dbs.revision && db.index <= index_before_writes
+                db.revision >= self.newest_db_position.revision && db.index <= index_before_writes
             });
         follows_all_db_records.then_some(guess)
     }
 
-    fn fill_between_located_revisions(
+    fn rebuild_txns_between(
         &mut self,
-        wal_part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousWalPart<'_, 'a>,
         from: RevisionAfterWrites,
         to: RevisionAfterWrites,
     ) {
         let are_both_ends_proven = !from.is_revision_guessed && !to.is_revision_guessed;
-        let mut search =
-            self.search_outcomes(wal_part, from, to, WalMayOverrule::UnverifiedDbRecords);
+        let mut search = self.search_txn_sequences(
+            wal_part,
+            from,
+            to,
+            ConflictPolicy::WalOverrulesUnverifiedRecords,
+        );
         let does_wal_contradict_trusted_records =
-            search.likeliest_solution.is_none() && search.is_exhaustive && are_both_ends_proven;
+            search.likeliest.is_none() && search.is_exhaustive && are_both_ends_proven;
         if does_wal_contradict_trusted_records {
-            search = self.search_outcomes(wal_part, from, to, WalMayOverrule::AllDbRecords);
+            search = self.search_txn_sequences(
+                wal_part,
+                from,
+                to,
+                ConflictPolicy::WalOverrulesAllRecords,
+            );
         }
 
         let is_conclusive = search.is_exhaustive && are_both_ends_proven;
-        match search.likeliest_solution {
-            Some(solution) => {
-                for solved in solution {
-                    if is_conclusive && solved.is_same_in_all_solutions {
-                        self.append_proven_txn(solved.txn);
+        match search.likeliest {
+            Some(txns) => {
+                for candidate in txns {
+                    if is_conclusive && candidate.is_same_in_all_sequences {
+                        self.append_proven_txn(candidate.txn);
                     } else {
-                        self.append_guessed_txn(solved.txn);
+                        self.append_guessed_txn(candidate.txn);
                     }
                 }
             }
@@ -206,17 +220,17 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         }
     }
 
-    fn fill_after_last_located_revision(
+    fn rebuild_txns_after(
         &mut self,
-        wal_part: &ContiguousEntries<'_, 'a>,
-        last_located: RevisionAfterWrites,
+        wal_part: &ContiguousWalPart<'_, 'a>,
+        last_inferred: RevisionAfterWrites,
         revision_limit: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {
-        let mut current = last_located;
-        let mut last_proven = last_located;
+        let mut current = last_inferred;
+        let mut last_proven = last_inferred;
 
-        while !wal_part.raft_position(current).has_reached(self.end_of_dbs)
+        while !wal_part.raft_position(current).has_reached(self.newest_db_position)
             && revision_limit.is_none_or(|limit| current.revision < limit)
         {
             let Some(next) = self.apply_next_write(wal_part, current) else { break };
@@ -228,6 +242,7 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
             }
         }
 
+        // A proven start can give a verified db. A guessed one may reach further.
         self.replay_start_candidates.push(wal_part.raft_position(last_proven));
         self.replay_start_candidates.push(wal_part.raft_position(current));
         Ok(())
@@ -235,15 +250,17 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
 
     fn apply_next_write(
         &mut self,
-        wal_part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousWalPart<'_, 'a>,
         current: RevisionAfterWrites,
     ) -> Option<RevisionAfterWrites> {
         let write = wal_part.writes.get(current.applied_write_count)?;
-        let mut outcomes = self.outcomes_if_enumerable(
-            write,
-            current.revision + 1,
-            WalMayOverrule::UnverifiedDbRecords,
-        )?;
+        let mut outcomes = self
+            .possible_outcomes_likeliest_last(
+                write,
+                current.revision + 1,
+                ConflictPolicy::WalOverrulesUnverifiedRecords,
+            )
+            .ok()?;
         let is_ambiguous = outcomes.len() > 1;
         let is_revision_guessed = current.is_revision_guessed || is_ambiguous;
 
@@ -257,32 +274,32 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         let applied_write_count = current.applied_write_count + 1;
         Some(RevisionAfterWrites {
             applied_write_count,
-            revision: self.filled_revision,
+            revision: self.last_rebuilt_revision,
             is_revision_guessed,
         })
     }
 
-    /// A depth-first search for the outcomes of the writes that lead from one anchor to the other.
-    fn search_outcomes(
+    /// Searches depth-first, and tries the likeliest outcome of each write first.
+    fn search_txn_sequences(
         &mut self,
-        wal_part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousWalPart<'_, 'a>,
         from: RevisionAfterWrites,
         to: RevisionAfterWrites,
-        wal_may_overrule: WalMayOverrule,
-    ) -> SearchResult<'a> {
+        conflict_policy: ConflictPolicy,
+    ) -> PossibleTxnSequences<'a> {
         let initial_history_len = self.key_space.history.len();
         let write_count = to.applied_write_count - from.applied_write_count;
         let mut steps_left = MIN_SEARCH_STEPS + SEARCH_STEPS_PER_WRITE * write_count;
 
-        let mut result = SearchResult::default();
+        let mut result = PossibleTxnSequences::default();
         let mut stack: Vec<SearchFrame<'a>> = Vec::new();
-        let mut chosen_txns = Vec::new();
+        let mut txn_sequence = Vec::new();
         let mut current = from;
         loop {
-            let is_viable = wal_part.can_lead_to(current, to);
+            let is_viable = wal_part.can_writes_explain_revisions_between(current, to);
             if is_viable && current.applied_write_count == to.applied_write_count {
-                result.add_solution(&chosen_txns);
-                let comparison_cost = chosen_txns.len() / TXNS_COMPARED_PER_STEP;
+                result.add_next_likeliest(&txn_sequence);
+                let comparison_cost = txn_sequence.len() / TXNS_COMPARED_PER_STEP;
                 steps_left = steps_left.saturating_sub(comparison_cost);
             } else if is_viable {
                 if steps_left == 0 {
@@ -291,9 +308,12 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
                 steps_left -= 1;
 
                 let write = &wal_part.writes[current.applied_write_count];
-                let outcomes =
-                    self.outcomes_if_enumerable(write, current.revision + 1, wal_may_overrule);
-                let Some(untried_outcomes) = outcomes else { break };
+                let outcomes = self.possible_outcomes_likeliest_last(
+                    write,
+                    current.revision + 1,
+                    conflict_policy,
+                );
+                let Ok(untried_outcomes) = outcomes else { break };
                 let history_len = self.key_space.history.len();
                 stack.push(SearchFrame { before_write: current, history_len, untried_outcomes });
             }
@@ -306,8 +326,8 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
 
             self.key_space.roll_back_to(frame.history_len);
             let txns_before_write = (frame.before_write.revision - from.revision) as usize;
-            chosen_txns.truncate(txns_before_write);
-            current = self.try_next_outcome(frame, &mut chosen_txns);
+            txn_sequence.truncate(txns_before_write);
+            current = self.try_next_outcome(frame, &mut txn_sequence);
         }
 
         self.key_space.roll_back_to(initial_history_len);
@@ -317,7 +337,7 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
     fn try_next_outcome(
         &mut self,
         frame: &mut SearchFrame<'a>,
-        chosen_txns: &mut Vec<RebuiltTxn<'a>>,
+        txn_sequence: &mut Vec<RebuiltTxn<'a>>,
     ) -> RevisionAfterWrites {
         let mut after_write = frame.before_write;
         after_write.applied_write_count += 1;
@@ -327,7 +347,7 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
                 for record in &txn.records {
                     self.key_space.push(record.clone());
                 }
-                chosen_txns.push(txn);
+                txn_sequence.push(txn);
                 after_write.revision += 1;
             }
             Some(WriteOutcome::NoRevision) | None => {}
@@ -335,27 +355,26 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         after_write
     }
 
-    /// The likeliest outcome is the last. Returns `None` if they cannot be listed.
-    fn outcomes_if_enumerable(
+    fn possible_outcomes_likeliest_last(
         &self,
         write: &WriteEntry<'_, 'a>,
         revision: i64,
-        wal_may_overrule: WalMayOverrule,
-    ) -> Option<Vec<WriteOutcome<'a>>> {
-        let request = decode_request(write.entry)?;
+        conflict_policy: ConflictPolicy,
+    ) -> Result<Vec<WriteOutcome<'a>>, UnpredictableRequest> {
+        let request = decode_request(write.entry).ok_or(UnpredictableRequest::Undecodable)?;
         let effects = possible_effects(&self.key_space, &request, write.entry.data, revision)?;
         let may_write_nothing =
             write.prediction.may_fail || effects.iter().any(RequestEffect::may_write_nothing);
-        let mut is_revision_likely =
+        let mut likely_creates_revision =
             effects.first().is_some_and(|effect| effect.puts_or_deletes_live_key);
 
-        let reconciler = TxnReconciler { db_history: self.db_history, revision, wal_may_overrule };
+        let reconciler = TxnReconciler { db_history: self.db_history, revision, conflict_policy };
         let mut likeliest_last = Vec::new();
         for effect in effects.into_iter().rev() {
             if let Some(txn) =
                 reconciler.rebuild_txn_if_consistent_with_dbs(effect, &request, &self.key_space)
             {
-                is_revision_likely |= txn.records.iter().any(RecordOrMarker::is_in_any_db);
+                likely_creates_revision |= txn.records.iter().any(HistoryItem::is_in_any_db);
                 likeliest_last.push(WriteOutcome::NewRevision(txn));
             }
         }
@@ -363,18 +382,18 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         if may_write_nothing {
             let least_likely = 0;
             let most_likely = likeliest_last.len();
-            let position = if is_revision_likely { least_likely } else { most_likely };
+            let position = if likely_creates_revision { least_likely } else { most_likely };
             likeliest_last.insert(position, WriteOutcome::NoRevision);
         }
-        Some(likeliest_last)
+        Ok(likeliest_last)
     }
 
     fn append_proven_txn(&mut self, txn: RebuiltTxn<'a>) {
-        let revision = self.filled_revision + 1;
+        let revision = self.last_rebuilt_revision + 1;
         if txn.has_guessed_tombstones {
             self.revisions_with_guessed_tombstones.push(revision);
         }
-        self.append_history_up_to(txn.records, MissingRecords::NONE, revision);
+        self.append_history_up_to(txn.records, GapKind::NO_GAP, revision);
     }
 
     fn append_guessed_txn(&mut self, txn: RebuiltTxn<'a>) {
@@ -385,15 +404,14 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
             let affects_live_keys = guess.dropped_by_compaction_at == NEVER_COMPACTED
                 || self.replaces_surviving_record(guess);
             guess.unverified_reason = Some(if affects_live_keys {
-                UnverifiedReason::WriteIsGuessed
+                UnverifiedReason::RecordIsGuessed
             } else {
                 UnverifiedReason::LaterWriteMayBeLost
             });
-            guess.missing_before_next =
-                MissingRecords { dropped_by_compaction_at: guess.dropped_by_compaction_at };
+            guess.gap_after = GapKind::left_by_compaction_at(guess.dropped_by_compaction_at);
         }
 
-        self.copy_and_edit_db_history(self.filled_revision + 1, |items| {
+        self.copy_and_edit_db_history_up_to(self.last_rebuilt_revision + 1, |items| {
             // The WAL's value is likelier than one that is visibly damaged.
             for item in items.iter_mut() {
                 if item.unverified_reason == Some(UnverifiedReason::ValueDamagedInAllCopies)
@@ -408,21 +426,21 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         });
     }
 
-    fn replaces_surviving_record(&self, record: &RecordOrMarker<'a>) -> bool {
+    fn replaces_surviving_record(&self, record: &HistoryItem<'a>) -> bool {
         let Some(kv) = record.key_value() else { return false };
         let Some(old) = self.key_space.latest_record(kv.key) else { return false };
 
         let is_uncompacted_put = !old.tombstone && old.dropped_by_compaction_at == NEVER_COMPACTED;
-        is_uncompacted_put || old.unverified_reason == Some(UnverifiedReason::WriteIsGuessed)
+        is_uncompacted_put || old.unverified_reason == Some(UnverifiedReason::RecordIsGuessed)
     }
 
     fn copy_db_history_up_to(&mut self, last_revision: i64) {
-        self.copy_and_edit_db_history(last_revision, |_| {});
+        self.copy_and_edit_db_history_up_to(last_revision, |_| {});
     }
 
     fn copy_db_history_marked_as_contradicting_wal(&mut self, last_revision: i64) {
         let inputs = self.inputs;
-        self.copy_and_edit_db_history(last_revision, |items| {
+        self.copy_and_edit_db_history_up_to(last_revision, |items| {
             for item in items.iter_mut().filter(|item| item.is_record()) {
                 let is_confirmed_by_second_member =
                     inputs.count_distinct_members(item.found_in_dbs) > 1;
@@ -433,40 +451,40 @@ impl<'f, 'a> WalGapFiller<'f, 'a> {
         });
     }
 
-    fn copy_and_edit_db_history(
+    fn copy_and_edit_db_history_up_to(
         &mut self,
         last_revision: i64,
-        edit: impl FnOnce(&mut Vec<RecordOrMarker<'a>>),
+        edit: impl FnOnce(&mut Vec<HistoryItem<'a>>),
     ) {
-        if last_revision <= self.filled_revision {
+        if last_revision <= self.last_rebuilt_revision {
             return;
         }
 
-        let already_appended_marker = txn_marker_revision(self.filled_revision + 1);
+        let end_of_rebuilt_history = start_of_txn(self.last_rebuilt_revision + 1);
         let db_history =
-            history_between(self.db_history, self.filled_revision, last_revision).iter();
+            history_between(self.db_history, self.last_rebuilt_revision, last_revision).iter();
         let mut items =
-            db_history.filter(|item| item.revision != already_appended_marker).cloned().collect();
+            db_history.filter(|item| item.revision != end_of_rebuilt_history).cloned().collect();
         edit(&mut items);
 
-        let missing_before_first = records_missing_after(self.db_history, already_appended_marker);
-        self.append_history_up_to(items, missing_before_first, last_revision);
+        let gap_before_items = gap_after_revision(self.db_history, end_of_rebuilt_history);
+        self.append_history_up_to(items, gap_before_items, last_revision);
     }
 
     fn append_history_up_to(
         &mut self,
-        items: Vec<RecordOrMarker<'a>>,
-        missing_before_first: MissingRecords,
+        items: Vec<HistoryItem<'a>>,
+        gap_before_items: GapKind,
         last_revision: i64,
     ) {
-        if let Some(trailing_marker) = self.key_space.history.last_mut() {
-            trailing_marker.missing_before_next = missing_before_first;
+        if let Some(previous_item) = self.key_space.history.last_mut() {
+            previous_item.gap_after = gap_before_items;
         }
         for item in items {
             self.key_space.push(item);
         }
 
-        self.key_space.push(RecordOrMarker::marker_before_txn(last_revision + 1));
-        self.filled_revision = last_revision;
+        self.key_space.push(HistoryItem::empty_at_start_of_txn(last_revision + 1));
+        self.last_rebuilt_revision = last_revision;
     }
 }

@@ -6,10 +6,10 @@ use super::{
     copy::FileChecksum,
     family::{CopySet, RelatedCopy, SameHistoryCopies},
     slot::{
-        FIRST_WRITE_REVISION, ItemContent, MissingRecords, RecordOrMarker, UnverifiedReason,
-        are_consecutive_in_txn, is_on_txn_boundary, is_txn_marker, last_main_revision_before,
-        last_main_revision_up_to, position_of, records_missing_after, sort_and_dedup,
-        txn_marker_revision,
+        FIRST_WRITE_REVISION, GapKind, HistoryItem, ItemContent, UnverifiedReason,
+        are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_start_of_txn,
+        last_txn_with_records_before, last_txn_with_records_up_to, position_of, sort_and_dedup,
+        start_of_txn,
     },
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     keyspace::schema::Revision,
 };
 
-const WORST_DAMAGE_SIGN: SectorDamageSign = SectorDamageSign::Torn;
+const WORST_SECTOR_DAMAGE: SectorDamageSign = SectorDamageSign::Torn;
 
 /// Returns every record that a db has, in order. The first item marks the beginning.
 ///
@@ -27,16 +27,16 @@ pub(super) fn merge_db_records<'a>(
     inputs: &SameHistoryCopies<'a>,
     max_compact_revision: i64,
     progress: &dyn Progress,
-) -> Result<Vec<RecordOrMarker<'a>>, Interrupted> {
-    let mut merger = RecordMerger::with_placeholders_at(
-        &revisions_of_records_and_txn_markers(inputs),
+) -> Result<Vec<HistoryItem<'a>>, Interrupted> {
+    let mut merger = RecordMerger::expecting_revisions(
+        &revisions_of_records_and_range_ends(inputs),
         max_compact_revision,
     );
 
-    for (position, source) in inputs.copies.iter().enumerate() {
+    for (copy_position, source) in inputs.copies.iter().enumerate() {
         for readable_range in &source.copy.db.gapless_ranges {
             progress.go_on()?;
-            merger.add_readable_range(readable_range, source, CopySet::only(position));
+            merger.add_readable_range(readable_range, source, CopySet::only(copy_position));
         }
     }
 
@@ -44,21 +44,21 @@ pub(super) fn merge_db_records<'a>(
 }
 
 /// The revisions of all records, and a boundary where a readable range ends between transactions.
-fn revisions_of_records_and_txn_markers(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
-    let mut revisions = vec![txn_marker_revision(FIRST_WRITE_REVISION)];
+fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
+    let mut revisions = vec![start_of_txn(FIRST_WRITE_REVISION)];
 
     for source in &inputs.copies {
         let record_revisions = source.copy.db.records.iter().map(SalvagedRecord::revision);
         let range_ends = source.copy.db.gapless_ranges.iter().map(|range| range.revisions.end);
-        let txn_boundaries = range_ends
-            .filter(|end| is_on_txn_boundary(*end))
-            .map(|end| txn_marker_revision(end.main));
-        let is_shared = |revision: &Revision| {
+        let txn_boundaries =
+            range_ends.filter(|end| is_on_txn_boundary(*end)).map(|end| start_of_txn(end.main));
+        let is_in_common_history = |revision: &Revision| {
             revision.main >= FIRST_WRITE_REVISION
-                && last_main_revision_up_to(*revision) <= source.last_revision_of_common_history()
+                && last_txn_with_records_up_to(*revision)
+                    <= source.last_revision_of_common_history()
         };
 
-        revisions.extend(record_revisions.chain(txn_boundaries).filter(is_shared));
+        revisions.extend(record_revisions.chain(txn_boundaries).filter(is_in_common_history));
         revisions.sort();
         revisions.dedup();
     }
@@ -67,15 +67,16 @@ fn revisions_of_records_and_txn_markers(inputs: &SameHistoryCopies<'_>) -> Vec<R
 
 /// The content on which some copies of a record agree.
 #[derive(Clone, Copy)]
-struct IdenticalRecordCopies<'a> {
+struct RecordVariant<'a> {
     encoded: &'a [u8],
     tombstone: bool,
-    mildest_damage_sign: SectorDamageSign,
+    /// It depends on the bytes around the record, so equal copies can differ in it.
+    sector_damage_of_best_copy: SectorDamageSign,
     found_in: CopySet,
 }
 
-impl IdenticalRecordCopies<'_> {
-    fn member_votes(&self, inputs: &SameHistoryCopies<'_>) -> usize {
+impl RecordVariant<'_> {
+    fn count_members_that_have_it(&self, inputs: &SameHistoryCopies<'_>) -> usize {
         inputs.count_distinct_members(self.found_in)
     }
 
@@ -84,8 +85,9 @@ impl IdenticalRecordCopies<'_> {
             return Some(UnverifiedReason::OnlyInFileWithBadChecksum);
         }
 
-        let is_odd_content_confirmed_by_second_member = || self.member_votes(inputs) > 1;
-        match self.mildest_damage_sign {
+        let is_odd_content_confirmed_by_second_member =
+            || self.count_members_that_have_it(inputs) > 1;
+        match self.sector_damage_of_best_copy {
             SectorDamageSign::None => None,
             SectorDamageSign::Zeros | SectorDamageSign::Noise
                 if is_odd_content_confirmed_by_second_member() =>
@@ -100,27 +102,27 @@ impl IdenticalRecordCopies<'_> {
 }
 
 struct RecordMerger<'a> {
-    history: Vec<RecordOrMarker<'a>>,
-    mildest_damage_sign_by_position: Vec<SectorDamageSign>,
-    conflicts_by_position: BTreeMap<usize, Vec<IdenticalRecordCopies<'a>>>,
+    history: Vec<HistoryItem<'a>>,
+    sector_damage_of_best_copies: Vec<SectorDamageSign>,
+    conflicts_by_position: BTreeMap<usize, Vec<RecordVariant<'a>>>,
     max_compact_revision: i64,
 }
 
 impl<'a> RecordMerger<'a> {
-    fn with_placeholders_at(revisions: &[Revision], max_compact_revision: i64) -> Self {
+    fn expecting_revisions(revisions: &[Revision], max_compact_revision: i64) -> Self {
         let mut history = Vec::with_capacity(revisions.len());
-        for (position, &revision) in revisions.iter().enumerate() {
+        for (history_position, &revision) in revisions.iter().enumerate() {
             let is_next_adjacent = revisions
-                .get(position + 1)
+                .get(history_position + 1)
                 .is_some_and(|next| are_consecutive_in_txn(revision, *next));
-            let missing_before_next =
-                if is_next_adjacent { MissingRecords::NONE } else { MissingRecords::POSSIBLY_LOST };
-            history.push(RecordOrMarker::without_record(revision, missing_before_next));
+            let gap_after =
+                if is_next_adjacent { GapKind::NO_GAP } else { GapKind::POSSIBLE_DATA_LOSS };
+            history.push(HistoryItem::without_record(revision, gap_after));
         }
 
         Self {
             history,
-            mildest_damage_sign_by_position: vec![WORST_DAMAGE_SIGN; revisions.len()],
+            sector_damage_of_best_copies: vec![WORST_SECTOR_DAMAGE; revisions.len()],
             conflicts_by_position: BTreeMap::new(),
             max_compact_revision,
         }
@@ -134,10 +136,9 @@ impl<'a> RecordMerger<'a> {
         found_in: CopySet,
     ) {
         let last_revision_of_common_history = source.last_revision_of_common_history();
-        let range_end =
-            range.revisions.end.min(txn_marker_revision(last_revision_of_common_history + 1));
-        let compact_revision = self.known_upper_bound_of_compact_revision(range, source);
-        let superseded_records_removed_up_to =
+        let range_end = range.revisions.end.min(start_of_txn(last_revision_of_common_history + 1));
+        let compacted_at_most_to = self.known_upper_bound_of_compact_revision(range, source);
+        let compacted_at_least_to =
             last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
@@ -147,30 +148,33 @@ impl<'a> RecordMerger<'a> {
         let count_items_before =
             |revision| self.history.partition_point(|item| item.revision < revision);
 
-        for position in count_items_before(range.revisions.start)..count_items_before(range_end) {
-            let next_revision = self.history.get(position + 1).map(|next| next.revision);
-            let item = &mut self.history[position];
+        for history_position in
+            count_items_before(range.revisions.start)..count_items_before(range_end)
+        {
+            let next_revision = self.history.get(history_position + 1).map(|next| next.revision);
+            let item = &mut self.history[history_position];
             if let Some(next_revision) = next_revision
                 && next_revision <= range_end
+                && let Some(compact_revision) = compacted_at_most_to
             {
                 mark_gap_as_compacted_or_empty(item, next_revision, compact_revision);
             }
 
             if let Some(record) = records.next_if(|record| record.revision() == item.revision) {
-                item.no_update_missing_until =
-                    item.no_update_missing_until.max(superseded_records_removed_up_to);
-                let variant = IdenticalRecordCopies {
+                item.key_history_complete_up_to =
+                    item.key_history_complete_up_to.max(compacted_at_least_to);
+                let variant = RecordVariant {
                     encoded: record.encoded_key_value,
                     tombstone: record.tombstone,
-                    mildest_damage_sign: if has_valid_checksum {
+                    sector_damage_of_best_copy: if has_valid_checksum {
                         SectorDamageSign::None
                     } else {
                         record.damage_sign
                     },
                     found_in,
                 };
-                self.add_record(position, variant);
-            } else if let Some(compact_revision) = compact_revision
+                self.add_record(history_position, variant);
+            } else if let Some(compact_revision) = compacted_at_most_to
                 && item.revision.main <= compact_revision
             {
                 item.dropped_by_compaction_at = item.dropped_by_compaction_at.min(compact_revision);
@@ -189,50 +193,51 @@ impl<'a> RecordMerger<'a> {
             None if source.shares_raft_log() => self.max_compact_revision,
             None => return None,
         };
-        let is_compaction_of_common_history =
-            compact_revision <= source.last_revision_of_common_history();
-        is_compaction_of_common_history.then_some(compact_revision)
+        let may_be_compaction_of_other_history =
+            compact_revision > source.last_revision_of_common_history();
+        if may_be_compaction_of_other_history { None } else { Some(compact_revision) }
     }
 
-    fn add_record(&mut self, position: usize, record: IdenticalRecordCopies<'a>) {
-        let item = &mut self.history[position];
-        if !item.is_record() {
+    fn add_record(&mut self, history_position: usize, record: RecordVariant<'a>) {
+        let item = &mut self.history[history_position];
+        let is_first_copy_of_record = !item.is_record();
+        if is_first_copy_of_record {
             item.content = ItemContent::FromDb(record.encoded);
             item.tombstone = record.tombstone;
         } else if *item.encoded_record() != *record.encoded {
-            self.add_conflicting_record(position, record);
+            self.add_conflicting_record(history_position, record);
             return;
         }
 
         item.found_in_dbs.insert_all(record.found_in);
-        let mildest_damage_sign = &mut self.mildest_damage_sign_by_position[position];
-        *mildest_damage_sign = record.mildest_damage_sign.min(*mildest_damage_sign);
+        let least_damage = &mut self.sector_damage_of_best_copies[history_position];
+        *least_damage = record.sector_damage_of_best_copy.min(*least_damage);
     }
 
-    fn add_conflicting_record(&mut self, position: usize, record: IdenticalRecordCopies<'a>) {
-        let variants = self.conflicts_by_position.entry(position).or_default();
+    fn add_conflicting_record(&mut self, history_position: usize, record: RecordVariant<'a>) {
+        let variants = self.conflicts_by_position.entry(history_position).or_default();
         match variants.iter_mut().find(|variant| variant.encoded == record.encoded) {
             Some(equal) => {
                 equal.found_in.insert_all(record.found_in);
-                equal.mildest_damage_sign =
-                    equal.mildest_damage_sign.min(record.mildest_damage_sign);
+                equal.sector_damage_of_best_copy =
+                    equal.sector_damage_of_best_copy.min(record.sector_damage_of_best_copy);
             }
             None => variants.push(record),
         }
     }
 
-    fn resolve_conflicts(mut self, inputs: &SameHistoryCopies<'a>) -> Vec<RecordOrMarker<'a>> {
-        for (position, item) in self.history.iter_mut().enumerate() {
+    fn resolve_conflicts(mut self, inputs: &SameHistoryCopies<'a>) -> Vec<HistoryItem<'a>> {
+        for (history_position, item) in self.history.iter_mut().enumerate() {
             let ItemContent::FromDb(encoded) = item.content else { continue };
-            let first_seen = IdenticalRecordCopies {
+            let first_seen = RecordVariant {
                 encoded,
                 tombstone: item.tombstone,
-                mildest_damage_sign: self.mildest_damage_sign_by_position[position],
+                sector_damage_of_best_copy: self.sector_damage_of_best_copies[history_position],
                 found_in: item.found_in_dbs,
             };
             item.unverified_reason = first_seen.unverified_reason(inputs);
 
-            if let Some(mut variants) = self.conflicts_by_position.remove(&position) {
+            if let Some(mut variants) = self.conflicts_by_position.remove(&history_position) {
                 variants.insert(0, first_seen);
                 store_best_variant(item, variants, inputs);
             }
@@ -247,42 +252,43 @@ fn last_compaction_applied_to_range(range: &GaplessRange, range_end: Revision) -
     let finished_compact_revision = range.compaction.finished_revision;
 
     let range_reaches_compaction =
-        last_main_revision_before(range_end) >= scheduled_compact_revision;
+        last_txn_with_records_before(range_end) >= scheduled_compact_revision;
     if range_reaches_compaction { scheduled_compact_revision } else { finished_compact_revision }
 }
 
 /// A db has nothing between `item` and `next_revision`: that was compacted, or never existed.
 fn mark_gap_as_compacted_or_empty(
-    item: &mut RecordOrMarker<'_>,
+    item: &mut HistoryItem<'_>,
     next_revision: Revision,
-    compact_revision: Option<i64>,
+    compact_revision: i64,
 ) {
-    let Some(compact_revision) = compact_revision else { return };
-    let may_be_compacted = last_main_revision_before(next_revision) <= compact_revision;
+    let may_be_compacted = last_txn_with_records_before(next_revision) <= compact_revision;
     let next_txn_follows =
         is_on_txn_boundary(next_revision) && next_revision.main - 1 == item.revision.main;
-    let is_whole_txn_absent = is_txn_marker(item.revision);
+    let is_whole_txn_absent = is_start_of_txn(item.revision);
 
     if may_be_compacted {
-        item.missing_before_next =
-            item.missing_before_next.min(MissingRecords::only_compacted_at(compact_revision));
+        item.gap_after =
+            GapKind::milder_of(item.gap_after, GapKind::left_by_compaction_at(compact_revision));
     } else if next_txn_follows && !is_whole_txn_absent {
-        item.missing_before_next = MissingRecords::NONE;
+        item.gap_after = GapKind::NO_GAP;
     }
 }
 
 fn store_best_variant<'a>(
-    item: &mut RecordOrMarker<'a>,
-    mut variants: Vec<IdenticalRecordCopies<'a>>,
+    item: &mut HistoryItem<'a>,
+    mut variants: Vec<RecordVariant<'a>>,
     inputs: &SameHistoryCopies<'_>,
 ) {
     variants.sort_by_key(|variant| {
-        let damage_sign_if_unverified =
-            variant.unverified_reason(inputs).is_some().then_some(variant.mildest_damage_sign);
+        let damage_sign_if_unverified = variant
+            .unverified_reason(inputs)
+            .is_some()
+            .then_some(variant.sector_damage_of_best_copy);
         (
             damage_sign_if_unverified,
-            Reverse(variant.member_votes(inputs)),
-            variant.mildest_damage_sign,
+            Reverse(variant.count_members_that_have_it(inputs)),
+            variant.sector_damage_of_best_copy,
         )
     });
     let [best, runner_up, ..] = variants.as_slice() else { return };
@@ -290,7 +296,7 @@ fn store_best_variant<'a>(
     let is_runner_up_intact = runner_up.unverified_reason(inputs).is_none();
     let is_tie = is_runner_up_intact && !inputs.outvotes(best.found_in, runner_up.found_in);
 
-    item.differs_in_another_intact_db = is_runner_up_intact;
+    item.do_intact_dbs_disagree = is_runner_up_intact;
     item.unverified_reason = if is_tie {
         Some(UnverifiedReason::IntactCopiesDiffer)
     } else {
@@ -303,40 +309,42 @@ fn store_best_variant<'a>(
 
 /// Puts the records that prove nothing into the gaps that are left, and in place of damaged ones.
 /// They all remain unverified.
-pub(super) fn guess_lost_records_from_untrusted_sources<'a>(
-    history: &mut Vec<RecordOrMarker<'a>>,
+pub(super) fn fill_gaps_with_unverified_db_records<'a>(
+    history: &mut Vec<HistoryItem<'a>>,
     inputs: &SameHistoryCopies<'a>,
 ) {
     let mut guesses = Vec::new();
 
-    for (position, source) in inputs.copies.iter().enumerate() {
+    for (copy_position, source) in inputs.copies.iter().enumerate() {
         if source.has_diverged() {
             continue;
         }
         let db = &source.copy.db;
-        let possibly_of_other_history = db
+        let not_proven_common = db
             .records
             .iter()
             .filter(|record| record.revision().main > source.last_revision_of_common_history());
 
-        for record in possibly_of_other_history
-            .clone()
-            .filter(|record| record.damage_sign == SectorDamageSign::None)
+        for record in
+            not_proven_common.clone().filter(|record| record.damage_sign == SectorDamageSign::None)
         {
             guess_content_if_damaged(history, record);
         }
 
-        for record in possibly_of_other_history.chain(&db.puts_carved_from_broken_pages) {
+        for record in not_proven_common.chain(&db.puts_carved_from_broken_pages) {
             let revision = record.revision();
             let fills_gap = revision.main >= FIRST_WRITE_REVISION
-                && records_missing_after(history, revision) == MissingRecords::POSSIBLY_LOST;
+                && gap_after_revision(history, revision) == GapKind::POSSIBLE_DATA_LOSS;
             if fills_gap {
-                guesses.push(RecordOrMarker {
-                    tombstone: record.tombstone,
-                    content: ItemContent::FromDb(record.encoded_key_value),
-                    found_in_dbs: CopySet::only(position),
-                    unverified_reason: Some(UnverifiedReason::WriteIsGuessed),
-                    ..RecordOrMarker::without_record(revision, MissingRecords::POSSIBLY_LOST)
+                guesses.push(HistoryItem {
+                    gap_after: GapKind::POSSIBLE_DATA_LOSS,
+                    found_in_dbs: CopySet::only(copy_position),
+                    unverified_reason: Some(UnverifiedReason::RecordIsGuessed),
+                    ..HistoryItem::new_record(
+                        revision,
+                        ItemContent::FromDb(record.encoded_key_value),
+                        record.tombstone,
+                    )
                 });
             }
         }
@@ -349,12 +357,9 @@ pub(super) fn guess_lost_records_from_untrusted_sources<'a>(
     }
 }
 
-fn guess_content_if_damaged<'a>(
-    history: &mut [RecordOrMarker<'a>],
-    replacement: &SalvagedRecord<'a>,
-) {
-    let Some(position) = position_of(history, replacement.revision()) else { return };
-    let item = &mut history[position];
+fn guess_content_if_damaged<'a>(history: &mut [HistoryItem<'a>], replacement: &SalvagedRecord<'a>) {
+    let Some(history_position) = position_of(history, replacement.revision()) else { return };
+    let item = &mut history[history_position];
 
     let can_be_same_record_damaged_in_place = item.unverified_reason
         == Some(UnverifiedReason::ValueDamagedInAllCopies)

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::{
     build::{ReplayResult, build_db_at_replay_start, replay_joined_wal},
     family::SameHistoryCopies,
-    plan::{JoinPlan, MergedCopies},
+    plan::{DbRebuildPlan, MergedDbsAndWals},
     report::JoinReport,
 };
 use crate::{
@@ -30,11 +30,11 @@ pub(crate) struct JoinedDb<'a> {
 impl<'a> SameHistoryCopies<'a> {
     /// Returns the newest complete db if there is one, and then the newest of all if that has more.
     pub fn join(&self, progress: &dyn Progress) -> Result<Vec<JoinedDb<'a>>, Error> {
-        let mut merged = MergedCopies::new(self, progress)?;
-        let mut newest_plan = merged.newest_plan();
+        let mut merged = MergedDbsAndWals::new(self, progress)?;
+        let mut newest_plan = merged.plan_up_to_newest_entry();
         if !merged.is_confirmed_by_two_members(&newest_plan) {
             merged.fill_gaps(progress)?;
-            newest_plan = merged.newest_plan();
+            newest_plan = merged.plan_up_to_newest_entry();
         }
 
         let newest_index = newest_plan.last_index;
@@ -47,13 +47,9 @@ impl<'a> SameHistoryCopies<'a> {
         }
 
         // An earlier start can avoid unverified records, because the replay creates them anew.
-        let mut plans = merged.plans_with_all_current_data();
+        let mut plans = merged.plans_that_yield_complete_state();
         plans.stable_sort_by_key(|plan| {
-            Reverse((
-                plan.last_index,
-                plan.is_current_data_verified(),
-                plan.records.has_full_history,
-            ))
+            Reverse((plan.last_index, plan.yields_verified_state(), plan.records.has_full_history))
         });
         for plan in plans {
             let lacks_newest_entries = plan.last_index < newest_index;
@@ -73,8 +69,8 @@ impl<'a> SameHistoryCopies<'a> {
 
 /// Returns `None` if no server would start on the result.
 fn build_and_verify<'a>(
-    merged: &MergedCopies<'_, 'a>,
-    mut plan: JoinPlan<'a>,
+    merged: &MergedDbsAndWals<'_, 'a>,
+    mut plan: DbRebuildPlan<'a>,
     progress: &dyn Progress,
 ) -> Result<Option<JoinedDb<'a>>, Error> {
     let mut report = JoinReport::for_plan(merged, &plan);
@@ -127,7 +123,7 @@ fn find_contradiction<'v>(
     let damage = verification.findings.iter().find(|finding| finding.hinders(Purpose::Serving));
     if let Some(damage) = damage {
         Some(&damage.message)
-    } else if replay.did_lease_catch_up_delete_keys {
+    } else if replay.did_keys_outlive_their_lease {
         Some("some keys are attached to a lease that is revoked in the WAL")
     } else {
         None

@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::slot::{
-    FIRST_WRITE_REVISION, MissingRecords, RecordOrMarker, UnverifiedReason, history_of_txn,
-    last_main_revision_before,
+    FIRST_WRITE_REVISION, GapKind, HistoryItem, UnverifiedReason, history_of_txn,
+    last_txn_with_records_before,
 };
 use crate::{
     formats::pb::{
         kvpb::{Compare, CompareTarget},
-        writes::demanded as expected_mod_revision,
+        writes::demanded as operand_of_mod_revision_equals,
     },
     input::replay::kv::{Condition, Interval},
 };
 
 pub(super) struct KeyLookup<'k, 'a> {
-    pub live_record: Option<&'k RecordOrMarker<'a>>,
-    pub is_certain: bool,
+    pub live_record: Option<&'k HistoryItem<'a>>,
+    pub is_certain_despite_gaps: bool,
 }
 
 pub(super) struct CompareOutcome {
@@ -27,22 +27,22 @@ pub(super) struct CompareOutcome {
 /// The history up to some revision.
 #[derive(Default)]
 pub(super) struct PartialKeySpace<'a> {
-    pub history: Vec<RecordOrMarker<'a>>,
+    pub history: Vec<HistoryItem<'a>>,
     /// For each item, the position of the one that its key had before.
     previous_positions: Vec<Option<usize>>,
     latest_position_by_key: BTreeMap<&'a [u8], usize>,
     all_keys_by_lease: BTreeMap<i64, BTreeSet<&'a [u8]>>,
     last_incomplete_revision: i64,
-    missing_in_all_gaps: MissingRecords,
+    worst_gap: GapKind,
 }
 
 impl<'a> PartialKeySpace<'a> {
-    pub fn push(&mut self, item: RecordOrMarker<'a>) {
+    pub fn push(&mut self, item: HistoryItem<'a>) {
         if let Some(last) = self.history.last()
-            && last.may_precede_missing_records()
+            && last.has_gap_after()
         {
-            self.last_incomplete_revision = last_main_revision_before(item.revision);
-            self.missing_in_all_gaps = self.missing_in_all_gaps.max(last.missing_before_next);
+            self.last_incomplete_revision = last_txn_with_records_before(item.revision);
+            self.worst_gap = GapKind::worse_of(self.worst_gap, last.gap_after);
         }
 
         let mut previous_position = None;
@@ -72,7 +72,7 @@ impl<'a> PartialKeySpace<'a> {
         }
     }
 
-    pub fn latest_record(&self, key: &[u8]) -> Option<&RecordOrMarker<'a>> {
+    pub fn latest_record(&self, key: &[u8]) -> Option<&HistoryItem<'a>> {
         self.history.get(*self.latest_position_by_key.get(key)?)
     }
 
@@ -86,29 +86,31 @@ impl<'a> PartialKeySpace<'a> {
     }
 
     pub fn may_have_lost_live_keys_before(&self, revision: i64) -> bool {
-        let are_missing_records_obsolete =
-            self.missing_in_all_gaps.dropped_by_compaction_at < revision;
+        let are_missing_records_obsolete = self.worst_gap.dropped_by_compaction_at < revision;
         !are_missing_records_obsolete
     }
 
     pub fn look_up_before(&self, key: &[u8], revision: i64) -> KeyLookup<'_, 'a> {
         let are_all_keys_known = !self.may_have_lost_live_keys_before(revision);
-        let Some(latest) = self.latest_record(key) else {
-            return KeyLookup { live_record: None, is_certain: are_all_keys_known };
+        let Some(last_known) = self.latest_record(key) else {
+            return KeyLookup { live_record: None, is_certain_despite_gaps: are_all_keys_known };
         };
 
-        let was_superseded_and_compacted = latest.dropped_by_compaction_at < revision;
-        let is_live = !latest.tombstone && !was_superseded_and_compacted;
-        let is_certain = if latest.are_key_and_revision_certain() {
-            let is_up_to_date = latest.no_update_missing_until >= self.last_incomplete_revision;
+        let was_superseded_and_compacted = last_known.dropped_by_compaction_at < revision;
+        let is_live = !last_known.tombstone && !was_superseded_and_compacted;
+        let is_certain_despite_gaps = if last_known.are_key_and_revision_certain() {
+            let is_up_to_date =
+                last_known.is_key_history_complete_up_to(self.last_incomplete_revision);
             is_up_to_date || (!is_live && are_all_keys_known)
         } else {
+            // A guess with this reason replaces no surviving record, so the key is gone whether
+            // or not the guess is right.
             let is_certainly_superseded = was_superseded_and_compacted
-                && latest.unverified_reason == Some(UnverifiedReason::LaterWriteMayBeLost);
+                && last_known.unverified_reason == Some(UnverifiedReason::LaterWriteMayBeLost);
             is_certainly_superseded && are_all_keys_known
         };
 
-        KeyLookup { live_record: is_live.then_some(latest), is_certain }
+        KeyLookup { live_record: is_live.then_some(last_known), is_certain_despite_gaps }
     }
 
     pub fn evaluate_compare(&self, compare: &Compare, txn_revision: i64) -> CompareOutcome {
@@ -119,12 +121,12 @@ impl<'a> PartialKeySpace<'a> {
 
         let condition = Condition::new(compare);
         let lookup = self.look_up_before(key, txn_revision);
-        let likely_holds = match lookup.live_record.and_then(RecordOrMarker::key_value) {
+        let likely_holds = match lookup.live_record.and_then(HistoryItem::key_value) {
             Some(kv) => condition.holds_for(&kv),
             None => condition.holds_for_nothing(),
         };
 
-        if lookup.is_certain {
+        if lookup.is_certain_despite_gaps {
             let compares_mod_revision = compare.target == CompareTarget::Mod as i32;
             let are_value_and_version_certain =
                 lookup.live_record.is_none_or(|item| item.unverified_reason.is_none());
@@ -134,25 +136,26 @@ impl<'a> PartialKeySpace<'a> {
             };
         }
 
-        let Some(expected_revision @ 1..) = expected_mod_revision(compare) else {
+        let Some(expected_revision @ 1..) = operand_of_mod_revision_equals(compare) else {
             return CompareOutcome { likely_holds, is_certain: false };
         };
-        let can_revision_exist = (FIRST_WRITE_REVISION..txn_revision).contains(&expected_revision);
-        if !can_revision_exist {
+        let can_lost_record_match =
+            (FIRST_WRITE_REVISION..txn_revision).contains(&expected_revision);
+        if !can_lost_record_match {
             return CompareOutcome { likely_holds, is_certain: true };
         }
 
         // The client may have read a missing record, but none before the key's last known one.
-        if let Some(latest) = self.latest_record(key)
-            && latest.revision.main > expected_revision
+        if let Some(last_known) = self.latest_record(key)
+            && last_known.revision.main > expected_revision
         {
             return CompareOutcome {
                 likely_holds,
-                is_certain: latest.are_key_and_revision_certain(),
+                is_certain: last_known.are_key_and_revision_certain(),
             };
         }
         let may_client_have_read_lost_record =
-            !history_of_txn(&self.history, expected_revision).iter().any(RecordOrMarker::is_record);
+            !history_of_txn(&self.history, expected_revision).iter().any(HistoryItem::is_record);
         CompareOutcome {
             likely_holds: likely_holds || may_client_have_read_lost_record,
             is_certain: false,

@@ -3,15 +3,15 @@
 use std::{cmp::Reverse, ops::RangeInclusive};
 
 use super::{
-    anchors::{RevisionAtIndex, split_wal_and_locate_revisions},
+    anchors::{RevisionAtIndex, split_wal_and_infer_revisions},
     chain::JoinedWal,
     copy::{intact_bucket, scheduled_compact_revision},
     cut::{RecordSelection, gaps_up_to},
     family::SameHistoryCopies,
     fill::fill_history_from_wal,
-    history::{guess_lost_records_from_untrusted_sources, merge_db_records},
+    history::{fill_gaps_with_unverified_db_records, merge_db_records},
     requests::decode_request,
-    slot::{EMPTY_STORE_REVISION, RecordOrMarker, last_main_revision_up_to},
+    slot::{EMPTY_STORE_REVISION, HistoryItem, last_txn_with_records_up_to},
     tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
 use crate::{
@@ -26,33 +26,33 @@ use crate::{
 const MAX_TRIED_STARTS: usize = 8;
 
 /// A db at `wal_replay_start`, to which the entries up to `last_index` are applied.
-pub(super) struct JoinPlan<'a> {
+pub(super) struct DbRebuildPlan<'a> {
     pub wal_replay_start: RevisionAtIndex,
     pub last_index: u64,
     pub records: RecordSelection<'a>,
     /// In the order of [`NonKeyBucketGroup::ALL`].
     pub non_key_buckets: [MergedBucketCopies; 3],
-    /// The entries that it needs, and no WAL has.
+    /// The entries that the replay needs, but that no WAL has.
     pub missing_indexes: Vec<RangeInclusive<u64>>,
 }
 
-impl JoinPlan<'_> {
-    /// Whether the cluster had these keys and values.
-    pub fn has_all_current_data(&self) -> bool {
+impl DbRebuildPlan<'_> {
+    /// Whether the cluster had these keys and values at `last_index`. Old revisions may be missing.
+    pub fn yields_complete_state(&self) -> bool {
         !self.wal_replay_start.is_revision_guessed
             && self.missing_indexes.is_empty()
             && self.records.has_all_live_keys()
             && self.non_key_buckets.iter().all(|buckets| buckets.is_complete)
     }
 
-    pub fn is_current_data_verified(&self) -> bool {
-        self.has_all_current_data()
+    pub fn yields_verified_state(&self) -> bool {
+        self.yields_complete_state()
             && self.records.unverified_keys_by_reason.is_empty()
             && !self.non_key_buckets.iter().any(|buckets| buckets.copies_differ)
     }
 
     pub fn is_verified_and_has_full_history(&self) -> bool {
-        self.is_current_data_verified() && self.records.has_full_history
+        self.yields_verified_state() && self.records.has_full_history
     }
 }
 
@@ -62,20 +62,20 @@ struct ReplayRange {
     start: RevisionAtIndex,
 }
 
-/// All that the copies of a family have together.
-pub(super) struct MergedCopies<'f, 'a> {
+/// The records, bbolt commits and WAL entries of all copies of a family.
+pub(super) struct MergedDbsAndWals<'f, 'a> {
     pub inputs: &'f SameHistoryCopies<'a>,
     pub wal: JoinedWal<'a>,
     pub bbolt_commits: BboltCommits<'f, 'a>,
-    history: Vec<RecordOrMarker<'a>>,
+    history: Vec<HistoryItem<'a>>,
     /// Ascending.
     replay_start_candidates: Vec<RevisionAtIndex>,
-    /// The index and the revision can come from different dbs.
-    end_of_dbs: RevisionAtIndex,
+    /// The index and the revision can come from different dbs, so the pair is only a guess.
+    newest_db_position: RevisionAtIndex,
     revisions_with_guessed_tombstones: Vec<i64>,
 }
 
-impl<'f, 'a> MergedCopies<'f, 'a> {
+impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
     pub fn new(
         inputs: &'f SameHistoryCopies<'a>,
         progress: &dyn Progress,
@@ -98,8 +98,8 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
         let last_revision = history
             .last()
-            .map_or(EMPTY_STORE_REVISION, |last| last_main_revision_up_to(last.revision));
-        let end_of_dbs = RevisionAtIndex {
+            .map_or(EMPTY_STORE_REVISION, |last| last_txn_with_records_up_to(last.revision));
+        let newest_db_position = RevisionAtIndex {
             index: applied_index,
             revision: last_revision.max(db_compact_revision),
             is_revision_guessed: true,
@@ -111,22 +111,22 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             bbolt_commits,
             history,
             replay_start_candidates,
-            end_of_dbs,
+            newest_db_position,
             revisions_with_guessed_tombstones: Vec::new(),
         })
     }
 
     pub fn selected_records(
         &self,
-        plan: &JoinPlan<'_>,
-    ) -> impl Iterator<Item = &RecordOrMarker<'a>> {
+        plan: &DbRebuildPlan<'_>,
+    ) -> impl Iterator<Item = &HistoryItem<'a>> {
         plan.records.history_positions.iter().map(|position| &self.history[*position])
     }
 
     /// If so, the WAL has nothing to add to the records of `plan`.
-    pub fn is_confirmed_by_two_members(&self, plan: &JoinPlan<'_>) -> bool {
-        let is_confirmed = |item: &RecordOrMarker<'_>| {
-            !item.differs_in_another_intact_db
+    pub fn is_confirmed_by_two_members(&self, plan: &DbRebuildPlan<'_>) -> bool {
+        let is_confirmed = |item: &HistoryItem<'_>| {
+            !item.do_intact_dbs_disagree
                 && self.inputs.count_distinct_members(item.found_in_dbs) > 1
         };
         plan.is_verified_and_has_full_history() && self.selected_records(plan).all(is_confirmed)
@@ -134,18 +134,18 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
     /// Adds what the WAL proves, and then what is only likely.
     pub fn fill_gaps(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
-        let wal_parts = split_wal_and_locate_revisions(
+        let wal_parts = split_wal_and_infer_revisions(
             &self.wal,
             &self.history,
             &self.replay_start_candidates,
-            self.first_index_where_writes_may_be_refused(),
+            self.first_index_refusable_by_auth_or_alarm(),
         );
         let filled = fill_history_from_wal(
             self.inputs,
             &self.history,
             &wal_parts,
             &self.replay_start_candidates,
-            self.end_of_dbs,
+            self.newest_db_position,
             progress,
         )?;
 
@@ -155,12 +155,12 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
         self.replay_start_candidates.sort_unstable();
         self.replay_start_candidates.dedup();
 
-        guess_lost_records_from_untrusted_sources(&mut self.history, self.inputs);
+        fill_gaps_with_unverified_db_records(&mut self.history, self.inputs);
         Ok(())
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn first_index_where_writes_may_be_refused(&self) -> u64 {
+    fn first_index_refusable_by_auth_or_alarm(&self) -> u64 {
         const FROM_THE_START: u64 = 0;
         const NEVER: u64 = u64::MAX;
 
@@ -193,12 +193,12 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
         }
     }
 
-    /// The plan that has the most, whatever it lacks.
-    pub fn newest_plan(&self) -> JoinPlan<'a> {
+    /// Uses the newest records and entries, even if earlier ones are missing.
+    pub fn plan_up_to_newest_entry(&self) -> DbRebuildPlan<'a> {
         let after_all_dbs = self
             .replay_start_candidates
             .iter()
-            .filter(|candidate| candidate.has_reached(self.end_of_dbs));
+            .filter(|candidate| candidate.has_reached(self.newest_db_position));
         let preferably_proven =
             after_all_dbs.min_by_key(|candidate| candidate.is_revision_guessed).copied();
         let start = preferably_proven.unwrap_or_else(|| self.guess_position_after_all_dbs());
@@ -209,23 +209,25 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
     fn guess_position_after_all_dbs(&self) -> RevisionAtIndex {
         let last_candidate =
-            self.replay_start_candidates.last().copied().unwrap_or(self.end_of_dbs);
-        let revision = self.end_of_dbs.revision.max(last_candidate.revision);
+            self.replay_start_candidates.last().copied().unwrap_or(self.newest_db_position);
+        let revision = self.newest_db_position.revision.max(last_candidate.revision);
 
-        // Each later revision took an entry.
-        let min_later_entries = revision.abs_diff(last_candidate.revision);
-        let index =
-            last_candidate.index.saturating_add(min_later_entries).max(self.end_of_dbs.index);
+        // A db can have records beyond its last readable commit. Each revision took an entry.
+        let entries_needed_for_later_revisions = revision.abs_diff(last_candidate.revision);
+        let index = last_candidate
+            .index
+            .saturating_add(entries_needed_for_later_revisions)
+            .max(self.newest_db_position.index);
         RevisionAtIndex { index, revision, is_revision_guessed: true }
     }
 
     /// Those that reach furthest come first.
-    pub fn plans_with_all_current_data(&self) -> Vec<JoinPlan<'a>> {
+    pub fn plans_that_yield_complete_state(&self) -> Vec<DbRebuildPlan<'a>> {
         let mut ranges = Vec::new();
         for &start in
             self.replay_start_candidates.iter().filter(|candidate| !candidate.is_revision_guessed)
         {
-            if self.are_all_missing_records_compacted_at(start.revision) {
+            if self.does_compaction_explain_gaps_up_to(start.revision) {
                 let last_index = self.wal.last_index_reachable_from(start.index);
                 ranges.push(ReplayRange { last_index, start });
             }
@@ -237,7 +239,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             let replays_from_empty_store = range.start.index == EMPTY_STORE_INDEX;
             if rank < MAX_TRIED_STARTS || replays_from_empty_store {
                 let plan = self.plan_replay(range);
-                if plan.has_all_current_data() {
+                if plan.yields_complete_state() {
                     plans.push(plan);
                 }
             }
@@ -245,9 +247,9 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
         plans
     }
 
-    fn are_all_missing_records_compacted_at(&self, revision: i64) -> bool {
+    fn does_compaction_explain_gaps_up_to(&self, revision: i64) -> bool {
         gaps_up_to(&self.history, revision)
-            .all(|gap| gap.missing_records.are_all_compacted_at(revision))
+            .all(|gap| gap.kind.is_explained_by_compaction_at(revision))
     }
 
     pub fn select_records_at(
@@ -280,7 +282,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
         )
     }
 
-    fn plan_replay(&self, range: ReplayRange) -> JoinPlan<'a> {
+    fn plan_replay(&self, range: ReplayRange) -> DbRebuildPlan<'a> {
         let ReplayRange { start, last_index } = range;
         let non_key_buckets = NonKeyBucketGroup::ALL
             .map(|group| self.bbolt_commits.choose_buckets(group, start.index, &self.wal));
@@ -297,6 +299,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             records.has_full_history = false;
         }
 
+        // Incomplete buckets are reported as lost, whichever entries exist.
         let oldest_applied_index = non_key_buckets
             .iter()
             .filter(|buckets| buckets.is_complete)
@@ -304,7 +307,13 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             .fold(start.index, u64::min);
         let missing_indexes = self.wal.missing_indexes(oldest_applied_index, last_index).collect();
 
-        JoinPlan { wal_replay_start: start, last_index, records, non_key_buckets, missing_indexes }
+        DbRebuildPlan {
+            wal_replay_start: start,
+            last_index,
+            records,
+            non_key_buckets,
+            missing_indexes,
+        }
     }
 }
 

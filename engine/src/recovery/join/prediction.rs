@@ -29,19 +29,19 @@ struct PredictedKey {
 
 /// Tracks the keys and leases that the entries so far have left.
 #[derive(Default)]
-pub(super) struct WritePredictor {
+pub(super) struct NewRevisionPredictor {
     keys: BTreeMap<Vec<u8>, PredictedKey>,
     keys_by_lease: HashMap<i64, Vec<Vec<u8>>>,
     granted_leases: HashSet<i64>,
 }
 
-impl WritePredictor {
-    /// Returns `None` if `request` cannot create a revision.
-    pub fn predict_and_apply(
+impl NewRevisionPredictor {
+    /// Must see every request in order, including those that write no key.
+    pub fn simulate_request(
         &mut self,
         request: &InternalRaftRequest,
         server_may_refuse_writes: bool,
-    ) -> Option<WritePrediction> {
+    ) -> WritePrediction {
         if let Some(grant) = request.lease_grant {
             self.granted_leases.insert(grant.id);
         }
@@ -82,9 +82,7 @@ impl WritePredictor {
             prediction.certainly_creates_revision |= deleted.certainly_exists && certainly_deletes;
         }
 
-        let can_create_revision =
-            request.lease_revoke.is_some() || request.writes().next().is_some();
-        can_create_revision.then_some(prediction)
+        prediction
     }
 
     fn put_key(&mut self, put: &PutRequest, certainly_exists: bool) {

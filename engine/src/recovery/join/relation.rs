@@ -16,7 +16,7 @@ use crate::{
     keyspace::schema::bucket,
 };
 
-/// So many of the last revisions of a db are looked for in so many entries of a WAL.
+/// Limits of the search for the last revisions of a db in a WAL.
 const MAX_COMPARED_REVISIONS: i64 = 8;
 const MAX_SEARCHED_ENTRIES: usize = 256;
 
@@ -48,25 +48,22 @@ impl<'a> ComparableCopy<'a> {
     }
 
     fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
-        self.copy.live_bbolt_commits().any(|commit| self.last_puts_match_wal(commit, other))
+        self.copy.unfreed_db_commits().any(|db_commit| self.last_puts_match_wal(db_commit, other))
     }
 
-    /// Whether `other` has logged the last writes of `commit` in their order, with at least one
-    /// put.
-    fn last_puts_match_wal(&self, commit: &SalvagedCommit, other: &ReadableCopy<'_>) -> bool {
-        let Some(last_revision) = commit.revision else { return false };
-        let Some(last_applied) = other.entry_at(commit.index) else { return false };
-        if commit.term.is_some_and(|term| term != last_applied.entry.term) {
+    /// Whether `other` has logged the last writes of `db_commit` in order, including a put.
+    fn last_puts_match_wal(&self, db_commit: &SalvagedCommit, other: &ReadableCopy<'_>) -> bool {
+        let Some(last_revision) = db_commit.revision else { return false };
+        let Some(last_applied) = other.entry_at(db_commit.index) else { return false };
+        if db_commit.term.is_some_and(|term| term != last_applied.entry.term) {
             return false;
         }
 
         let mut requests_newest_first = other
-            .entries_up_to(commit.index)
+            .entries_up_to(db_commit.index)
             .iter()
             .rev()
-            .take_while(|wal_entry| {
-                wal_entry.damaged_ranges_before == last_applied.damaged_ranges_before
-            })
+            .take_while(|wal_entry| !wal_entry.is_separated_by_damage_from(last_applied))
             .take(MAX_SEARCHED_ENTRIES)
             .filter_map(|wal_entry| decode_request(&wal_entry.entry));
 
@@ -116,14 +113,14 @@ impl CopyRelation {
             self.last_revision_of_common_history.max(records.last_equal_put_revision);
         self.has_diverged |= records.has_diverged
             || cluster_ids_differ(left.copy, right.copy)
-            || has_removed_wal_owner_of(left.copy, right.copy)
-            || has_removed_wal_owner_of(right.copy, left.copy);
+            || may_have_forced_new_cluster_without(left.copy, right.copy)
+            || may_have_forced_new_cluster_without(right.copy, left.copy);
         self.agrees_at_some_raft_index |=
             left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
 
         let has_equal_put = records.last_equal_put_revision > 0;
-        for left_commit in left.copy.live_bbolt_commits() {
-            for right_commit in right.copy.live_bbolt_commits() {
+        for left_commit in left.copy.unfreed_db_commits() {
+            for right_commit in right.copy.unfreed_db_commits() {
                 self.has_same_members |= have_same_member_ids(left_commit, right_commit);
                 self.agrees_at_some_raft_index |=
                     has_equal_put && are_at_same_entry(left_commit, right_commit);
@@ -150,11 +147,12 @@ impl CopyRelation {
             }
 
             // Each member writes the entries of term 1 itself.
-            let is_after_bootstrap = left.entry.term.max(right.entry.term) > BOOTSTRAP_TERM;
-            if is_after_bootstrap && left.is_checksum_verified && right.is_checksum_verified {
+            let are_both_written_locally = left.entry.term.max(right.entry.term) <= BOOTSTRAP_TERM;
+            if !are_both_written_locally && left.is_checksum_verified && right.is_checksum_verified
+            {
                 let are_both_known_committed = Some(left.entry.index) <= committed_in_both
-                    && left_copy.is_after_all_damage(left)
-                    && right_copy.is_after_all_damage(right);
+                    && !left_copy.may_damage_hide_overwrite_of(left)
+                    && !right_copy.may_damage_hide_overwrite_of(right);
                 self.has_diverged |= is_same_term || are_both_known_committed;
             }
         }
@@ -227,14 +225,15 @@ fn are_at_same_entry(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
     left.index == right.index && left.term == right.term && !revisions_differ
 }
 
-/// Whether a forced start or a removal lies between `copy` and the last entries of `other`.
-fn has_removed_wal_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
+/// `--force-new-cluster` removes the other members. A WAL shows whether a removal was forced, but
+/// a db does not.
+fn may_have_forced_new_cluster_without(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
     let Some(owner) = other.wal_owner else { return false };
     let member = MemberId(owner.node_id());
 
     let is_removed_in_db = copy
-        .live_bbolt_commits()
-        .filter_map(|commit| commit.non_key_bucket(bucket::MEMBERS_REMOVED))
+        .unfreed_db_commits()
+        .filter_map(|db_commit| db_commit.non_key_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db
         || copy.wal_entries.iter().any(|wal_entry| is_forced_removal(&wal_entry.entry, member))

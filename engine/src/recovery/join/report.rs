@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive};
 use serde::Serialize;
 
 use super::{
-    plan::{JoinPlan, MergedCopies},
+    plan::{DbRebuildPlan, MergedDbsAndWals},
     slot::UnverifiedReason,
 };
 use crate::{
@@ -52,7 +52,7 @@ pub(crate) struct JoinReport {
 }
 
 impl JoinReport {
-    pub(super) fn for_plan(merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) -> Self {
+    pub(super) fn for_plan(merged: &MergedDbsAndWals<'_, '_>, plan: &DbRebuildPlan<'_>) -> Self {
         let mut report =
             Self { replay_start_revision: plan.wal_replay_start.revision, ..Self::default() };
         report.count_contributions(merged, plan);
@@ -79,15 +79,17 @@ impl JoinReport {
         self.unverified_data.push(Finding::damage(Code::NotSettled, Place::File, message));
     }
 
-    fn count_contributions(&mut self, merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) {
+    fn count_contributions(&mut self, merged: &MergedDbsAndWals<'_, '_>, plan: &DbRebuildPlan<'_>) {
         for (position, source) in merged.inputs.copies.iter().enumerate() {
-            let supplied_groups = plan
+            let buckets_from_source = plan
                 .non_key_buckets
                 .iter()
                 .filter(|buckets| buckets.source_copies.contains(position));
+            let non_key_bucket_names =
+                buckets_from_source.map(|buckets| buckets.group.name()).collect();
             self.contributions.push(Taken {
                 path: source.copy.files.path.display().to_string(),
-                others: supplied_groups.map(|buckets| buckets.group.name()).collect(),
+                others: non_key_bucket_names,
                 ..Taken::default()
             });
         }
@@ -113,7 +115,7 @@ impl JoinReport {
             .retain(|input| input.records + input.entries > 0 || !input.others.is_empty());
     }
 
-    fn report_missing_writes(&mut self, plan: &JoinPlan<'_>) {
+    fn report_missing_writes(&mut self, plan: &DbRebuildPlan<'_>) {
         if !plan.records.incomplete_revisions.is_empty() {
             let revisions =
                 describe_ranges("revision", "revisions", &plan.records.incomplete_revisions);
@@ -139,7 +141,7 @@ impl JoinReport {
         }
     }
 
-    fn report_damaged_buckets(&mut self, plan: &JoinPlan<'_>) {
+    fn report_damaged_buckets(&mut self, plan: &DbRebuildPlan<'_>) {
         for buckets in &plan.non_key_buckets {
             let name = buckets.group.name();
             if !buckets.is_complete {
@@ -169,7 +171,7 @@ impl JoinReport {
             UnverifiedReason::ValueDamagedInAllCopies
             | UnverifiedReason::OnlyInFileWithBadChecksum
             | UnverifiedReason::ContradictsWal
-            | UnverifiedReason::WriteIsGuessed
+            | UnverifiedReason::RecordIsGuessed
             | UnverifiedReason::LaterWriteMayBeLost => self.add_missing_data(message),
         }
     }
@@ -192,7 +194,7 @@ fn describe_unverified_reason(reason: UnverifiedReason) -> &'static str {
         UnverifiedReason::ContradictsWal => {
             "the record stored for the key is inconsistent with the writes in the WAL"
         }
-        UnverifiedReason::WriteIsGuessed => {
+        UnverifiedReason::RecordIsGuessed => {
             "etcdsnap inferred the last change to the key but could not confirm it"
         }
         UnverifiedReason::LaterWriteMayBeLost => "a later change or deletion may be lost",

@@ -27,6 +27,10 @@ pub(super) fn decode_request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest
     }
 }
 
+pub(super) fn can_create_revision(request: &InternalRaftRequest) -> bool {
+    request.lease_revoke.is_some() || request.writes().next().is_some()
+}
+
 /// Assumes that the server admits `request`.
 pub(super) fn always_creates_revision(request: &InternalRaftRequest) -> bool {
     let mut txns = request.txn.iter().flat_map(TxnRequest::iter);

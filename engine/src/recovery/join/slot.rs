@@ -1,9 +1,12 @@
 //! A record of the joined history, and the gap of missing records that may follow it.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    cmp::{max_by_key, min_by_key},
+};
 
 use super::family::CopySet;
-pub(super) use crate::forensics::salvage::start_of_revision as txn_marker_revision;
+pub(super) use crate::forensics::salvage::start_of_revision as start_of_txn;
 use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
@@ -13,30 +16,42 @@ const FIRST_SUB_REVISION: i64 = 0;
 /// No compaction is known to have removed the record.
 pub(super) const NEVER_COMPACTED: i64 = i64::MAX;
 
-/// The records that all dbs may lack between two items of the history. A greater value is worse.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct MissingRecords {
-    /// A compaction to this revision removes all of them.
+/// What all dbs may lack between two items of the history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct GapKind {
+    /// A compaction to this revision removes all records that are missing in the gap.
     pub dropped_by_compaction_at: i64,
 }
 
-impl MissingRecords {
-    pub const NONE: Self = Self { dropped_by_compaction_at: 0 };
-    pub const POSSIBLY_LOST: Self = Self { dropped_by_compaction_at: NEVER_COMPACTED };
+impl GapKind {
+    pub const NO_GAP: Self = Self { dropped_by_compaction_at: 0 };
+    pub const POSSIBLE_DATA_LOSS: Self = Self { dropped_by_compaction_at: NEVER_COMPACTED };
 
-    pub fn only_compacted_at(compact_revision: i64) -> Self {
+    pub fn left_by_compaction_at(compact_revision: i64) -> Self {
         Self { dropped_by_compaction_at: compact_revision }
     }
 
-    pub fn are_all_compacted_at(self, revision: i64) -> bool {
+    pub fn worse_of(left: Self, right: Self) -> Self {
+        max_by_key(left, right, |gap| gap.dropped_by_compaction_at)
+    }
+
+    pub fn milder_of(left: Self, right: Self) -> Self {
+        min_by_key(left, right, |gap| gap.dropped_by_compaction_at)
+    }
+
+    pub fn may_hide_record_at(self, revision: i64) -> bool {
+        revision <= self.dropped_by_compaction_at
+    }
+
+    pub fn is_explained_by_compaction_at(self, revision: i64) -> bool {
         self.dropped_by_compaction_at <= revision
     }
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum ItemContent<'a> {
-    /// No record: the item only divides two gaps.
-    TxnStartMarker,
+    /// The item only divides two gaps, at the start of a transaction.
+    NoRecord,
     FromDb(&'a [u8]),
     FromWal(Box<KeyValueRef<'a>>),
 }
@@ -51,8 +66,8 @@ pub(super) enum UnverifiedReason {
     /// Only a file whose checksum fails has it.
     OnlyInFileWithBadChecksum,
     ContradictsWal,
-    /// It is the likeliest, but not proven.
-    WriteIsGuessed,
+    /// The write or its content is likely, but not proven.
+    RecordIsGuessed,
     /// A later record of its key may be missing.
     LaterWriteMayBeLost,
 }
@@ -63,65 +78,73 @@ impl UnverifiedReason {
     }
 }
 
-/// An item of the history: a record of the bucket `key`, or a marker before a transaction.
+/// A record of the bucket `key`, or an empty item at the start of a transaction.
 #[derive(Clone, Debug)]
-pub(super) struct RecordOrMarker<'a> {
+pub(super) struct HistoryItem<'a> {
     pub revision: Revision,
     pub tombstone: bool,
     pub content: ItemContent<'a>,
-    pub missing_before_next: MissingRecords,
+    pub gap_after: GapKind,
     /// Up to this revision, no later record of its key is missing.
-    pub no_update_missing_until: i64,
+    pub key_history_complete_up_to: i64,
     /// A compaction to this revision removes the record.
     pub dropped_by_compaction_at: i64,
     pub found_in_dbs: CopySet,
     pub unverified_reason: Option<UnverifiedReason>,
     /// Whether another intact copy differs, even if that was outvoted.
-    pub differs_in_another_intact_db: bool,
+    pub do_intact_dbs_disagree: bool,
 }
 
-impl<'a> RecordOrMarker<'a> {
-    pub fn without_record(revision: Revision, missing_before_next: MissingRecords) -> Self {
+impl<'a> HistoryItem<'a> {
+    pub fn without_record(revision: Revision, gap_after: GapKind) -> Self {
         Self {
             revision,
             tombstone: false,
-            content: ItemContent::TxnStartMarker,
-            missing_before_next,
-            no_update_missing_until: revision.main,
+            content: ItemContent::NoRecord,
+            gap_after,
+            key_history_complete_up_to: revision.main,
             dropped_by_compaction_at: NEVER_COMPACTED,
             found_in_dbs: CopySet::EMPTY,
             unverified_reason: None,
-            differs_in_another_intact_db: false,
+            do_intact_dbs_disagree: false,
         }
     }
 
-    pub fn marker_before_txn(main_revision: i64) -> Self {
-        Self::without_record(txn_marker_revision(main_revision), MissingRecords::NONE)
+    pub fn new_record(revision: Revision, content: ItemContent<'a>, tombstone: bool) -> Self {
+        Self { content, tombstone, ..Self::without_record(revision, GapKind::NO_GAP) }
     }
 
-    pub fn is_absent_from_a_db_compacted_up_to(&self, revision: i64) -> bool {
+    pub fn empty_at_start_of_txn(main_revision: i64) -> Self {
+        Self::without_record(start_of_txn(main_revision), GapKind::NO_GAP)
+    }
+
+    pub fn is_absent_from_db_compacted_at_most_to(&self, revision: i64) -> bool {
         self.dropped_by_compaction_at <= revision
     }
 
+    pub fn is_key_history_complete_up_to(&self, revision: i64) -> bool {
+        self.key_history_complete_up_to >= revision
+    }
+
     pub fn is_record(&self) -> bool {
-        !matches!(self.content, ItemContent::TxnStartMarker)
+        !matches!(self.content, ItemContent::NoRecord)
     }
 
     pub fn is_in_any_db(&self) -> bool {
         self.found_in_dbs != CopySet::EMPTY
     }
 
-    pub fn may_precede_missing_records(&self) -> bool {
-        self.missing_before_next != MissingRecords::NONE
+    pub fn has_gap_after(&self) -> bool {
+        self.gap_after != GapKind::NO_GAP
     }
 
-    pub fn clone_with_nothing_missing_after(&self) -> Self {
-        Self { missing_before_next: MissingRecords::NONE, ..self.clone() }
+    pub fn clone_without_gap(&self) -> Self {
+        Self { gap_after: GapKind::NO_GAP, ..self.clone() }
     }
 
     pub fn key_value(&self) -> Option<KeyValueRef<'a>> {
         match &self.content {
-            ItemContent::TxnStartMarker => None,
+            ItemContent::NoRecord => None,
             ItemContent::FromDb(encoded) => KeyValueRef::decode(encoded).ok(),
             ItemContent::FromWal(kv) => Some(**kv),
         }
@@ -129,7 +152,7 @@ impl<'a> RecordOrMarker<'a> {
 
     pub fn encoded_record(&self) -> Cow<'a, [u8]> {
         match &self.content {
-            ItemContent::TxnStartMarker => Cow::default(),
+            ItemContent::NoRecord => Cow::default(),
             ItemContent::FromDb(encoded) => Cow::Borrowed(encoded),
             ItemContent::FromWal(kv) => Cow::Owned(kv.encode()),
         }
@@ -137,7 +160,7 @@ impl<'a> RecordOrMarker<'a> {
 
     /// The WAL may overrule such a record.
     pub fn is_unverified_or_disputed(&self) -> bool {
-        self.unverified_reason.is_some() || self.differs_in_another_intact_db
+        self.unverified_reason.is_some() || self.do_intact_dbs_disagree
     }
 
     /// Whether its key was written at its revision, even if the value or version may be wrong.
@@ -153,22 +176,22 @@ impl<'a> RecordOrMarker<'a> {
     }
 }
 
-pub(super) fn is_txn_marker(revision: Revision) -> bool {
+pub(super) fn is_start_of_txn(revision: Revision) -> bool {
     revision.sub < FIRST_SUB_REVISION
 }
 
 pub(super) fn is_on_txn_boundary(revision: Revision) -> bool {
-    is_txn_marker(revision) || revision.sub == FIRST_SUB_REVISION
+    is_start_of_txn(revision) || revision.sub == FIRST_SUB_REVISION
 }
 
 /// The highest transaction that can have a record before `revision`.
-pub(super) fn last_main_revision_before(revision: Revision) -> i64 {
+pub(super) fn last_txn_with_records_before(revision: Revision) -> i64 {
     if is_on_txn_boundary(revision) { revision.main - 1 } else { revision.main }
 }
 
 /// The highest transaction that can have a record at or before `revision`.
-pub(super) fn last_main_revision_up_to(revision: Revision) -> i64 {
-    if is_txn_marker(revision) { revision.main - 1 } else { revision.main }
+pub(super) fn last_txn_with_records_up_to(revision: Revision) -> i64 {
+    if is_start_of_txn(revision) { revision.main - 1 } else { revision.main }
 }
 
 pub(super) fn are_consecutive_in_txn(revision: Revision, next: Revision) -> bool {
@@ -176,43 +199,40 @@ pub(super) fn are_consecutive_in_txn(revision: Revision, next: Revision) -> bool
 }
 
 pub(super) fn history_between<'s, 'a>(
-    history: &'s [RecordOrMarker<'a>],
+    history: &'s [HistoryItem<'a>],
     after_revision: i64,
     last_revision: i64,
-) -> &'s [RecordOrMarker<'a>] {
+) -> &'s [HistoryItem<'a>] {
     let count_up_to = |main: i64| history.partition_point(|item| item.revision.main <= main);
     history.get(count_up_to(after_revision)..count_up_to(last_revision)).unwrap_or_default()
 }
 
 pub(super) fn history_of_txn<'s, 'a>(
-    history: &'s [RecordOrMarker<'a>],
+    history: &'s [HistoryItem<'a>],
     revision: i64,
-) -> &'s [RecordOrMarker<'a>] {
+) -> &'s [HistoryItem<'a>] {
     history_between(history, revision - 1, revision)
 }
 
-pub(super) fn position_of(history: &[RecordOrMarker<'_>], revision: Revision) -> Option<usize> {
+pub(super) fn position_of(history: &[HistoryItem<'_>], revision: Revision) -> Option<usize> {
     history.binary_search_by_key(&revision, |item| item.revision).ok()
 }
 
 /// Keeps the first item of each revision.
-pub(super) fn sort_and_dedup(history: &mut Vec<RecordOrMarker<'_>>) {
+pub(super) fn sort_and_dedup(history: &mut Vec<HistoryItem<'_>>) {
     history.sort_by_key(|item| item.revision);
     history.dedup_by_key(|item| item.revision);
 }
 
-/// What [`RecordOrMarker::missing_before_next`] would be for an item at `revision`.
-pub(super) fn records_missing_after(
-    history: &[RecordOrMarker<'_>],
-    revision: Revision,
-) -> MissingRecords {
+/// What [`HistoryItem::gap_after`] would be for an item at `revision`.
+pub(super) fn gap_after_revision(history: &[HistoryItem<'_>], revision: Revision) -> GapKind {
     let (earlier, later) =
         history.split_at(history.partition_point(|item| item.revision <= revision));
 
-    let does_first_record_of_txn_follow = is_txn_marker(revision)
+    let does_first_record_of_txn_follow = is_start_of_txn(revision)
         && later.first().is_some_and(|next| are_consecutive_in_txn(revision, next.revision));
     if does_first_record_of_txn_follow {
-        return MissingRecords::NONE;
+        return GapKind::NO_GAP;
     }
-    earlier.last().map_or(MissingRecords::POSSIBLY_LOST, |item| item.missing_before_next)
+    earlier.last().map_or(GapKind::POSSIBLE_DATA_LOSS, |item| item.gap_after)
 }

@@ -77,15 +77,15 @@ impl NonKeyBucketGroup {
     }
 }
 
-struct SourcedCommit<'a> {
-    source_copy: usize,
+struct CommitInFile<'a> {
+    file_position: usize,
     commit: &'a SalvagedCommit,
 }
 
 /// The bbolt commits in all dbs that share the raft log of a family.
 pub(super) struct BboltCommits<'f, 'a> {
     inputs: &'f SameHistoryCopies<'a>,
-    commits: Vec<SourcedCommit<'a>>,
+    commits: Vec<CommitInFile<'a>>,
     pub cluster_began_empty: bool,
 }
 
@@ -95,12 +95,13 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             inputs.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
         let mut commits = Vec::new();
-        for (source_copy, copy) in inputs.copies_sharing_raft_log().enumerate() {
+        for (file_position, copy) in inputs.copies_sharing_raft_log().enumerate() {
             for commit in &copy.db.bolt_commits {
-                let is_on_free_pages = commit.has_freed_root;
-                let may_predate_restore = is_on_free_pages && !cluster_began_empty;
-                if !may_predate_restore || has_matching_wal_entry(commit, wal) {
-                    commits.push(SourcedCommit { source_copy, commit });
+                // A restore keeps the free pages of the snapshot, with commits of the old cluster.
+                let is_leftover_on_free_pages = commit.has_freed_root;
+                let may_predate_restore = is_leftover_on_free_pages && !cluster_began_empty;
+                if !may_predate_restore || does_wal_confirm_index_and_term(commit, wal) {
+                    commits.push(CommitInFile { file_position, commit });
                 }
             }
         }
@@ -108,7 +109,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &'a SalvagedCommit> {
-        self.commits.iter().map(|sourced| sourced.commit)
+        self.commits.iter().map(|in_file| in_file.commit)
     }
 
     pub fn up_to_index(&self, max_index: u64) -> impl Iterator<Item = &'a SalvagedCommit> {
@@ -128,7 +129,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
 
         let mut fallback = None;
         for index in indexes.into_iter().rev().chain([EMPTY_STORE_INDEX]) {
-            let buckets = self.join_buckets_at(group, index);
+            let buckets = self.merge_buckets_at(group, index);
             if !buckets.is_complete {
                 continue;
             }
@@ -140,23 +141,24 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             }
         }
 
-        fallback.unwrap_or_else(|| self.join_buckets_at(group, newest_index))
+        fallback.unwrap_or_else(|| self.merge_buckets_at(group, newest_index))
     }
 
-    fn join_buckets_at(&self, group: NonKeyBucketGroup, applied_index: u64) -> MergedBucketCopies {
+    fn merge_buckets_at(&self, group: NonKeyBucketGroup, applied_index: u64) -> MergedBucketCopies {
         let commits = Vec::from_iter(
-            self.commits.iter().filter(|sourced| sourced.commit.index == applied_index),
+            self.commits.iter().filter(|in_file| in_file.commit.index == applied_index),
         );
-        let is_etcd_3_4 = commits.iter().all(|sourced| sourced.commit.term.is_none());
+        let is_etcd_3_4 = commits.iter().all(|in_file| in_file.commit.term.is_none());
+        // etcd 3.4 does not store its consistent index when only leases change.
         let can_leases_change_without_new_index =
             group == NonKeyBucketGroup::LeasesAndAlarms && is_etcd_3_4;
 
         let mut joined = MergedBucketCopies::before_merging_any_bucket(group, applied_index);
         for name in group.bucket_names() {
-            let copies = Vec::from_iter(commits.iter().filter_map(|sourced| {
-                Some(BucketCopy {
-                    source_copy: sourced.source_copy,
-                    table: sourced.commit.non_key_bucket(name)?,
+            let copies = Vec::from_iter(commits.iter().filter_map(|in_file| {
+                Some(BucketInCommit {
+                    file_position: in_file.file_position,
+                    table: in_file.commit.non_key_bucket(name)?,
                 })
             }));
             let versions =
@@ -175,16 +177,13 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         }
 
         if applied_index == EMPTY_STORE_INDEX {
-            joined.is_complete = self.cluster_began_empty;
-            if let Some(records) = joined.buckets.get_mut(bucket::AUTH.as_bytes()) {
-                records.insert(auth::REVISION.into(), INITIAL_AUTH_REVISION.to_be_bytes().into());
-            }
+            joined.init_as_empty_store(self.cluster_began_empty);
         }
         joined
     }
 }
 
-fn has_matching_wal_entry(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool {
+fn does_wal_confirm_index_and_term(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool {
     let applied_or_next = wal.entries_between(commit.index - 1, commit.index.saturating_add(1));
     applied_or_next.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
 }
@@ -207,6 +206,14 @@ impl MergedBucketCopies {
             source_copies: CopySet::EMPTY,
             is_complete: true,
             copies_differ: false,
+        }
+    }
+
+    /// A restored cluster began with data, which an empty store lacks.
+    fn init_as_empty_store(&mut self, cluster_began_empty: bool) {
+        self.is_complete = cluster_began_empty;
+        if let Some(records) = self.buckets.get_mut(bucket::AUTH.as_bytes()) {
+            records.insert(auth::REVISION.into(), INITIAL_AUTH_REVISION.to_be_bytes().into());
         }
     }
 
@@ -236,19 +243,19 @@ impl MergedBucketCopies {
     fn merge_damaged_copies(
         &mut self,
         bucket_name: &str,
-        copies: &[BucketCopy<'_>],
+        copies: &[BucketInCommit<'_>],
         inputs: &SameHistoryCopies<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
         trusted.retain(|copy| {
-            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.source_copy))
+            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.file_position))
         });
         self.is_complete &= !trusted.is_empty() && !is_some_key_range_lost_in_all(&trusted);
         let sources = if self.is_complete { trusted.as_slice() } else { copies };
 
         let mut merged = Records::new();
         for copy in sources {
-            self.source_copies.insert(copy.source_copy);
+            self.source_copies.insert(copy.file_position);
             for (key, value) in &copy.table.records {
                 let has_better_source = self.is_complete && copy.is_in_damaged_key_range(key);
                 if has_better_source {
@@ -273,14 +280,13 @@ impl MergedBucketCopies {
     }
 }
 
-/// One bucket in one commit.
 #[derive(Clone, Copy)]
-struct BucketCopy<'a> {
-    source_copy: usize,
+struct BucketInCommit<'a> {
+    file_position: usize,
     table: &'a SalvagedBucket,
 }
 
-impl BucketCopy<'_> {
+impl BucketInCommit<'_> {
     fn is_in_damaged_key_range(&self, key: &[u8]) -> bool {
         let mut gaps = self.table.lost_key_ranges.iter();
         gaps.any(|(start, end)| {
@@ -290,7 +296,7 @@ impl BucketCopy<'_> {
 }
 
 /// If ranges overlap, the start of one lies in all of them.
-fn is_some_key_range_lost_in_all(copies: &[BucketCopy<'_>]) -> bool {
+fn is_some_key_range_lost_in_all(copies: &[BucketInCommit<'_>]) -> bool {
     let mut gap_starts =
         copies.iter().flat_map(|copy| &copy.table.lost_key_ranges).map(|(start, _)| start);
     gap_starts.any(|key| copies.iter().all(|copy| copy.is_in_damaged_key_range(key)))
@@ -304,7 +310,7 @@ struct BucketVersion<'a> {
 
 fn distinct_intact_versions<'a>(
     bucket_name: &str,
-    copies: &[BucketCopy<'a>],
+    copies: &[BucketInCommit<'a>],
     allow_different_keys: bool,
 ) -> Vec<BucketVersion<'a>> {
     let mut versions: Vec<BucketVersion<'a>> = Vec::new();
@@ -312,17 +318,17 @@ fn distinct_intact_versions<'a>(
     for copy in copies.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
         let records = &copy.table.records;
         // The older commit of a file has no vote of its own.
-        let has_file_voted =
-            versions.iter().any(|version| version.found_in.contains(copy.source_copy));
+        let has_newer_commit_of_file_voted =
+            versions.iter().any(|version| version.found_in.contains(copy.file_position));
         let matching = versions.iter_mut().find(|version| {
             (allow_different_keys || version.records.keys().eq(records.keys()))
                 && agree_on_common_keys(bucket_name, version.records, records)
         });
 
         if let Some(version) = matching {
-            version.found_in.insert(copy.source_copy);
-        } else if !has_file_voted {
-            versions.push(BucketVersion { records, found_in: CopySet::only(copy.source_copy) });
+            version.found_in.insert(copy.file_position);
+        } else if !has_newer_commit_of_file_voted {
+            versions.push(BucketVersion { records, found_in: CopySet::only(copy.file_position) });
         }
     }
     versions
@@ -351,7 +357,8 @@ fn are_values_equivalent(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
                 User::decode(value).map(|user| User { password: Vec::new(), ..user })
             };
             let may_be_bit_flip = count_differing_bytes(left, right) <= 1;
-            !may_be_bit_flip && without_password(left) == without_password(right)
+            let may_differ_only_in_salt = || without_password(left) == without_password(right);
+            !may_be_bit_flip && may_differ_only_in_salt()
         }
         _ => false,
     }

@@ -12,7 +12,7 @@ use super::{
     history::merge_db_records,
     partial_keys::PartialKeySpace,
     requests::{always_creates_revision, request_may_fail},
-    slot::{RecordOrMarker, UnverifiedReason},
+    slot::{HistoryItem, UnverifiedReason},
 };
 use crate::{
     base::{progress::Silent, source::Source},
@@ -62,7 +62,7 @@ fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> SameHistoryCopies<'a> {
     SameHistoryCopies { copies: related }
 }
 
-fn format_records<'s>(history: impl IntoIterator<Item = &'s RecordOrMarker<'s>>) -> String {
+fn format_records<'s>(history: impl IntoIterator<Item = &'s HistoryItem<'s>>) -> String {
     sketch::words(history.into_iter().filter_map(|item| {
         let kv = item.key_value()?;
         Some(if item.tombstone {

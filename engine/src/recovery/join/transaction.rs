@@ -6,8 +6,8 @@ use super::{
     partial_keys::PartialKeySpace,
     requests::can_have_written,
     slot::{
-        ItemContent, MissingRecords, RecordOrMarker, UnverifiedReason, history_of_txn, position_of,
-        records_missing_after, txn_marker_revision,
+        GapKind, HistoryItem, ItemContent, UnverifiedReason, gap_after_revision, history_of_txn,
+        position_of, start_of_txn,
     },
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct RebuiltTxn<'a> {
     /// Ascending by revision.
-    pub records: Vec<RecordOrMarker<'a>>,
+    pub records: Vec<HistoryItem<'a>>,
     /// The records leave the right keys, but may have other deletions than the server wrote.
     pub has_guessed_tombstones: bool,
 }
@@ -35,16 +35,16 @@ impl RebuiltTxn<'_> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WalMayOverrule {
-    UnverifiedDbRecords,
-    AllDbRecords,
+pub(super) enum ConflictPolicy {
+    WalOverrulesUnverifiedRecords,
+    WalOverrulesAllRecords,
 }
 
 pub(super) struct TxnReconciler<'s, 'a> {
     /// The whole history, as the dbs have it.
-    pub db_history: &'s [RecordOrMarker<'a>],
+    pub db_history: &'s [HistoryItem<'a>],
     pub revision: i64,
-    pub wal_may_overrule: WalMayOverrule,
+    pub conflict_policy: ConflictPolicy,
 }
 
 impl<'a> TxnReconciler<'_, 'a> {
@@ -56,7 +56,7 @@ impl<'a> TxnReconciler<'_, 'a> {
         keys: &PartialKeySpace<'a>,
     ) -> Option<RebuiltTxn<'a>> {
         let txn_items = history_of_txn(self.db_history, self.revision);
-        let missing_in_txn = self.records_missing_in_txn(txn_items);
+        let worst_gap = self.worst_gap_in_txn(txn_items);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
         let mut unmatched_by_key =
             map_of(txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))));
@@ -80,22 +80,22 @@ impl<'a> TxnReconciler<'_, 'a> {
                 if are_sub_revisions_known && from_db.revision != from_wal.revision {
                     return None;
                 }
-                records.push(self.confirm_or_repair(from_db, &from_wal)?);
+                records.push(self.merge_if_same_write(from_db, &from_wal)?);
                 continue;
             }
 
-            let missing_from_dbs = if are_sub_revisions_known {
-                records_missing_after(self.db_history, from_wal.revision)
+            let gap_in_dbs = if are_sub_revisions_known {
+                gap_after_revision(self.db_history, from_wal.revision)
             } else {
-                missing_in_txn
+                worst_gap
             };
-            from_wal.dropped_by_compaction_at = missing_from_dbs.dropped_by_compaction_at;
+            from_wal.dropped_by_compaction_at = gap_in_dbs.dropped_by_compaction_at;
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
-            let may_dbs_lack_record = from_wal.dropped_by_compaction_at >= self.revision;
+            let may_dbs_lack_record = gap_in_dbs.may_hide_record_at(self.revision);
             let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
             let do_dbs_show_key_unchanged = keys
                 .latest_record(key)
-                .is_some_and(|old| old.no_update_missing_until >= self.revision);
+                .is_some_and(|old| old.is_key_history_complete_up_to(self.revision));
             if fits_into_gap && !do_dbs_show_key_unchanged {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
@@ -107,45 +107,43 @@ impl<'a> TxnReconciler<'_, 'a> {
         }
 
         for from_db in unmatched_by_key.into_values() {
-            if !effect.may_delete_lost_keys || !is_deletion_by(request, from_db) {
+            if !effect.may_delete_unknown_keys || !is_deletion_by(request, from_db) {
                 return None;
             }
-            records.push(from_db.clone_with_nothing_missing_after());
+            records.push(from_db.clone_without_gap());
         }
-        if records.is_empty() && !effect.may_delete_lost_keys {
+        if records.is_empty() && !effect.may_delete_unknown_keys {
             return None;
         }
 
         records.sort_by_key(|item| item.revision);
-        let has_guessed_tombstones =
-            !are_sub_revisions_known && missing_in_txn != MissingRecords::NONE;
+        // Only deletions of keys that may not exist leave the sub revisions unknown.
+        let has_guessed_tombstones = !are_sub_revisions_known && worst_gap != GapKind::NO_GAP;
         Some(RebuiltTxn { records, has_guessed_tombstones })
     }
 
-    fn records_missing_in_txn(&self, txn_items: &[RecordOrMarker<'_>]) -> MissingRecords {
-        let missing_before_first =
-            records_missing_after(self.db_history, txn_marker_revision(self.revision));
-        txn_items
-            .iter()
-            .map(|item| item.missing_before_next)
-            .fold(missing_before_first, MissingRecords::max)
+    fn worst_gap_in_txn(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
+        let gap_before_items = gap_after_revision(self.db_history, start_of_txn(self.revision));
+        txn_items.iter().map(|item| item.gap_after).fold(gap_before_items, GapKind::worse_of)
     }
 
     /// The record that a db has, with what the checksum of the WAL proves about it. Returns `None`
     /// if the two are different writes.
-    fn confirm_or_repair(
+    fn merge_if_same_write(
         &self,
-        from_db: &RecordOrMarker<'a>,
-        from_wal: &RecordOrMarker<'a>,
-    ) -> Option<RecordOrMarker<'a>> {
+        from_db: &HistoryItem<'a>,
+        from_wal: &HistoryItem<'a>,
+    ) -> Option<HistoryItem<'a>> {
         let stored = from_db.key_value()?;
         let mut expected = from_wal.key_value()?;
         if from_db.tombstone != from_wal.tombstone {
             return None;
         }
 
-        let item = from_db.clone_with_nothing_missing_after();
-        if from_wal.unverified_reason == Some(UnverifiedReason::WriteIsGuessed) {
+        let item = from_db.clone_without_gap();
+        let can_wal_check_content =
+            from_wal.unverified_reason != Some(UnverifiedReason::RecordIsGuessed);
+        if !can_wal_check_content {
             return Some(item);
         }
 
@@ -157,31 +155,26 @@ impl<'a> TxnReconciler<'_, 'a> {
 
         if stored == expected {
             // Copies can also differ in their versions, which no entry has.
-            let db_proves_version = matches!(
+            let is_version_intact_in_db = matches!(
                 from_db.unverified_reason,
                 None | Some(UnverifiedReason::ValueDamagedInAllCopies)
             );
-            let is_version_proven = wal_proves_version || db_proves_version;
+            let is_version_proven = wal_proves_version || is_version_intact_in_db;
             let unverified_reason =
                 if is_version_proven { None } else { Some(UnverifiedReason::KeyVersionUnproven) };
-            return Some(RecordOrMarker { unverified_reason, ..item });
+            return Some(HistoryItem { unverified_reason, ..item });
         }
 
         if !self.may_replace_with_wal_record(from_db, stored, expected) {
             return None;
         }
         let content = ItemContent::FromWal(Box::new(expected));
-        Some(RecordOrMarker {
-            content,
-            found_in_dbs: CopySet::EMPTY,
-            unverified_reason: None,
-            ..item
-        })
+        Some(HistoryItem { content, found_in_dbs: CopySet::EMPTY, unverified_reason: None, ..item })
     }
 
     fn may_replace_with_wal_record(
         &self,
-        from_db: &RecordOrMarker<'_>,
+        from_db: &HistoryItem<'_>,
         stored: KeyValueRef<'_>,
         expected: KeyValueRef<'_>,
     ) -> bool {
@@ -190,21 +183,23 @@ impl<'a> TxnReconciler<'_, 'a> {
         if !can_be_in_place_corruption {
             return false;
         }
-        if from_db.differs_in_another_intact_db {
+        if from_db.do_intact_dbs_disagree {
             return true;
         }
 
-        let may_overrule_any_record = self.wal_may_overrule == WalMayOverrule::AllDbRecords;
+        let may_overrule_any_record =
+            self.conflict_policy == ConflictPolicy::WalOverrulesAllRecords;
         let only_value_or_lease_differs =
             || KeyValueRef { value: expected.value, lease: expected.lease, ..stored } == expected;
         match from_db.unverified_reason {
+            // Most records of such a file are right, but the damage can be in any field.
             Some(UnverifiedReason::OnlyInFileWithBadChecksum) => may_overrule_any_record,
             Some(
                 UnverifiedReason::KeyVersionUnproven
                 | UnverifiedReason::IntactCopiesDiffer
                 | UnverifiedReason::ValueDamagedInAllCopies
                 | UnverifiedReason::ContradictsWal
-                | UnverifiedReason::WriteIsGuessed
+                | UnverifiedReason::RecordIsGuessed
                 | UnverifiedReason::LaterWriteMayBeLost,
             ) => only_value_or_lease_differs(),
             None => may_overrule_any_record && only_value_or_lease_differs(),
@@ -212,7 +207,7 @@ impl<'a> TxnReconciler<'_, 'a> {
     }
 }
 
-fn is_deletion_by(request: &InternalRaftRequest, item: &RecordOrMarker<'_>) -> bool {
+fn is_deletion_by(request: &InternalRaftRequest, item: &HistoryItem<'_>) -> bool {
     item.tombstone
         && item.key_value().is_some_and(|kv| can_have_written(request, item.tombstone, &kv))
 }
