@@ -308,6 +308,11 @@ fn describe_key_count(count: Option<u64>) -> String {
     count.map_or("an unknown number of keys".to_owned(), |count| counted(count, "key", "keys"))
 }
 
+/// The leading numbers of a version. Unlike the text, they put 3.10 after 3.9.
+pub(super) fn version_numbers(version: &str) -> Vec<u32> {
+    version.split('.').map_while(|number| number.parse().ok()).collect()
+}
+
 pub(super) fn is_quorum(member_count: usize, voter_count: usize) -> bool {
     2 * member_count > voter_count
 }

@@ -5,7 +5,10 @@
 
 use etcdsnap_engine::{jobs::node::Action, shell};
 
-use super::types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind};
+use super::{
+    facts::version_numbers,
+    types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind},
+};
 use crate::node::{NodeRequest, Observation, Verb, observation::Probed};
 
 /// The snapshot of an etcd that serves from deleted files.
@@ -88,12 +91,11 @@ fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusa
 /// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
 /// nothing, or the pages of the file that has replaced it.
 pub(super) fn is_etcd_unable_to_snapshot_deleted_db(node: &Observation) -> bool {
-    const FIRST_TESTED_VERSION: [u32; 3] = [3, 6, 16];
+    const FIRST_TESTED_VERSION: &[u32] = &[3, 6, 16];
 
     let details = node.local_etcd.status().and_then(|local| local.details.as_ref());
     let version = details.map_or("", |details| &details.version);
-    let version_numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    let can_snapshot_deleted_db = version_numbers.ge(FIRST_TESTED_VERSION);
+    let can_snapshot_deleted_db = version_numbers(version).as_slice() >= FIRST_TESTED_VERSION;
 
     node.has_deleted_db_open && !can_snapshot_deleted_db
 }

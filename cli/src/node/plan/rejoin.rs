@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 };
 
 use super::{
-    facts::{ServingPeer, is_quorum, join_with_commas},
+    facts::{ServingPeer, is_quorum, join_with_commas, version_numbers},
     rejoin_losses::{add_losses_if_accepted, find_losses_in_current_data, find_losses_in_old_dirs},
     start::{plan_data_swap, warning_if_stop_breaks_quorum},
     types::{MemberToRemove, NodePlan, PlanRefusal, RefusalKind},
@@ -358,7 +358,9 @@ fn require_compatible_version(
         .serving_peer_statuses()
         .filter(|peer| peer.is_in_cluster_with(cluster))
         .filter_map(|peer| Some(&peer.details.as_ref()?.version));
-    let Some(oldest_version) = versions.min() else { return Ok(()) };
+    let Some(oldest_version) = versions.min_by_key(|version| version_numbers(version)) else {
+        return Ok(());
+    };
 
     if VERSIONS_WITHOUT_LEARNERS.iter().any(|prefix| oldest_version.starts_with(prefix)) {
         let message = format!(
