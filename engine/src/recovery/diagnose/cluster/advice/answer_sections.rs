@@ -58,7 +58,7 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
 }
 
 /// Returns one row for each input, snapshot files included.
-pub(super) fn member_answers(
+pub(super) fn member_rows(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
 ) -> Vec<MemberAnswer> {
@@ -67,7 +67,7 @@ pub(super) fn member_answers(
     let mut rows = Vec::new();
     for input in gathered.inputs() {
         let verdict = verdict_after_comparison(gathered, checked, input, &suspected_of_wrong_data);
-        rows.push(member_answer(gathered, checked, input, verdict));
+        rows.push(member_row_without_details(gathered, checked, input, verdict));
     }
     rows
 }
@@ -82,13 +82,12 @@ fn verdict_after_comparison(
 ) -> Option<Verdict> {
     let verdict_on_own_files = input.facts.verdict()?;
 
-    let is_wal_applied_to_other_db = gathered
+    let is_lost_db_replaced_from_other_input = gathered
         .wal_and_db_from_different_inputs()
-        .is_some_and(|pair| pair.log == input.index.as_usize());
-    if is_wal_applied_to_other_db {
-        return Some(
-            gathered.recovery_source().and_then(Facts::verdict).unwrap_or(Verdict::Recoverable),
-        );
+        .is_some_and(|pair| pair.wal_input() == input.index);
+    if is_lost_db_replaced_from_other_input {
+        let verdict_with_replacement_db = gathered.recovery_source().and_then(Facts::verdict);
+        return Some(verdict_with_replacement_db.unwrap_or(Verdict::Recoverable));
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
@@ -96,23 +95,25 @@ fn verdict_after_comparison(
     }
 
     let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
-    let must_not_start = is_on_other_timeline
+    let needs_repair_before_start = is_on_other_timeline
         || suspected_of_wrong_data.contains(&input.index)
         || checked.is_unsafe_to_start(input.index, input.facts);
-    Some(if must_not_start {
+    Some(if needs_repair_before_start {
         verdict_on_own_files.worsened_to(Verdict::Recoverable)
     } else {
         verdict_on_own_files
     })
 }
 
-fn member_answer(
+/// `version`, `kubernetes`, `refused_by` and `rebuilt` need the opened files, so they are filled in
+/// later.
+fn member_row_without_details(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
 ) -> MemberAnswer {
-    let ComparedInput { index, facts, standing } = input;
+    let ComparedInput { index, facts, wal_comparison } = input;
     let log = facts.log.as_ref();
     let last_wal_entry = log.filter(|log| !log.is_wal_missing()).map(|log| log.last());
 
@@ -129,15 +130,15 @@ fn member_answer(
         start: checked.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
         typed_verdict: verdict,
-        typed_role: facts.is_data_dir().then_some(standing.role),
-        role: match standing.role {
+        typed_role: facts.is_data_dir().then_some(wal_comparison.role),
+        role: match wal_comparison.role {
             _ if facts.is_backup_file() => "snapshot",
             Role::Voter => "voter",
             Role::Learner => "learner",
             Role::Former => "former",
             Role::Unknown => "unknown",
         },
-        counts: standing.counts(),
+        counts: input.counts_toward_quorum(),
         revision: facts.state.as_ref().map(|state| state.revision),
         last_write: facts.state.as_ref().map(|state| state.written),
         keys: facts.state.as_ref().and_then(|state| state.keys),
@@ -146,7 +147,7 @@ fn member_answer(
         known_index: facts.proven_commit_index(),
         entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
         revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
-        entries_behind: standing.behind,
+        entries_behind: wal_comparison.behind,
         revisions_behind: revisions_behind_recovery_source(gathered, input),
         running: facts.running,
         findings: facts.findings().to_vec(),
@@ -155,7 +156,7 @@ fn member_answer(
 
 /// Returns a row for each pair of inputs whose keys differ. If just one of the two is known to have
 /// the right data, that one is `compared_with`.
-pub(super) fn difference_answers(
+pub(super) fn key_difference_rows(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
 ) -> Vec<DifferenceAnswer> {
@@ -166,14 +167,15 @@ pub(super) fn difference_answers(
         Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
     };
-    let snapshot_differences = gathered
+    let is_in_keyspace_comparison = |one, other| have_diverged(checked, one, other);
+    let further_snapshot_differences = gathered
         .snapshot_comparisons()
         .iter()
         .filter_map(|snapshot| snapshot.differing.as_ref())
-        .filter(|pair| !have_diverged(checked, pair.one, pair.other));
+        .filter(|pair| !is_in_keyspace_comparison(pair.one, pair.other));
 
     let mut rows = Vec::new();
-    for pair in keyspace_comparison.differences.iter().chain(snapshot_differences) {
+    for pair in keyspace_comparison.differences.iter().chain(further_snapshot_differences) {
         let mut reference = InputIndex::new(pair.one);
         let mut deviating = InputIndex::new(pair.other);
         if correct_inputs.contains(&deviating) {
@@ -196,52 +198,52 @@ pub(super) fn difference_answers(
 
 /// Returns a row for each range of writes that one input has and another lacks: raft entries
 /// between data dirs, and revisions where a snapshot file is compared.
-pub(super) fn missing_write_answers(
+pub(super) fn missing_write_rows(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
     for (entries, writes) in gathered.entries_missing_from_another_input() {
-        rows.push(missing_entries_answer(gathered, entries, writes));
+        rows.push(missing_entries_row(gathered, entries, writes));
     }
 
     for comparison in gathered.snapshot_comparisons() {
         let snapshot = InputIndex::new(comparison.place);
-        let reference = InputIndex::new(comparison.beside);
+        let compared_input = InputIndex::new(comparison.beside);
         if let Some(only_in_snapshot) = &comparison.ahead {
-            rows.push(missing_revisions_answer(
+            rows.push(missing_revisions_row(
                 gathered,
                 checked,
-                reference,
+                compared_input,
                 snapshot,
                 only_in_snapshot,
             ));
         }
-        if let Some(only_in_reference) = &comparison.behind {
-            rows.push(missing_revisions_answer(
+        if let Some(missing_from_snapshot) = &comparison.behind {
+            rows.push(missing_revisions_row(
                 gathered,
                 checked,
                 snapshot,
-                reference,
-                only_in_reference,
+                compared_input,
+                missing_from_snapshot,
             ));
         }
     }
     rows
 }
 
-fn missing_entries_answer(
+fn missing_entries_row(
     gathered: &Gathered<'_>,
     entries: &Alone,
-    writes: &Held,
+    written_keys: &Held,
 ) -> LackingAnswer {
     let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
     let reason = if were_discarded_by_later_leader(gathered, entries) {
         "overruled"
-    } else if gathered.is_single_timeline() {
-        "not-recovered"
-    } else {
+    } else if !gathered.is_single_timeline() {
         "another-history"
+    } else {
+        "not-recovered"
     };
 
     LackingAnswer {
@@ -250,17 +252,17 @@ fn missing_entries_answer(
         reason,
         entries: Some((entries.from, entries.to)),
         revisions: None,
-        keys_written: writes.count,
-        keys: key_names(&writes.keys),
+        keys_written: written_keys.count,
+        keys: key_names(&written_keys.keys),
     }
 }
 
-fn missing_revisions_answer(
+fn missing_revisions_row(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
     older: InputIndex,
     newer: InputIndex,
-    writes: &Held,
+    written_keys: &Held,
 ) -> LackingAnswer {
     let revision_of =
         |input: InputIndex| Some(gathered.facts.for_input(input)?.state.as_ref()?.revision);
@@ -279,8 +281,8 @@ fn missing_revisions_answer(
         reason: if has_diverged { "another-history" } else { "older" },
         entries: None,
         revisions: missing_revisions,
-        keys_written: writes.count,
-        keys: key_names(&writes.keys),
+        keys_written: written_keys.count,
+        keys: key_names(&written_keys.keys),
     }
 }
 

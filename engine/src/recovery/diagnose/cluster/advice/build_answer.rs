@@ -2,7 +2,7 @@
 
 use super::{
     answer::Answer,
-    answer_sections::{difference_answers, member_answers, missing_write_answers, quorum_answer},
+    answer_sections::{key_difference_rows, member_rows, missing_write_rows, quorum_answer},
     choice_reason::reason_for_choice,
     cluster_findings::findings_about_cluster,
     context::{Gathered, has_damage, is_proven_complete},
@@ -13,9 +13,10 @@ use super::{
     next_steps::{plan_next_steps, steps_for_copied_data_dir},
     node_commands::{CONTAINER_GUIDE_SECTION, is_bitnami},
     possible_loss_steps::steps_to_resolve_possible_loss,
+    recover_command::MIN_REVISION_BUMP,
     recovery_findings::findings_about_recovery,
     roster::MemberRoster,
-    step::brief_advice,
+    step::apply_shortcuts,
     summary::{overall_verdict, summarize_diagnosis},
     task::Task,
 };
@@ -27,10 +28,7 @@ use crate::{
         diagnose::{
             Verdict,
             cluster::{
-                choice::{
-                    best_state::Recovery,
-                    final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT},
-                },
+                choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
                 comparison::{divergence::DataDivergence, facts::Facts, given::RecoverySettings},
             },
         },
@@ -44,13 +42,19 @@ use crate::{
 /// and revision bump are assumed.
 pub fn judge(gathered: &Gathered<'_>) -> Answer {
     let recovery = gathered.recovery_source().and_then(recovery_with_default_settings);
-    let divergence =
-        DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
-            .none_if_all_agree();
-    let checked =
+    let Gathered { facts: inputs, survey: wal_comparison, contents: keyspace_comparison, .. } =
+        *gathered;
+    let divergence = DataDivergence::between_data_dirs(inputs, wal_comparison, keyspace_comparison)
+        .none_if_all_agree();
+    let decision_without_loss_checks =
         CheckedRecoveryDecision { recovery, divergence, ..CheckedRecoveryDecision::default() };
     let members_listed_only_in_wals = &[];
-    build_answer(gathered, &checked, &RecoverySettings::default(), members_listed_only_in_wals)
+    build_answer(
+        gathered,
+        &decision_without_loss_checks,
+        &RecoverySettings::default(),
+        members_listed_only_in_wals,
+    )
 }
 
 fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
@@ -60,7 +64,7 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
         revision: state.revision,
         keys: state.keys,
         highest_revision: state.revision,
-        bump_revision: REVISION_BUMP_UNIT,
+        bump_revision: MIN_REVISION_BUMP,
         db_bytes: state.bytes,
         quota_bytes: DEFAULT_QUOTA,
         quota_assumed: true,
@@ -70,12 +74,12 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
 
 /// Returns the diagnosis of all inputs: the verdict, the findings and the next steps. `checked` is
 /// the result of checking the state chosen for recovery against the inputs, `user_options` is what
-/// the user passed, and `wal_members` are members that only the WALs may name.
+/// the user passed, and `members_named_in_wals` are members that only the WALs may name.
 pub(crate) fn build_answer(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
-    wal_members: &[Member],
+    members_named_in_wals: &[Member],
 ) -> Answer {
     let findings = collect_findings(gathered, checked, user_options);
     let mut verdict = overall_verdict(gathered, checked);
@@ -96,14 +100,17 @@ pub(crate) fn build_answer(
     let is_loss_unproven = verdict == Verdict::RecoverableWithLoss
         && checked.recovery.as_ref().is_some_and(|recovery| !has_proven_loss(recovery));
 
-    let command_with_user_paths =
-        |task: &Task| gathered.command_line(&user_options.with_user_paths(task, gathered.facts));
-    let with_user_paths = Gathered { command: &command_with_user_paths, ..*gathered };
-    // One backup stands for a folder that has nothing else to give.
-    let can_one_input_stand_for_user_paths =
+    let command_with_paths_as_typed = |task: &Task| {
+        gathered.command_line(&user_options.with_paths_as_typed(task, gathered.facts))
+    };
+    let context_with_paths_as_typed =
+        Gathered { command: &command_with_paths_as_typed, ..*gathered };
+    // If one backup of a folder has every write, commands can name it instead of the folder.
+    let does_only_input_have_every_write =
         is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
-    let step_context = if can_one_input_stand_for_user_paths { gathered } else { &with_user_paths };
-    let next = plan_next_steps(step_context, checked, user_options, wal_members);
+    let step_context =
+        if does_only_input_have_every_write { gathered } else { &context_with_paths_as_typed };
+    let next = plan_next_steps(step_context, checked, user_options, members_named_in_wals);
 
     let new_cluster = MemberRoster::decide_new_cluster_members(gathered, checked);
     let initial_cluster = new_cluster.roster.initial_cluster(&new_cluster.voters);
@@ -127,15 +134,15 @@ pub(crate) fn build_answer(
         reason: reason_for_choice(gathered, checked),
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,
-        next_short: brief_advice(&next.steps),
-        next_for_copy: steps_for_copied_data_dir(&with_user_paths, &next.steps),
+        next_short: apply_shortcuts(&next.steps),
+        next_for_copy: steps_for_copied_data_dir(&context_with_paths_as_typed, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,
-        members: member_answers(gathered, checked),
-        differences: difference_answers(gathered, checked),
+        members: member_rows(gathered, checked),
+        differences: key_difference_rows(gathered, checked),
         entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
         revision_committed: state.and_then(|state| state.revision_committed),
-        lacking: missing_write_answers(gathered, checked),
+        lacking: missing_write_rows(gathered, checked),
         sound: is_everything_intact,
     }
 }

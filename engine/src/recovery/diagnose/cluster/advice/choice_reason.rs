@@ -5,7 +5,7 @@ use crate::{
     base::finding::{counted, joined_with_and},
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::CheckedRecoveryDecision,
+            choice::{backup_standing::FileStanding, final_checks::CheckedRecoveryDecision},
             comparison::{
                 contents::Held,
                 divergence::{DataDivergence, DivergenceEvidence},
@@ -58,14 +58,17 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
 }
 
 fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
-    let comparison = gathered
-        .snapshot_comparisons()
-        .iter()
-        .find(|backup| Some(backup.place) == gathered.survey.chosen);
-    if let Some(comparison) = comparison
-        && let Some(Held { entries: revisions_ahead, .. }) = &comparison.ahead
+    let chosen_backup = gathered.recovery_source_index();
+    let comparison = gathered.snapshot_comparisons().iter().find(
+        |FileStanding { place: backup_index, .. }| {
+            Some(InputIndex::new(*backup_index)) == chosen_backup
+        },
+    );
+    if let Some(FileStanding { beside: compared_dir_index, ahead: writes_only_in_backup, .. }) =
+        comparison
+        && let Some(Held { entries: revisions_ahead, .. }) = writes_only_in_backup
     {
-        let data_dir = gathered.path_at(comparison.beside);
+        let data_dir = gathered.path_at(*compared_dir_index);
         return format!(
             "it is on the same timeline as {data_dir} and is {} ahead",
             counted(*revisions_ahead, "revision", "revisions")

@@ -1,4 +1,4 @@
-//! Everything that the words of an answer are made from.
+//! The facts and comparisons on which the advice is based.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,6 @@ use crate::{
             },
         },
         input_index::{InputIndex, PerInput},
-        ledger::LedgerLine,
     },
 };
 
@@ -51,23 +50,31 @@ pub struct Gathered<'g> {
 pub(super) struct ComparedInput<'g> {
     pub index: InputIndex,
     pub facts: &'g Facts,
-    pub standing: &'g Standing,
+    pub wal_comparison: &'g Standing,
 }
 
 impl ComparedInput<'_> {
     /// A WAL is distrusted if it is damaged or an outdated copy, for example.
     pub fn has_trusted_wal(&self) -> bool {
-        let reason_for_distrust = self.standing.discount;
+        let reason_for_distrust = self.wal_comparison.discount;
         reason_for_distrust.is_none()
     }
 
     /// Whether the other WALs prove that this member once had more entries, votes or terms.
     pub fn is_outdated_copy(&self) -> bool {
-        self.standing.has_lost_raft_state()
+        self.wal_comparison.has_lost_raft_state()
+    }
+
+    pub fn counts_toward_quorum(&self) -> bool {
+        self.wal_comparison.counts()
+    }
+
+    pub fn has_entries_unknown_to_later_leader(&self) -> bool {
+        self.wal_comparison.diverged.is_some()
     }
 
     pub fn is_former_member(&self) -> bool {
-        self.standing.role == Role::Former
+        self.wal_comparison.role == Role::Former
     }
 
     pub fn belongs_to_one_of(&self, members: &[MemberId]) -> bool {
@@ -89,10 +96,6 @@ pub(super) fn member_ids(raw_ids: &[u64]) -> impl Iterator<Item = MemberId> {
 /// Converts the positions in a released field.
 pub(super) fn input_indexes(positions: &[usize]) -> Vec<InputIndex> {
     positions.iter().copied().map(InputIndex::new).collect()
-}
-
-pub(super) fn may_lose_writes(report: &LedgerLine) -> bool {
-    report.is_open()
 }
 
 pub(super) fn is_proven_complete(recovery: &Recovery) -> bool {
@@ -139,12 +142,15 @@ pub(super) fn applied_index(state: &StateFacts) -> u64 {
 
 impl<'g> Gathered<'g> {
     pub(super) fn inputs(&self) -> impl Iterator<Item = ComparedInput<'g>> + use<'g> {
-        let indexed_facts = self.facts.with_input_indexes();
-        indexed_facts.zip(&self.survey.standings).map(|((index, facts), standing)| ComparedInput {
-            index,
-            facts,
-            standing,
-        })
+        let wal_comparisons = &self.survey.standings;
+        self.facts
+            .with_input_indexes()
+            .zip(wal_comparisons)
+            .map(|((index, facts), wal_comparison)| ComparedInput { index, facts, wal_comparison })
+    }
+
+    pub(super) fn input_at(&self, position: usize) -> Option<ComparedInput<'g>> {
+        self.inputs().nth(position)
     }
 
     pub(super) fn data_dirs(&self) -> impl Iterator<Item = &'g Facts> + use<'g> {
@@ -173,6 +179,14 @@ impl<'g> Gathered<'g> {
 
     pub(super) fn has_intact_quorum(&self) -> bool {
         self.quorum().is_some_and(|quorum| quorum.majority)
+    }
+
+    pub(super) fn has_single_voter(&self) -> bool {
+        self.quorum().is_some_and(|quorum| quorum.conf.voters.len() == 1)
+    }
+
+    pub(super) fn is_election_blocked_by_uncommitted_conf_change(&self) -> bool {
+        self.quorum().is_some_and(|quorum| quorum.outvoted.is_some())
     }
 
     pub(super) fn command_line(&self, task: &Task) -> String {
@@ -209,7 +223,7 @@ impl<'g> Gathered<'g> {
     }
 
     pub(super) fn recovery_source_index(&self) -> Option<InputIndex> {
-        self.survey.chosen.map(InputIndex::new)
+        self.survey.recovery_source()
     }
 
     pub(super) fn recovery_source_state(&self) -> Option<&StateFacts> {
@@ -236,7 +250,7 @@ impl<'g> Gathered<'g> {
 
     /// Returns the facts about the data chosen for recovery, or `None` if none was chosen. If that
     /// data was built from the inputs, such as one input's WAL on another's db, the facts describe
-    /// the result (`paired`).
+    /// the result.
     pub(crate) fn recovery_source(&self) -> Option<&Facts> {
         let chosen_input = self.facts.get(self.survey.chosen?);
         let combined_from_inputs = self.paired;
@@ -278,7 +292,7 @@ impl<'g> Gathered<'g> {
         self.trusted_dirs_of(members).iter().filter(|dir| has_damage(dir.facts.findings())).count()
     }
 
-    pub(super) fn must_move_files_before_start(&self, members: &[MemberId]) -> bool {
+    pub(super) fn must_move_damaged_files(&self, members: &[MemberId]) -> bool {
         self.trusted_dirs_of(members)
             .iter()
             .any(|dir| !files_to_move_before_start(dir.facts).is_empty())
@@ -309,7 +323,7 @@ impl<'g> Gathered<'g> {
     pub(super) fn wiped_voter_count(&self) -> usize {
         let with_member_id = self
             .inputs()
-            .filter(|input| input.facts.is_wiped() && input.standing.role == Role::Voter);
+            .filter(|input| input.facts.is_wiped() && input.wal_comparison.role == Role::Voter);
         let without_member_id = self.wiped_dirs();
         with_member_id.count() + without_member_id.len()
     }

@@ -1,7 +1,7 @@
 //! The findings about data that one input has and another lacks.
 
 use super::{
-    context::{Gathered, may_lose_writes},
+    context::Gathered,
     words::{describe_differing_keys, describe_range, key_list},
 };
 use crate::{
@@ -40,17 +40,23 @@ pub(super) fn missing_entry_findings(
     findings
 }
 
-fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &Held) -> String {
+fn describe_missing_entries(
+    gathered: &Gathered<'_>,
+    entries: &Alone,
+    written_keys: &Held,
+) -> String {
     let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
     let is_same_input = holding_input == lacking_input;
     let path = gathered.path_at(holding_input);
     let holder = if is_same_input { format!("the WAL of {path}") } else { path };
     let lacking = if is_same_input { "its db".to_owned() } else { gathered.path_at(lacking_input) };
 
-    let standing = gathered.survey.standings.get(holding_input);
-    let range_unknown_to_later_leader = standing.and_then(|standing| standing.diverged);
-    let are_terms_comparable = gathered.is_single_timeline();
-    let caveat = if are_terms_comparable && range_unknown_to_later_leader.is_some() {
+    // Callers skip entries that were provably discarded, so for these the proof is lacking.
+    let may_have_been_discarded = gathered.is_single_timeline()
+        && gathered
+            .input_at(holding_input)
+            .is_some_and(|input| input.has_entries_unknown_to_later_leader());
+    let caveat = if may_have_been_discarded {
         ". The leader of a later term did not have these entries, and too few voters are among \
          the inputs to determine whether the entries were acknowledged to clients"
     } else {
@@ -60,8 +66,8 @@ fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &H
     format!(
         "{holder} contains {}, which {lacking} does not contain: {}{}{}",
         describe_range("entry", "entries", entries.from, entries.to),
-        counted(writes.count, "key", "keys"),
-        key_list(writes.count, &writes.keys),
+        counted(written_keys.count, "key", "keys"),
+        key_list(written_keys.count, &written_keys.keys),
         caveat
     )
 }
@@ -69,8 +75,8 @@ fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &H
 /// Terms show this only if all inputs have one cluster and one timeline.
 pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
     let holding_input = entries.place;
-    let standing = gathered.survey.standings.get(holding_input);
-    let discarded_range = standing.and_then(|standing| standing.overruled);
+    let discarded_range =
+        gathered.input_at(holding_input).and_then(|input| input.wal_comparison.overruled);
     gathered.is_single_timeline() && discarded_range.is_some()
 }
 
@@ -86,29 +92,35 @@ pub(super) fn snapshot_findings(
         let reference_input = snapshot.beside;
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let has_reported_loss = file_reports.any(|report| {
-            report.input_index.as_usize() == snapshot_input && may_lose_writes(report)
+            report.input_index.as_usize() == snapshot_input && report.is_possible_loss()
         });
         if has_reported_loss || have_diverged(checked, snapshot_input, reference_input) {
             continue;
         }
 
+        let path = gathered.path_at(snapshot_input);
+        let reference_path = gathered.path_at(reference_input);
         if snapshot.has_same_history() {
-            findings.extend(newer_or_older_snapshot_findings(gathered, snapshot));
+            findings.extend(newer_or_older_snapshot_findings(&path, &reference_path, snapshot));
         } else if let Some(differing) = &snapshot.differing {
-            findings.push(differing_snapshot_finding(gathered, snapshot, &differing.difference));
+            findings.push(differing_snapshot_finding(
+                &path,
+                &reference_path,
+                &differing.difference,
+                snapshot.unrelated,
+            ));
         } else if checked.recovery.is_none() {
-            findings.push(unrelated_snapshot_finding(gathered, snapshot));
+            findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
         }
     }
     findings
 }
 
 fn newer_or_older_snapshot_findings(
-    gathered: &Gathered<'_>,
+    path: &str,
+    reference_path: &str,
     snapshot: &FileStanding,
 ) -> Vec<Finding> {
-    let path = gathered.path_at(snapshot.place);
-    let reference_path = gathered.path_at(snapshot.beside);
     let describe_writes = |writes: &Held| {
         let Held { entries: revision_count, count: key_count, keys, .. } = writes;
         format!(
@@ -138,13 +150,11 @@ fn newer_or_older_snapshot_findings(
 }
 
 fn differing_snapshot_finding(
-    gathered: &Gathered<'_>,
-    snapshot: &FileStanding,
+    path: &str,
+    reference_path: &str,
     difference: &Difference,
+    may_be_unrelated: bool,
 ) -> Finding {
-    let path = gathered.path_at(snapshot.place);
-    let reference_path = gathered.path_at(snapshot.beside);
-
     let message = if difference.may_be_damage() {
         let keys = key_list(difference.count, &difference.keys);
         format!(
@@ -152,7 +162,7 @@ fn differing_snapshot_finding(
              them is damaged"
         )
     } else {
-        let or_unrelated = if snapshot.unrelated { " or are from different clusters" } else { "" };
+        let or_unrelated = if may_be_unrelated { " or are from different clusters" } else { "" };
         format!(
             "{path} and {reference_path} have diverged{or_unrelated}: up to revision {}, {}",
             difference.compared_to,
@@ -162,9 +172,11 @@ fn differing_snapshot_finding(
     Finding::damage(Code::SnapshotDiffers, Place::File, message)
 }
 
-fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) -> Finding {
-    let path = gathered.path_at(snapshot.place);
-    let reference_path = gathered.path_at(snapshot.beside);
+fn unrelated_snapshot_finding(
+    gathered: &Gathered<'_>,
+    path: &str,
+    reference_path: &str,
+) -> Finding {
     let message = format!(
         "{path} and {reference_path} are from different clusters, or the cluster was restored \
          after the older input was written. A compaction has removed the revisions needed to \

@@ -139,6 +139,7 @@ fn explain_why_input_is_wrong(
                  is wrong"
             )
         }
+        // If the correct data is unknown, no input is called wrong, so only `Wal` occurs here.
         DivergenceEvidence::Wal | DivergenceEvidence::CorrectDataUnknown => format!(
             "{wrong_path} differs from {correct_paths} and from the WAL, so {wrong_path} is wrong"
         ),

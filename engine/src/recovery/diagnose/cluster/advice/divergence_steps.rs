@@ -144,7 +144,7 @@ pub(super) fn stop_diverged_members_steps(
 /// Adds a condition to those `steps` that have none: each wrong input must really come from the
 /// member that it is attributed to. A backup file does not record its member, and a wrong guess
 /// would have the user replace a healthy one.
-pub(super) fn make_conditional_on_snapshot_attribution(
+pub(super) fn require_user_to_confirm_snapshot_origins(
     gathered: &Gathered<'_>,
     divergence: &DataDivergence,
     steps: &mut [Step],
@@ -158,10 +158,9 @@ pub(super) fn make_conditional_on_snapshot_attribution(
     conditions.push("the other inputs come from different members".to_owned());
     let only_if = format!("only if the cluster still runs, {}", joined_with_and(&conditions));
 
-    for group in steps.chunk_by_mut(|step, next| step.only_if == next.only_if) {
-        if group.first().is_some_and(|first| first.only_if.is_none()) {
-            set_condition(group, &only_if);
-        }
+    // A step has room for only one condition, which is stated once for consecutive steps.
+    for consecutive_unconditional_steps in steps.split_mut(|step| step.only_if.is_some()) {
+        set_condition(consecutive_unconditional_steps, &only_if);
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn findings_about_each_input(gathered: &Gathered<'_>) -> Vec<Finding>
 }
 
 pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
-    let problem = input.judged.as_ref().err()?;
+    let problem = input.open_error()?;
     Some(Finding::unreadable(format!("{} cannot be read: {problem}", input.path.display())))
 }
 
@@ -70,7 +70,7 @@ fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
 }
 
 fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let reason_for_distrust = input.standing.discount?;
+    let reason_for_distrust = input.wal_comparison.discount?;
     let path = input.facts.path.display();
     let member = input.facts.member.map(|id| id.to_string()).unwrap_or_default();
 
@@ -111,13 +111,14 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
             );
             Some(Finding::damage(Code::RolledBack, Place::File, message))
         }
-        // A damaged WAL has findings of its own.
+        // Copies on different timelines do not supersede each other, and a damaged WAL has findings
+        // of its own.
         Discount::Older(_) | Discount::Log => None,
     }
 }
 
 fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let (first_index, last_index) = input.standing.overruled?;
+    let (first_index, last_index) = input.wal_comparison.overruled?;
     let discarded = gathered
         .entries_missing_from_another_input()
         .iter()
@@ -136,7 +137,7 @@ fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> 
 }
 
 fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let entries_behind = input.standing.behind?;
+    let entries_behind = input.wal_comparison.behind?;
     if entries_behind == 0
         || gathered.recovery_source_index() == Some(input.index)
         || input.facts.is_backup_file()
@@ -153,7 +154,7 @@ fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Opt
     };
 
     let can_catch_up = gathered.has_intact_quorum()
-        && matches!(input.standing.role, Role::Voter | Role::Learner)
+        && matches!(input.wal_comparison.role, Role::Voter | Role::Learner)
         && input.has_trusted_wal()
         && is_startable(input.facts);
     let advice = if can_catch_up {
@@ -177,9 +178,8 @@ pub(super) fn revisions_behind_recovery_source(
     gathered: &Gathered<'_>,
     input: ComparedInput<'_>,
 ) -> Option<i64> {
-    let conflicts_with_later_leader = input.standing.diverged.is_some();
-    let entries_behind = input.standing.behind;
-    if conflicts_with_later_leader || entries_behind.is_none() {
+    let was_wal_compared_with_source = input.wal_comparison.behind.is_some();
+    if !was_wal_compared_with_source || input.has_entries_unknown_to_later_leader() {
         return None;
     }
 

@@ -1,7 +1,7 @@
-//! Words the ledger as findings: each loss once.
+//! Turns the per-file loss reports into findings, so that each loss is reported once.
 
 use super::{
-    context::{Gathered, may_lose_writes},
+    context::Gathered,
     words::{describe_range, key_list},
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
             best_state::{Choice, LeftOut, Recovery},
             final_checks::CheckedRecoveryDecision,
         },
-        ledger::{LedgerLine, LedgerStatus, ReportedFileKind},
+        ledger::{LedgerLine, ReportedFileKind},
     },
 };
 
@@ -47,15 +47,15 @@ pub(super) fn findings_about_losses(
                 "choosing {} {loses} {text}",
                 describe_choice(gathered, alternative_recovery)
             );
-            findings.push(warning(Code::HeldAlone, message));
+            findings.push(unrecovered_writes_warning(message));
         }
     }
 
-    for diverged_dir in &checked.dirs_of_other_histories {
+    for diverged_but_recovered_dir in &checked.dirs_of_other_histories {
         let message = format!(
             "{} is on a diverged timeline, so do not start it. The recovered data contains all of \
              its writes",
-            gathered.path(*diverged_dir)
+            gathered.path(*diverged_but_recovered_dir)
         );
         findings.push(warning(Code::TwoHistories, message));
     }
@@ -66,7 +66,7 @@ fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
     let mut findings = Vec::new();
     for LossDescription { is_certain, text } in describe_losses(&recovery.ledger) {
         findings.push(if is_certain {
-            warning(Code::HeldAlone, format!("left out: {text}"))
+            unrecovered_writes_warning(format!("left out: {text}"))
         } else {
             warning(Code::Unaccounted, format!("possible data loss: {text}"))
         });
@@ -84,6 +84,10 @@ fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
     let parts_without_intact_copy = &recovery.holes;
     findings.extend(parts_without_intact_copy.iter().chain(unresolved_differences).cloned());
     findings
+}
+
+fn unrecovered_writes_warning(message: String) -> Finding {
+    warning(Code::HeldAlone, message)
 }
 
 fn warning(code: Code, message: String) -> Finding {
@@ -123,11 +127,12 @@ struct FilesWithSameLoss {
 /// Describes each certain or possible loss. Files with the same loss share one sentence.
 fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
     let mut descriptions = Vec::new();
-    for FilesWithSameLoss { mut loss, paths } in group_files_by_loss(file_reports) {
-        loss.path = comma_list_up_to(paths.iter(), MAX_LISTED_PATHS);
+    for FilesWithSameLoss { loss, paths } in group_files_by_loss(file_reports) {
+        let path_list = comma_list_up_to(paths.iter(), MAX_LISTED_PATHS);
+        let report_for_all_files = LedgerLine { path: path_list, ..loss };
         descriptions.push(LossDescription {
-            is_certain: loss.status == LedgerStatus::LeftOut,
-            text: loss.in_words(),
+            is_certain: report_for_all_files.is_proven_loss(),
+            text: report_for_all_files.in_words(),
         });
     }
     descriptions
@@ -135,7 +140,7 @@ fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
 
 fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     let mut groups: Vec<FilesWithSameLoss> = Vec::new();
-    for report in file_reports.iter().filter(|report| may_lose_writes(report)) {
+    for report in file_reports.iter().filter(|report| report.is_possible_loss()) {
         // Clear the fields that identify the file, so that equal losses compare as equal.
         let loss_without_file = LedgerLine {
             input: String::new(),
@@ -143,10 +148,12 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
             input_index: InputIndex::default(),
             ..report.clone()
         };
-        match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss_without_file)) {
+        match groups.iter_mut().find(|group| can_share_one_message(&group.loss, &loss_without_file))
+        {
             Some(group) => {
-                let latest_revision_range = group.loss.revisions.max(loss_without_file.revisions);
-                group.loss.revisions = latest_revision_range;
+                // Only incremental backups differ in their lost revisions. The message names the
+                // latest.
+                group.loss.revisions = group.loss.revisions.max(loss_without_file.revisions);
                 group.paths.push(report.path.clone());
             }
             None => groups.push(FilesWithSameLoss {
@@ -158,7 +165,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     groups
 }
 
-fn is_same_loss(first: &LedgerLine, second: &LedgerLine) -> bool {
+fn can_share_one_message(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
     let is_incremental_backup = second.kind == ReportedFileKind::Delta;
@@ -180,15 +187,16 @@ impl LeftOut {
             }
             (None, None) => "data".to_owned(),
         };
-        let Some(writes) = self.writes else {
-            return format!("unusable {lost_range} in {}", self.held_by);
+        let Self { held_by: source_path, writes: write_count_if_readable, .. } = self;
+        let Some(write_count) = *write_count_if_readable else {
+            return format!("unusable {lost_range} in {source_path}");
         };
 
         let keys: Vec<Vec<u8>> = self.keys.iter().map(|key| key.0.clone()).collect();
         format!(
             "{} in {lost_range} of {}, to {}{}",
-            counted(writes, "write", "writes"),
-            self.held_by,
+            counted(write_count, "write", "writes"),
+            source_path,
             counted(self.keys_written, "key", "keys"),
             key_list(self.keys_written, &keys)
         )

@@ -8,11 +8,12 @@ use super::{
     distribution_steps::KubernetesDistribution,
     export_steps::{add_steps_for_db_contradicting_wal, add_v2_export_step},
     node_commands::ClusterNodes,
-    recover_command::{PastRestoreBumpFlag, recover_task, recovery_output_name},
+    recover_command::{
+        BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task, recovery_output_name,
+    },
     roster::{MemberRoster, NewClusterMembers},
     step::{
-        Step, mark_as_fallback, replace_all_in_advice_for_unknown_node,
-        replace_all_in_brief_advice, set_condition, step,
+        Step, mark_as_fallback, offer_shortcut, offer_shortcut_for_copied_dir, set_condition, step,
     },
     task::{NodeAction, Task},
     wal_dir_steps::{lacks_wal, unset_wal_dir_instruction},
@@ -27,7 +28,7 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::{Recovery, RecoveryRule},
-                    final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
+                    final_checks::{CheckedRecoveryDecision, RecoveryObstacle},
                 },
                 comparison::{facts::Facts, given::RecoverySettings},
             },
@@ -44,7 +45,7 @@ pub(super) enum OldCluster {
     /// It may still be running without these members, which can then rejoin it.
     MayBeRunning,
     /// No earlier step continues it.
-    Unavailable,
+    NotKept,
 }
 
 /// Adds the steps that create a new cluster from `recovery_source`. If its db and WAL disagree,
@@ -92,7 +93,7 @@ pub(super) fn add_recovery_steps(
     if let Some(condition) =
         condition_for_new_cluster(gathered, checked, recovery_source, old_cluster)
     {
-        if let Some(situation) = condition.replaces_old_cluster_steps_if {
+        if let Some(situation) = condition.fallback_label {
             mark_as_fallback(&mut recovery_steps, situation);
         }
         set_condition(&mut recovery_steps, &condition.only_if);
@@ -106,9 +107,9 @@ struct RecoveryCondition {
     /// A few words that follow "if".
     summary: &'static str,
     only_if: String,
-    /// Set if the recovery is only needed when the earlier steps, which keep the old cluster,
-    /// cannot work.
-    replaces_old_cluster_steps_if: Option<&'static str>,
+    /// Set if the recovery is a fallback for earlier steps that keep the old cluster: when it is
+    /// needed, in a few words that follow "if".
+    fallback_label: Option<&'static str>,
 }
 
 fn condition_for_new_cluster(
@@ -120,11 +121,7 @@ fn condition_for_new_cluster(
     if old_cluster == OldCluster::CanStart {
         let summary = "the nodes are gone";
         let only_if = "only if the nodes are gone and these copies are all that is left".to_owned();
-        return Some(RecoveryCondition {
-            summary,
-            only_if,
-            replaces_old_cluster_steps_if: Some(summary),
-        });
+        return Some(RecoveryCondition { summary, only_if, fallback_label: Some(summary) });
     }
 
     let is_backup_newer_than_members = checked
@@ -142,27 +139,22 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the nodes have no newer data dirs",
             only_if,
-            replaces_old_cluster_steps_if: None,
+            fallback_label: None,
         });
     }
-    if let Some(only_if) = wal_and_db_from_same_backup_condition(gathered) {
+    if let Some(only_if) = precondition_for_replaying_wal_on_other_db(gathered) {
         return Some(RecoveryCondition {
             summary: "both come from one backup",
             only_if,
-            replaces_old_cluster_steps_if: None,
+            fallback_label: None,
         });
     }
 
-    let replaces_old_cluster_steps_if =
-        (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
+    let fallback_label = (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
     if gathered.facts.iter().any(lacks_wal) {
         let only_if =
             format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
-        return Some(RecoveryCondition {
-            summary: "the WALs are lost",
-            only_if,
-            replaces_old_cluster_steps_if,
-        });
+        return Some(RecoveryCondition { summary: "the WALs are lost", only_if, fallback_label });
     }
     if missing_voter_count(gathered) > 0 {
         let only_if =
@@ -170,7 +162,7 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the other members are lost",
             only_if,
-            replaces_old_cluster_steps_if,
+            fallback_label,
         });
     }
     None
@@ -197,20 +189,21 @@ pub(super) fn key_count_clause(recovery: &Recovery) -> String {
 /// Returns the condition to show when one restored member's WAL is replayed on the db of another
 /// data dir that has no entry after the restore. Such a WAL fits any freshly restored db, but gives
 /// correct data only if both came from the same backup. Returns `None` in all other cases.
-fn wal_and_db_from_same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
+fn precondition_for_replaying_wal_on_other_db(gathered: &Gathered<'_>) -> Option<String> {
     let wal_and_db = gathered.wal_and_db_from_different_inputs()?;
     let wal_input = gathered.facts.get(wal_and_db.log)?;
     let db_input = gathered.facts.get(wal_and_db.db)?;
 
     let restore_index = wal_input.log.as_ref()?.restored?;
-    let replays_wal_of_db_first = wal_and_db.after_own;
-    let last_index_of_db_input = if replays_wal_of_db_first {
+    let keeps_own_wal_of_db_input = wal_and_db.after_own;
+    let last_index_of_db_input = if keeps_own_wal_of_db_input {
         db_input.last_recoverable_entry()?.index
     } else {
         db_input.state.as_ref()?.consistent_index()
     };
-    let has_entries_after_restore = last_index_of_db_input > restore_index;
-    if db_input.is_backup_file() || has_entries_after_restore {
+    let is_db_unchanged_since_restore = last_index_of_db_input <= restore_index;
+    let may_db_come_from_other_backup = db_input.is_data_dir() && is_db_unchanged_since_restore;
+    if !may_db_come_from_other_backup {
         return None;
     }
 
@@ -251,15 +244,15 @@ struct NewClusterPlan<'p> {
 impl NewClusterPlan<'_> {
     /// Returns the step that writes the recovered data, and then those that start a new cluster on
     /// it. k3s and RKE2 use their own restore. If the node's settings are known, the command prints
-    /// the later steps itself. Where possible, a shorter procedure is attached.
+    /// the later steps itself. Where possible, a shortcut is attached.
     fn steps(&self) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let output_name = recovery_output_name(gathered, self.recovery_source);
-        let bump = self.recovery.bump_revision.max(REVISION_BUMP_UNIT);
+        let bump = self.recovery.bump_revision.max(MIN_REVISION_BUMP);
         let task = recover_task(
             gathered,
             self.user_options,
-            PastRestoreBumpFlag::AsUserPassedIt,
+            BumpOfEarlierRestore::FromUsersCommand,
             &output_name,
             bump,
         );
@@ -278,13 +271,13 @@ impl NewClusterPlan<'_> {
         let command_prints_start_steps = self.nodes.is_unit_or_manifest_known();
         if !command_prints_start_steps {
             steps.extend(self.manual_start_steps(&output_name));
-            replace_all_in_advice_for_unknown_node(
+            offer_shortcut_for_copied_dir(
                 &mut steps,
-                self.steps_for_unknown_node(&command),
+                self.recover_and_follow_output_steps(&command),
             );
         }
-        if let Some(brief_steps) = self.steps_for_brief_advice(task, &command) {
-            replace_all_in_brief_advice(&mut steps, brief_steps);
+        if let Some(shortcut) = self.shortcut_if_available(task, &command) {
+            offer_shortcut(&mut steps, shortcut);
         }
         steps
     }
@@ -330,8 +323,10 @@ impl NewClusterPlan<'_> {
             );
         }
 
-        let may_source_lack_writes =
-            self.recovery_source.verdict().is_some_and(|verdict| verdict > Verdict::Recoverable);
+        let may_source_lack_writes = matches!(
+            self.recovery_source.verdict(),
+            Some(Verdict::RecoverableWithLoss | Verdict::SalvageOnly | Verdict::Empty)
+        );
         if gathered.recovers_all_acknowledged_entries() && !may_source_lack_writes {
             let has_several_voters =
                 gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() > 1);
@@ -343,7 +338,8 @@ impl NewClusterPlan<'_> {
         }
 
         let missing_voters = missing_voter_count(gathered);
-        if missing_voters > 0 && self.old_cluster != OldCluster::CanStart {
+        let is_quorum_intact = self.old_cluster == OldCluster::CanStart;
+        if missing_voters > 0 && !is_quorum_intact {
             return format!(
                 "The result contains every write in these files, but {} missing and may have \
                  received more writes. If you have other data dirs, specify them too",
@@ -364,7 +360,7 @@ impl NewClusterPlan<'_> {
         }
     }
 
-    fn steps_for_unknown_node(&self, recover_command: &str) -> Vec<Step> {
+    fn recover_and_follow_output_steps(&self, recover_command: &str) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let why_recover = format!(
             "recover {} for a new cluster. {}",
@@ -382,22 +378,22 @@ impl NewClusterPlan<'_> {
         ]
     }
 
-    fn steps_for_brief_advice(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
+    fn shortcut_if_available(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
         let data = self.describe_data();
         let completeness = self.describe_completeness();
 
-        let is_single_known_node =
+        let command_prints_all_remaining_steps =
             self.nodes.is_unit_or_manifest_known() && self.members.voters.len() <= 1;
         let is_only_a_fallback = self.old_cluster == OldCluster::CanStart;
-        if is_only_a_fallback || is_single_known_node {
-            // This command says itself how to go on.
+        if is_only_a_fallback || command_prints_all_remaining_steps {
+            // The output of the command tells the user how to continue.
             let why = format!(
                 "recover {data} for a new cluster. {completeness}{}",
                 self.follow_up_hint()
             );
             return Some(vec![step(why, recover_command)]);
         }
-        if !self.nodes.can_etcdsnap_control() {
+        if !self.nodes.can_etcdsnap_stop_and_start_etcd() {
             return None;
         }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    context::{Gathered, input_indexes, may_lose_writes},
+    context::{Gathered, input_indexes},
     corrupt_alarm_steps::find_corrupt_member_step,
     doctor_commands::{
         doctor_command, doctor_command_for_all, doctor_command_with_file,
@@ -14,7 +14,7 @@ use super::{
     rejoin_steps::ClusterToRejoin,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
-    step::{Step, advice_for_unknown_node, mark_as_fallback, step, step_with_loss_warning},
+    step::{Step, apply_shortcuts_for_copied_dir, mark_as_fallback, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
     undecided_steps::check_each_recovery_alternative_steps,
@@ -37,16 +37,16 @@ use crate::{
 
 /// Returns the steps that the user should take, in order. Steps that correct the inputs or concern
 /// running members come before any recovery. If the inputs are from several clusters or timelines,
-/// the user is asked to check each separately instead of recovering. `wal_members` are the members
-/// recorded in the WALs, which the dbs may not list.
+/// the user is asked to check each separately instead of recovering. `members_named_in_wals` are
+/// the members recorded in the WALs, which the dbs may not list.
 pub(super) fn plan_next_steps(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
-    wal_members: &[Member],
+    members_named_in_wals: &[Member],
 ) -> StepList {
     let nodes = ClusterNodes::new(gathered, user_options.node_launch.as_ref());
-    let cluster_to_rejoin = ClusterToRejoin::new(&nodes, wal_members);
+    let cluster_to_rejoin = ClusterToRejoin::new(&nodes, members_named_in_wals);
     let mut next = StepList::default();
 
     next.add_with_headline(
@@ -141,22 +141,28 @@ fn check_cluster_step(
     members: &[InputIndex],
 ) -> Step {
     let mut inputs = members.to_vec();
-    // A member without its db needs the backup that fits it.
-    if let Some(choice) = checked
-        .recoveries_to_choose_from
-        .iter()
-        .find(|choice| members.contains(&choice.input_with_last_entry))
-    {
-        for &input in &choice.inputs_for_recover_command {
-            let is_backup = gathered.facts.for_input(input).is_some_and(Facts::is_backup_file);
-            if is_backup && !members.contains(&input) {
-                inputs.push(input);
-            }
-        }
-    }
+    inputs.extend(backups_needed_to_recover(gathered, checked, members));
 
     let why = format!("check the members of cluster {id} separately, ignoring the other inputs");
     step_with_loss_warning(why, doctor_command(gathered, &inputs))
+}
+
+/// A member that has lost its db needs the backup on which its WAL can be replayed.
+fn backups_needed_to_recover(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+    members: &[InputIndex],
+) -> Vec<InputIndex> {
+    let recovery_of_these_members = checked
+        .recoveries_to_choose_from
+        .iter()
+        .find(|choice| members.contains(&choice.input_with_last_entry));
+    let Some(recovery) = recovery_of_these_members else { return Vec::new() };
+
+    let is_backup =
+        |input: InputIndex| gathered.facts.for_input(input).is_some_and(Facts::is_backup_file);
+    let needed_inputs = recovery.inputs_for_recover_command.iter().copied();
+    needed_inputs.filter(|input| is_backup(*input) && !members.contains(input)).collect()
 }
 
 fn check_each_timeline_steps(
@@ -183,14 +189,14 @@ fn check_each_timeline_steps(
 }
 
 /// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy.
-/// It is the `manual_steps`, each replaced by its shorter substitutes if it has any.
+/// It is the `manual_steps`, each replaced by its shortcut if it has one.
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
     gathered: &Gathered<'_>,
     manual_steps: &[Step],
 ) -> Vec<Step> {
-    let mut steps = advice_for_unknown_node(manual_steps);
+    let mut steps = apply_shortcuts_for_copied_dir(manual_steps);
 
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again
     // without a new cluster.
@@ -198,12 +204,12 @@ pub(super) fn steps_for_copied_data_dir(
         let voters_among_inputs = quorum.here.len();
         quorum.conf.voters.len() == 2 && voters_among_inputs == 1 && quorum.intact.len() == 1
     });
-    let is_other_data_dir_enough = !gathered.has_separate_wal_dir();
-    let can_all_steps_become_fallbacks = steps.iter().all(|step| step.only_if.is_some());
+    let would_need_other_wal_dir_too = gathered.has_separate_wal_dir();
+    let has_mandatory_step = steps.iter().any(|step| step.only_if.is_none());
     if needs_other_voter
         && !gathered.has_running_member()
-        && is_other_data_dir_enough
-        && can_all_steps_become_fallbacks
+        && !would_need_other_wal_dir_too
+        && !has_mandatory_step
     {
         mark_as_fallback(&mut steps, "the other voter is lost for good");
         let why = "check both voters together, because the cluster needs both for quorum. Replace \
@@ -240,16 +246,14 @@ fn nested_data_dir_step(gathered: &Gathered<'_>, user_options: &RecoverySettings
 }
 
 /// Returns a `doctor` step for each earlier timeline of a continuous archive with writes that the
-/// recovered state lacks or may lack (`is_open`). Such an archive records a cluster's writes as
+/// recovered state lacks or may lack. Such an archive records a cluster's writes as
 /// they happen, and begins a new timeline when the cluster is rolled back. The user needs the
 /// earlier one if the rollback was a mistake.
 fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> Vec<Step> {
     let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    // `PartKind::ArchivedTimeline` is a timeline, and `PartOrigin::Input` marks the one that was
-    // read as the input.
     let timelines = input_reports.filter(|report| {
         let was_read_as_input = report.origin == ReportedFileOrigin::InputItself;
-        may_lose_writes(report)
+        report.is_possible_loss()
             && report.kind == ReportedFileKind::ArchivedTimeline
             && !was_read_as_input
     });

@@ -48,7 +48,7 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns whether etcdsnap's own commands can stop and start etcd on these nodes. They cannot
     /// under k3s or RKE2, or in Bitnami containers.
-    pub fn can_etcdsnap_control(&self) -> bool {
+    pub fn can_etcdsnap_stop_and_start_etcd(&self) -> bool {
         self.distribution.is_none() && !self.are_bitnami_containers
     }
 
@@ -84,7 +84,7 @@ impl<'n> ClusterNodes<'n> {
 
     /// The steps that replace the member `display_name` if its settings are unknown. The user must
     /// fill them in, so that the commands cannot act on another etcd of the same node.
-    pub fn rejoin_with_placeholder(&self, display_name: &str) -> Vec<Step> {
+    pub fn rejoin_steps_with_manifest_placeholder(&self, display_name: &str) -> Vec<Step> {
         let command = |action| {
             self.gathered.command_line(&Task::Node { action, manifest: Some("FILE".into()) })
         };
@@ -135,7 +135,7 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns the step that stops the member `name`: through the unit of k3s or RKE2, or with
     /// etcdsnap if the node's settings are known. Otherwise it assumes a unit called `etcd`, and
-    /// the brief advice uses etcdsnap where that works.
+    /// the shortcut uses etcdsnap where that works.
     pub fn stop_step(&self, why: &str, name: String) -> Step {
         let etcdsnap_step = self.etcdsnap_node_command_step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch_settings) {
@@ -146,8 +146,8 @@ impl<'n> ClusterNodes<'n> {
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
                 );
                 let manual = step(why, "systemctl stop etcd");
-                if self.can_etcdsnap_control() {
-                    manual.replaced_in_brief_advice_by([etcdsnap_step])
+                if self.can_etcdsnap_stop_and_start_etcd() {
+                    manual.with_shortcut([etcdsnap_step])
                 } else {
                     manual
                 }
@@ -165,14 +165,14 @@ impl<'n> ClusterNodes<'n> {
         }
     }
 
-    /// Returns the step that starts the members `member_names` in the brief advice. If no
+    /// Returns the step that starts the members `member_names` in a shortcut. If no
     /// systemd unit is known and etcdsnap can control the nodes, it uses etcdsnap's command instead
     /// of guessing a unit name.
     pub fn start_step_preferring_etcdsnap(&self, why: &str, member_names: &[String]) -> Step {
         let would_guess_unit_name = self
             .launch_settings
             .is_none_or(|launch_settings| launch_settings.systemd_unit.is_none());
-        if self.can_etcdsnap_control() && would_guess_unit_name {
+        if self.can_etcdsnap_stop_and_start_etcd() && would_guess_unit_name {
             self.etcdsnap_node_command_step(why, NodeAction::Start, member_names)
         } else {
             self.start_step(why, member_names)
@@ -180,13 +180,13 @@ impl<'n> ClusterNodes<'n> {
     }
 
     /// Returns the etcdctl status check `manual`. If etcdsnap can control the nodes, its own check
-    /// for a leader, explained by `why`, is attached as the replacement in the brief advice.
-    pub fn replace_by_leader_check_in_brief_advice(&self, manual: Step, why: &str) -> Step {
-        if self.can_etcdsnap_control() {
+    /// for a leader, explained by `why`, is attached as the shortcut.
+    pub fn with_etcdsnap_check_as_shortcut(&self, manual: Step, why: &str) -> Step {
+        if self.can_etcdsnap_stop_and_start_etcd() {
             let on_any_member = &[];
             let diagnose_and_ask_for_leader =
                 self.etcdsnap_node_command_step(why, NodeAction::Examine, on_any_member);
-            manual.replaced_in_brief_advice_by([diagnose_and_ask_for_leader])
+            manual.with_shortcut([diagnose_and_ask_for_leader])
         } else {
             manual
         }

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::{Gathered, may_lose_writes},
+    context::Gathered,
     divergence_steps::list_differing_keys_step,
-    recover_command::{PastRestoreBumpFlag, recover_task, recovery_output_name},
+    recover_command::{BumpOfEarlierRestore, recover_task, recovery_output_name},
     step::{Step, step, step_with_loss_warning},
     task::Task,
 };
@@ -16,7 +16,7 @@ use crate::{
             choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
             comparison::given::{GivenPath, RecoverySettings},
         },
-        ledger::{LedgerLine, LedgerStatus, ReportedFileKind, ReportedFileOrigin},
+        ledger::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
     },
 };
 
@@ -48,15 +48,17 @@ pub(super) fn steps_to_resolve_possible_loss(
         Some(divergence) if is_loss_unproven => {
             steps.extend(list_differing_keys_step(gathered, divergence))
         }
-        _ => steps.extend(advisor.omit_unused_inputs_step()),
+        _ => steps.extend(advisor.dismiss_warning_by_omitting_inputs_step()),
     }
-    steps.extend(advisor.move_old_segments_step());
+    steps.extend(advisor.dismiss_warning_by_moving_segments_step());
     steps.extend(advisor.steps_for_files_next_to_inputs());
 
     // The WAL of a restored cluster may have been replayed on the wrong backup.
     let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
-    let user_vouches_for_backup = user_options.restored_with_bump.is_some();
-    let is_backup_confirmed = user_vouches_for_backup || user_options.is_restore_source_proven();
+    // Passing the bump is how the user confirms the backup; see `confirm_backup_step`.
+    let has_user_passed_confirming_flag = user_options.restored_with_bump.is_some();
+    let is_backup_confirmed =
+        has_user_passed_confirming_flag || user_options.is_restore_source_proven();
     if replays_wal_of_restored_cluster
         && !is_backup_confirmed
         && advisor.is_replayed_wal_unverified()
@@ -79,28 +81,27 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the reports on files of this `origin` for which it is unknown whether the recovered
     /// data has all their writes. `origin` is where a file was found, for example as an input
     /// itself or in the folder of one.
-    fn reports_of_possibly_lost_writes(
+    fn inconclusive_loss_checks(
         &self,
         origin: ReportedFileOrigin,
     ) -> impl Iterator<Item = &LedgerLine> {
         let reports = self.recovery.ledger.iter();
-        reports
-            .filter(move |report| report.status == LedgerStatus::Unknown && report.origin == origin)
+        reports.filter(move |report| report.is_inconclusive() && report.origin == origin)
     }
 
     /// Returns the paths of the files of this `origin` that may have writes missing from the
     /// recovered data. `origin` is where a file was found, for example as an input itself or in the
     /// folder of one.
-    fn paths_with_possibly_lost_writes(&self, origin: ReportedFileOrigin) -> Vec<&str> {
+    fn paths_with_unproven_loss(&self, origin: ReportedFileOrigin) -> Vec<&str> {
         let mut paths = Vec::from_iter(
-            self.reports_of_possibly_lost_writes(origin).map(|report| report.path.as_str()),
+            self.inconclusive_loss_checks(origin).map(|report| report.path.as_str()),
         );
         paths.dedup();
         paths
     }
 
     fn is_replayed_wal_unverified(&self) -> bool {
-        self.reports_of_possibly_lost_writes(ReportedFileOrigin::InputItself)
+        self.inconclusive_loss_checks(ReportedFileOrigin::InputItself)
             .any(|report| self.recovery.logs.contains(&report.path))
     }
 
@@ -113,7 +114,7 @@ impl PossibleLossAdvisor<'_> {
         );
         step_with_loss_warning(
             why,
-            self.recover_command(&self.arguments, PastRestoreBumpFlag::Placeholder),
+            self.recover_command(&self.arguments, BumpOfEarlierRestore::AskUser),
         )
     }
 
@@ -127,7 +128,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn unreadable_files_step(&self) -> Option<Step> {
-        let paths = self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnreadableFile);
+        let paths = self.paths_with_unproven_loss(ReportedFileOrigin::UnreadableFile);
         if paths.is_empty() {
             return None;
         }
@@ -141,19 +142,18 @@ impl PossibleLossAdvisor<'_> {
     /// from the recovered data but contribute nothing to it, or `None` if no argument can be
     /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
     /// hide that.
-    fn omit_unused_inputs_step(&self) -> Option<Step> {
-        let mut unused_inputs =
-            self.paths_with_possibly_lost_writes(ReportedFileOrigin::InputItself);
+    fn dismiss_warning_by_omitting_inputs_step(&self) -> Option<Step> {
+        let mut unused_inputs = self.paths_with_unproven_loss(ReportedFileOrigin::InputItself);
         unused_inputs.retain(|path| {
             !self.contributes_to_recovery(path)
-                && !self.holds_writes_that_recovery_loses(path)
-                && !self.is_evidence_of_damage_in_recovered_data(path)
+                && !self.has_proven_loss(path)
+                && !self.would_omitting_hide_damage(path)
                 && self.can_drop_from_arguments(Path::new(path))
         });
 
         let (omitted, kept): (Vec<_>, Vec<_>) =
             self.arguments.iter().cloned().partition(|argument| {
-                unused_inputs.iter().any(|path| expands_to_only(argument, Path::new(path)))
+                unused_inputs.iter().any(|path| is_argument_only_for(argument, Path::new(path)))
             });
         if omitted.is_empty() {
             return None;
@@ -176,13 +176,13 @@ impl PossibleLossAdvisor<'_> {
             || joined_parts.iter().any(|part| part.path == path)
     }
 
-    fn holds_writes_that_recovery_loses(&self, path: &str) -> bool {
+    fn has_proven_loss(&self, path: &str) -> bool {
         self.recovery.left_out.iter().any(|writes| writes.held_by == path)
     }
 
     fn can_drop_from_arguments(&self, input: &Path) -> bool {
         let has_dedicated_argument =
-            self.arguments.iter().any(|argument| expands_to_only(argument, input));
+            self.arguments.iter().any(|argument| is_argument_only_for(argument, input));
         if !has_dedicated_argument {
             return false;
         }
@@ -197,13 +197,11 @@ impl PossibleLossAdvisor<'_> {
     }
 
     /// Returns whether the comparison with the file at `path` suggests that the recovered data
-    /// itself is damaged. The user must not be advised to leave out such a file. The `ledger` has
-    /// the result of each comparison, and a line is open if writes of its file are or may be
-    /// missing from the recovered data.
-    fn is_evidence_of_damage_in_recovered_data(&self, path: &str) -> bool {
+    /// itself is damaged. The user must not be advised to leave out such a file.
+    fn would_omitting_hide_damage(&self, path: &str) -> bool {
         self.recovery.ledger.iter().any(|report| {
             report.path == path
-                && may_lose_writes(report)
+                && report.is_possible_loss()
                 && report.cause.suggests_damage_in_recovered_data()
         })
     }
@@ -212,9 +210,9 @@ impl PossibleLossAdvisor<'_> {
     /// share no entry with the recovered log, or `None` if there are none. Every run would report
     /// them as a possible loss, and no argument can exclude them. A segment that suggests damage to
     /// the recovered data stays.
-    fn move_old_segments_step(&self) -> Option<Step> {
+    fn dismiss_warning_by_moving_segments_step(&self) -> Option<Step> {
         let unrelated_wals = self
-            .reports_of_possibly_lost_writes(ReportedFileOrigin::UnusedFileInDataDir)
+            .inconclusive_loss_checks(ReportedFileOrigin::UnusedFileInDataDir)
             .filter(|report| {
                 report.kind == ReportedFileKind::Wal
                     && !report.shares_raft_log_with_recovered_data()
@@ -223,9 +221,7 @@ impl PossibleLossAdvisor<'_> {
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals
             .map(|report| report.path.as_str())
-            .filter(|path| {
-                is_segment_file(path) && !self.is_evidence_of_damage_in_recovered_data(path)
-            })
+            .filter(|path| is_segment_file(path) && !self.would_omitting_hide_damage(path))
             .collect();
         if paths.is_empty() {
             return None;
@@ -248,25 +244,23 @@ impl PossibleLossAdvisor<'_> {
     /// hide a sign of damage to the recovered data.
     fn steps_for_files_next_to_inputs(&self) -> Vec<Step> {
         let mut unverified_files =
-            self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnusedFileInDataDir);
-        unverified_files.extend(
-            self.paths_with_possibly_lost_writes(ReportedFileOrigin::UnchosenFileInBackupFolder),
-        );
+            self.paths_with_unproven_loss(ReportedFileOrigin::UnusedFileInDataDir);
+        unverified_files
+            .extend(self.paths_with_unproven_loss(ReportedFileOrigin::UnchosenFileInBackupFolder));
 
         let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
-        let files_to_examine =
-            unverified_files.iter().rev().filter(|path| !is_wal(path)).take(MAX_LISTED_PATHS);
-        let mut steps: Vec<Step> =
-            files_to_examine.map(|path| self.examine_alone_step(path)).collect();
-        steps.extend(self.rerun_command_without_files_step(&unverified_files));
+        let examinable_alone = unverified_files.iter().filter(|path| !is_wal(path));
+        let last_few = examinable_alone.rev().take(MAX_LISTED_PATHS);
+        let mut steps: Vec<Step> = last_few.map(|path| self.examine_alone_step(path)).collect();
+        steps.extend(self.dismiss_warning_by_omitting_files_step(&unverified_files));
         steps
     }
 
-    fn rerun_command_without_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
+    fn dismiss_warning_by_omitting_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
         let narrowed_arguments: Vec<GivenPath> = self
             .arguments
             .iter()
-            .flat_map(|argument| narrow_to_exclude(argument, unverified_files))
+            .flat_map(|argument| replace_by_subpaths_avoiding(argument, unverified_files))
             .collect();
         let is_still_included = |path: &str| {
             let path = Path::new(path);
@@ -276,7 +270,8 @@ impl PossibleLossAdvisor<'_> {
             })
         };
 
-        let possible_losses = self.recovery.ledger.iter().filter(|report| may_lose_writes(report));
+        let possible_losses =
+            self.recovery.ledger.iter().filter(|report| report.is_possible_loss());
         let mut omitted_paths: Vec<&str> = possible_losses
             .map(|report| report.path.as_str())
             .filter(|path| !is_still_included(path))
@@ -286,7 +281,7 @@ impl PossibleLossAdvisor<'_> {
         let omits_unverified_file =
             unverified_files.iter().any(|path| omitted_paths.contains(path));
         if !omits_unverified_file
-            || omitted_paths.iter().any(|path| self.is_evidence_of_damage_in_recovered_data(path))
+            || omitted_paths.iter().any(|path| self.would_omitting_hide_damage(path))
         {
             return None;
         }
@@ -300,7 +295,7 @@ impl PossibleLossAdvisor<'_> {
 
     /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
     fn examine_alone_step(&self, path: &str) -> Step {
-        let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
+        let task = Task::diagnose_alone(path);
         step_with_loss_warning(
             format!("check what {path} contains. All other inputs are ignored"),
             self.gathered.command_line(&task),
@@ -312,7 +307,7 @@ impl PossibleLossAdvisor<'_> {
     fn users_command_with_paths(&self, arguments: &[GivenPath]) -> String {
         let user_ran_recover = self.user_options.is_recovery;
         if user_ran_recover {
-            return self.recover_command(arguments, PastRestoreBumpFlag::AsUserPassedIt);
+            return self.recover_command(arguments, BumpOfEarlierRestore::FromUsersCommand);
         }
         let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
         self.gathered.command_line(&doctor)
@@ -321,7 +316,7 @@ impl PossibleLossAdvisor<'_> {
     fn recover_command(
         &self,
         arguments: &[GivenPath],
-        past_restore_bump: PastRestoreBumpFlag,
+        bump_of_earlier_restore: BumpOfEarlierRestore,
     ) -> String {
         let Self { gathered, user_options, recovery, .. } = self;
         // The caller may have written to the usual name just now.
@@ -334,16 +329,17 @@ impl PossibleLossAdvisor<'_> {
         let mut task = recover_task(
             gathered,
             user_options,
-            past_restore_bump,
+            bump_of_earlier_restore,
             &output_name,
             recovery.bump_revision,
         );
-        if let Task::Recover { paths, wal_dirs, is_repeated: needs_new_output_names, .. } =
-            &mut task
+        if let Task::Recover {
+            paths, wal_dirs, is_repeated: avoids_outputs_of_users_command, ..
+        } = &mut task
         {
             // The user's command may have written its outputs already, so this asks for new names
             // for them.
-            *needs_new_output_names = true;
+            *avoids_outputs_of_users_command = true;
             *paths = paths_of(arguments);
             *wal_dirs = wal_dirs_of(arguments);
         }
@@ -353,15 +349,16 @@ impl PossibleLossAdvisor<'_> {
 
 /// Replaces an argument that contains one of `excluded_files` with the inputs that were taken from
 /// it, and a data dir that contains one with its `member` directory.
-fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
+fn replace_by_subpaths_avoiding(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
     let contains_excluded_file =
         |dir: &Path| excluded_files.iter().any(|file| Path::new(file).starts_with(dir));
     if !contains_excluded_file(&argument.path) {
         return vec![argument.clone()];
     }
 
+    let selected_dirs_and_backups = &argument.input_paths;
     let mut narrowed = Vec::new();
-    for input_path in &argument.input_paths {
+    for input_path in selected_dirs_and_backups {
         let member_dir = input_path.join("member");
         let path = if member_dir.is_dir() && contains_excluded_file(input_path) {
             member_dir
@@ -374,7 +371,7 @@ fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<Given
     narrowed
 }
 
-fn expands_to_only(argument: &GivenPath, input: &Path) -> bool {
+fn is_argument_only_for(argument: &GivenPath, input: &Path) -> bool {
     argument.input_paths == [input]
 }
 

@@ -13,20 +13,25 @@ use crate::{
     base::os::{self, MetadataExt as _},
     recovery::diagnose::{
         Way,
-        cluster::comparison::{facts::Facts, given::RecoverySettings},
+        cluster::{
+            choice::final_checks::REVISION_BUMP_UNIT,
+            comparison::{facts::Facts, given::RecoverySettings},
+        },
     },
 };
 
 /// How a command states the revision bump of the restore that created the WALs.
 #[derive(Clone, Copy)]
-pub(super) enum PastRestoreBumpFlag {
+pub(super) enum BumpOfEarlierRestore {
     Omitted,
     /// As in the user's own command, which may omit it.
-    AsUserPassedIt,
+    FromUsersCommand,
     /// The user must fill it in.
-    Placeholder,
+    AskUser,
 }
 
+/// The smallest revision bump that is suggested for a new cluster.
+pub(super) const MIN_REVISION_BUMP: u64 = REVISION_BUMP_UNIT;
 const ROOT_UID: u32 = 0;
 
 /// Returns the `recover` task for all inputs. It writes data dirs below `output_name`, owned like
@@ -34,22 +39,22 @@ const ROOT_UID: u32 = 0;
 pub(super) fn recover_task(
     gathered: &Gathered<'_>,
     user_options: &RecoverySettings,
-    past_restore_bump: PastRestoreBumpFlag,
+    bump_of_earlier_restore: BumpOfEarlierRestore,
     output_name: &str,
     new_cluster_bump: u64,
 ) -> Task {
     let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
     let manifest = user_options.node_launch.as_ref().map(|settings| settings.manifest.clone());
     let left_for_user_to_fill_in = Some(None);
-    let restored_with_bump = match past_restore_bump {
-        PastRestoreBumpFlag::Omitted => None,
-        PastRestoreBumpFlag::AsUserPassedIt => user_options.restored_with_bump.map(Some),
-        PastRestoreBumpFlag::Placeholder => left_for_user_to_fill_in,
+    let restored_with_bump = match bump_of_earlier_restore {
+        BumpOfEarlierRestore::Omitted => None,
+        BumpOfEarlierRestore::FromUsersCommand => user_options.restored_with_bump.map(Some),
+        BumpOfEarlierRestore::AskUser => left_for_user_to_fill_in,
     };
+    // A command that writes data dirs chooses the bump itself.
     let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
-    let may_installed_etcd_reject_data =
-        gathered.recovery_source().is_some_and(Facts::is_backup_file)
-            || gathered.facts.iter().any(needs_other_etcd_version);
+    let may_etcd_version_differ = gathered.recovery_source().is_some_and(Facts::is_backup_file)
+        || gathered.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {
         paths: gathered.input_paths(),
@@ -65,7 +70,7 @@ pub(super) fn recover_task(
         },
         snapshot: bump_if_output_is_snapshot,
         manifest: if is_k3s_or_rke2 { None } else { manifest },
-        may_be_refused: may_installed_etcd_reject_data,
+        may_be_refused: may_etcd_version_differ,
         // By default, the command only writes its output. It does not install the data on the node.
         apply: false,
         others_stopped: false,

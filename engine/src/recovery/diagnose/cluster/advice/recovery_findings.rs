@@ -47,7 +47,8 @@ fn obstacle_finding(
             Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
         }
         RecoveryObstacle::NoKeysWritten => {
-            if gathered.recovery_source()?.never_stored_data() {
+            let is_expected_to_be_empty = gathered.recovery_source()?.never_stored_data();
+            if is_expected_to_be_empty {
                 return None;
             }
 
@@ -98,9 +99,10 @@ fn unproven_restore_finding(
              was restored. This recovery assumes that the backup was {backup_path}"
         )
     };
-    let is_bump_zero_or_round = restore.is_bump_zero_or_round;
     match restore.bump_if_known {
-        Some(bump) if is_bump_zero_or_round => message += &format!(", with a bump of {bump}"),
+        Some(bump) if restore.is_bump_zero_or_round => {
+            message += &format!(", with a bump of {bump}")
+        }
         Some(bump) => {
             message += &format!(
                 ", with a bump of {bump}. If the cluster was restored with a different revision \
@@ -115,7 +117,8 @@ fn unproven_restore_finding(
 
     let matching_revisions_in_wal = restore.explained_revision_count;
     let is_confirmed_by_wal = matching_revisions_in_wal > 0;
-    if !is_confirmed_by_wal && !is_backup_proven && is_proven_complete(recovery) {
+    let has_other_loss_warning = !is_proven_complete(recovery);
+    if !is_confirmed_by_wal && !is_backup_proven && !has_other_loss_warning {
         message += ". No WAL entry confirms that this backup was restored. If the restore used a \
             different backup, the recovered keys and values are wrong";
     }

@@ -12,11 +12,10 @@ use super::{
     move_steps::move_data_dir_away_step,
     node_commands::ClusterNodes,
     nospace_steps::add_clear_nospace_steps,
-    returning_member::{JoinRole, ReturningMember},
+    returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
     step::{
-        Step, mark_as_fallback, replace_all_in_advice_for_unknown_node,
-        replace_all_in_brief_advice, set_condition, step,
+        Step, mark_as_fallback, offer_shortcut, offer_shortcut_for_copied_dir, set_condition, step,
     },
     task::Task,
 };
@@ -52,13 +51,14 @@ struct RejoinPlan<'r> {
 
 impl<'r> ClusterToRejoin<'r> {
     /// Collects the cluster's membership, names and URLs, for the steps that bring members back
-    /// into it. `wal_members` are the members recorded in the WALs, which the dbs may not list.
-    pub fn new(nodes: &'r ClusterNodes<'r>, wal_members: &[Member]) -> Self {
+    /// into it. `members_named_in_wals` are the members recorded in the WALs, which the dbs may not
+    /// list.
+    pub fn new(nodes: &'r ClusterNodes<'r>, members_named_in_wals: &[Member]) -> Self {
         let gathered = nodes.gathered;
         Self {
             gathered,
             nodes,
-            roster: MemberRoster::with_wal_members(gathered, wal_members),
+            roster: MemberRoster::with_wal_members(gathered, members_named_in_wals),
             membership: gathered.membership(),
         }
     }
@@ -74,7 +74,7 @@ impl<'r> ClusterToRejoin<'r> {
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
             let must_rejoin_after_wipe = facts.is_wiped();
             is_stopped_data_dir
-                && !input.standing.has_newer_dir_of_same_member()
+                && !input.wal_comparison.has_newer_dir_of_same_member()
                 && (has_data || must_rejoin_after_wipe)
         })
     }
@@ -139,10 +139,13 @@ impl<'r> ClusterToRejoin<'r> {
             );
         }
 
-        let has_only_leader_check = main_steps.len() == 1;
+        let is_replacement_the_only_repair = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
-        if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
-            self.set_substitutes_for_unknown_node(damaged, &mut main_steps);
+        if is_replacement_the_only_repair && let [damaged] = plan.dirs_to_replace.as_slice() {
+            offer_shortcut_for_copied_dir(
+                &mut main_steps,
+                self.replace_member_with_etcdsnap_steps(damaged),
+            );
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
@@ -201,9 +204,9 @@ impl<'r> ClusterToRejoin<'r> {
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
 
-        let brief_why = "check whether the other members have a leader (run on a cluster node). \
+        let shortcut_why = "check whether the other members have a leader (run on a cluster node). \
             If so, no data is lost";
-        self.nodes.replace_by_leader_check_in_brief_advice(status, brief_why)
+        self.nodes.with_etcdsnap_check_as_shortcut(status, shortcut_why)
     }
 
     fn steps_after_failed_start(
@@ -224,24 +227,17 @@ impl<'r> ClusterToRejoin<'r> {
         steps
     }
 
-    /// Attaches a shorter alternative to the `steps` that replace the member of `damaged`, for a
+    /// Returns the shortcut for the steps that replace the member of `damaged`, for a
     /// user who examined a copy of that dir. It uses etcdsnap's rejoin command if that can do the
     /// job, and otherwise the command that lists the manual steps.
-    fn set_substitutes_for_unknown_node(&self, damaged: &Facts, steps: &mut [Step]) {
+    fn replace_member_with_etcdsnap_steps(&self, damaged: &Facts) -> Vec<Step> {
         let display_name = self.display_name(damaged);
-        if self.rejoin_role(damaged).can_use_rejoin_command(self.nodes) {
-            replace_all_in_advice_for_unknown_node(
-                steps,
-                self.nodes.rejoin_with_placeholder(&display_name),
-            );
-        } else {
-            let why =
-                format!("replace {display_name} with a new member. This command lists the steps");
-            replace_all_in_advice_for_unknown_node(
-                steps,
-                vec![step(why, self.gathered.command_line(&Task::ListManualSteps))],
-            );
+        if self.join_method(damaged).works_with_rejoin_command(self.nodes) {
+            return self.nodes.rejoin_steps_with_manifest_placeholder(&display_name);
         }
+
+        let why = format!("replace {display_name} with a new member. This command lists the steps");
+        vec![step(why, self.gathered.command_line(&Task::ListManualSteps))]
     }
 
     /// Adds optional steps that bring back each stopped member that was removed from the cluster,
@@ -299,8 +295,8 @@ impl<'r> ClusterToRejoin<'r> {
         )
     }
 
-    /// Returns the step that starts a stopped member on its existing `data_dir`, with a variant for
-    /// the brief advice, which prefers etcdsnap's commands.
+    /// Returns the step that starts a stopped member on its existing `data_dir`, with a shortcut
+    /// that prefers etcdsnap's commands.
     fn start_step(&self, data_dir: &Facts) -> Step {
         let precondition = match data_dir.verdict() {
             _ if needs_other_etcd_version(data_dir) => {
@@ -318,7 +314,7 @@ impl<'r> ClusterToRejoin<'r> {
         let names = self.member_name_if_known(data_dir);
         self.nodes
             .start_step(&format!("{why}{}", self.nodes.static_pod_hint()), &names)
-            .replaced_in_brief_advice_by([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
+            .with_shortcut([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
     }
 
     /// Returns the name of the member of `data_dir` as a list of one, or an empty list if the
@@ -330,27 +326,26 @@ impl<'r> ClusterToRejoin<'r> {
     /// Decides how the member of `data_dir` is added back. Normally it joins as a learner and is
     /// promoted, and a learner stays one. If another member is a learner, it joins directly as a
     /// voter, because etcd allows only one learner by default.
-    fn rejoin_role(&self, data_dir: &Facts) -> JoinRole {
+    fn join_method(&self, data_dir: &Facts) -> JoinMethod {
         match self.membership.learners.as_slice() {
-            [] => JoinRole::LearnerThenVoter,
+            [] => JoinMethod::LearnerThenVoter,
             learners if data_dir.member.is_some_and(|id| learners.contains(&id.0)) => {
-                JoinRole::Learner
+                JoinMethod::Learner
             }
-            _others_occupying_learner_slot => JoinRole::Voter,
+            _ => JoinMethod::Voter,
         }
     }
 
     /// Returns the steps that remove the members of `dirs` and add them back one by one. All are
     /// removed first, because etcd adds a member only if it reaches all voters. For a single
-    /// member, the brief advice omits the removal if etcdsnap's rejoin command
-    /// performs it.
+    /// member, the shortcut omits the removal if etcdsnap's rejoin command performs it.
     fn replacement_steps(&self, dirs: &[&Facts], etcdctl: &EtcdctlCommands) -> Vec<Step> {
         let mut steps: Vec<Step> =
             dirs.iter().map(|data_dir| self.removal_step(data_dir, etcdctl)).collect();
         let is_removed_by_rejoin_command =
-            matches!(dirs, [only] if self.rejoin_role(only).can_use_rejoin_command(self.nodes));
+            matches!(dirs, [only] if self.join_method(only).works_with_rejoin_command(self.nodes));
         if is_removed_by_rejoin_command {
-            steps = steps.into_iter().map(Step::omitted_from_brief_advice).collect();
+            steps = steps.into_iter().map(Step::skipped_by_shortcut).collect();
         }
 
         let mut waiting = dirs;
@@ -406,7 +401,7 @@ impl<'r> ClusterToRejoin<'r> {
             return vec![distribution.rejoin_step(&format!("on {display_name}'s node"))];
         }
 
-        let role = self.rejoin_role(data_dir);
+        let join_method = self.join_method(data_dir);
         let mut steps = match data_dir.member.and_then(|id| self.roster.member(id)) {
             Some(member) => {
                 let is_already_in_cluster = |id: &MemberId| {
@@ -420,17 +415,17 @@ impl<'r> ClusterToRejoin<'r> {
                     roster: &self.roster,
                     etcdctl,
                     member,
-                    role,
-                    is_initial_cluster_flag_a_guess: true,
+                    join_method,
+                    may_actual_member_list_differ: true,
                 }
                 .steps(Some(data_dir), &members)
             }
             None => self.add_back_unlisted_member_steps(data_dir, etcdctl),
         };
 
-        if role.can_use_rejoin_command(self.nodes) {
+        if join_method.works_with_rejoin_command(self.nodes) {
             let endpoint_override = None;
-            replace_all_in_brief_advice(
+            offer_shortcut(
                 &mut steps,
                 vec![self.nodes.rejoin_step(
                     &display_name,

@@ -8,9 +8,9 @@ use super::{
     intact_members::IntactMembers,
     move_steps::move_unknown_dir_away_step,
     node_commands::ClusterNodes,
-    returning_member::{JoinRole, ReturningMember},
+    returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
-    step::{Step, replace_all_in_brief_advice, set_condition, step},
+    step::{Step, offer_shortcut, set_condition, step},
 };
 use crate::{
     base::ids::MemberId,
@@ -91,13 +91,18 @@ impl<'r> MemberReplacement<'r> {
     }
 
     /// etcd allows only one learner by default.
-    fn raft_role_for_rejoining_voters(&self) -> JoinRole {
+    fn join_method_for_voters(&self) -> JoinMethod {
         let is_learner_slot_free = self.kept_learners.is_empty();
-        if is_learner_slot_free { JoinRole::LearnerThenVoter } else { JoinRole::Voter }
+        if is_learner_slot_free { JoinMethod::LearnerThenVoter } else { JoinMethod::Voter }
     }
 
     fn when_to_replace(&self, id: MemberId) -> WhenToReplace {
-        WhenToReplace::new(self.intact, &self.roster, id, old_data_dir_of(self.nodes.gathered, id))
+        WhenToReplace::for_unusable_member(
+            self.intact,
+            &self.roster,
+            id,
+            old_data_dir_of(self.nodes.gathered, id),
+        )
     }
 
     fn add_kubernetes_node_steps(
@@ -121,7 +126,7 @@ impl<'r> MemberReplacement<'r> {
     fn add_removal_steps(&self, steps: &mut Vec<Step>) {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
         let is_removed_by_rejoin_command =
-            self.raft_role_for_rejoining_voters().can_use_rejoin_command(nodes)
+            self.join_method_for_voters().works_with_rejoin_command(nodes)
                 && self.damaged_learners.is_empty()
                 && matches!(self.lost_voters[..], [only] if roster.member(only).is_some());
 
@@ -147,21 +152,21 @@ impl<'r> MemberReplacement<'r> {
             let mut removal =
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
-                removal = removal.omitted_from_brief_advice();
+                removal = removal.skipped_by_shortcut();
             }
             when_to_replace.append_steps_with_this_condition(vec![removal], steps);
         }
     }
 
     fn add_join_steps(&self, steps: &mut Vec<Step>) {
-        let voters = self.lost_voters.iter().map(|id| (*id, self.raft_role_for_rejoining_voters()));
-        let learners = self.damaged_learners.iter().map(|id| (*id, JoinRole::Learner));
+        let voters = self.lost_voters.iter().map(|id| (*id, self.join_method_for_voters()));
+        let learners = self.damaged_learners.iter().map(|id| (*id, JoinMethod::Learner));
 
         let mut members_so_far = [self.intact.voters.as_slice(), &self.kept_learners].concat();
-        for (id, role) in voters.chain(learners) {
+        for (id, join_method) in voters.chain(learners) {
             let Some(member) = self.roster.member(id) else { continue };
             members_so_far.push(id);
-            let join_steps = self.join_steps(member, role, &members_so_far);
+            let join_steps = self.join_steps(member, join_method, &members_so_far);
             self.when_to_replace(id).append_steps_with_this_condition(join_steps, steps);
         }
     }
@@ -169,7 +174,7 @@ impl<'r> MemberReplacement<'r> {
     fn join_steps(
         &self,
         member: &Member,
-        role: JoinRole,
+        join_method: JoinMethod,
         members_after_join: &[MemberId],
     ) -> Vec<Step> {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
@@ -182,26 +187,26 @@ impl<'r> MemberReplacement<'r> {
             steps.push(move_unknown_dir_away_step(&display_name));
         }
 
-        let user_may_keep_other_lost_voters = self.lost_voters.len() > 1;
+        let user_may_skip_removing_other_voters = self.lost_voters.len() > 1;
         let returning = ReturningMember {
             roster,
             etcdctl,
             member,
-            role,
-            is_initial_cluster_flag_a_guess: user_may_keep_other_lost_voters,
+            join_method,
+            may_actual_member_list_differ: user_may_skip_removing_other_voters,
         };
         steps.extend(
             returning.steps(old_dir, &roster.sorted_by_name(members_after_join.iter().copied())),
         );
 
-        if role.can_use_rejoin_command(nodes) {
+        if join_method.works_with_rejoin_command(nodes) {
             let rejoin = nodes.rejoin_step(
                 &display_name,
                 Some(id),
                 &[roster.name(id)],
                 self.endpoints.first(),
             );
-            replace_all_in_brief_advice(&mut steps, vec![rejoin]);
+            offer_shortcut(&mut steps, vec![rejoin]);
         }
         steps
     }
@@ -219,7 +224,7 @@ impl WhenToReplace {
     /// Decides whether the member `id`, which is not among the intact ones, must be replaced in any
     /// case, or only if a cheaper remedy fails. The result carries the reason or the condition to
     /// print. `data_dir` is its data dir, if that is among the inputs.
-    fn new(
+    fn for_unusable_member(
         intact: &IntactMembers,
         roster: &MemberRoster,
         id: MemberId,

@@ -17,7 +17,7 @@ use crate::{
 
 /// How a lost member joins its cluster again.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum JoinRole {
+pub(super) enum JoinMethod {
     /// As the learner that it was.
     Learner,
     /// As a learner that becomes a voter.
@@ -26,11 +26,11 @@ pub(super) enum JoinRole {
     Voter,
 }
 
-impl JoinRole {
-    /// Returns whether etcdsnap's rejoin command can add a member in this role. It always adds a
+impl JoinMethod {
+    /// Returns whether etcdsnap's rejoin command can add a member in this way. It always adds a
     /// learner and promotes it, and it must be able to stop and start etcd on the node.
-    pub fn can_use_rejoin_command(self, nodes: &ClusterNodes<'_>) -> bool {
-        self == Self::LearnerThenVoter && nodes.can_etcdsnap_control()
+    pub fn works_with_rejoin_command(self, nodes: &ClusterNodes<'_>) -> bool {
+        self == Self::LearnerThenVoter && nodes.can_etcdsnap_stop_and_start_etcd()
     }
 }
 
@@ -39,38 +39,38 @@ pub(super) struct ReturningMember<'r> {
     pub roster: &'r MemberRoster,
     pub etcdctl: &'r EtcdctlCommands,
     pub member: &'r Member,
-    pub role: JoinRole,
-    /// Whether other voters are missing, which may still be in the cluster.
-    pub is_initial_cluster_flag_a_guess: bool,
+    pub join_method: JoinMethod,
+    /// Whether the running cluster may have other members than the advice assumes.
+    pub may_actual_member_list_differ: bool,
 }
 
 impl ReturningMember<'_> {
     /// Returns the steps that bring a removed member back: move its `old_dir` away if that is
-    /// known, run `member add`, start etcd without data, and promote it if its role requires that.
-    /// `members` are all members by then, including this one.
+    /// known, run `member add`, start etcd without data, and promote it if its join method requires
+    /// that. `members` are all members by then, including this one.
     pub fn steps(&self, old_dir: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
         let display_name = self.roster.display_name(self.member.id);
         let mut steps =
             Vec::from_iter(old_dir.map(|dir| move_data_dir_away_step(dir, &display_name)));
         steps.push(self.member_add_step(&display_name));
         steps.push(self.start_without_data_step(&display_name, old_dir, members));
-        if self.role == JoinRole::LearnerThenVoter {
+        if self.join_method == JoinMethod::LearnerThenVoter {
             steps.push(self.promotion_step(&display_name));
         }
         steps
     }
 
     fn member_add_step(&self, display_name: &str) -> Step {
-        let Self { roster, etcdctl, member, role, .. } = self;
+        let Self { roster, etcdctl, member, join_method, .. } = self;
         let name = roster.name(member.id);
         let peer_urls_flag = format!("--peer-urls={}", member.peer_urls.join(","));
         let mut arguments = vec!["member", "add", &name];
-        let role_clause = match role {
-            JoinRole::Learner | JoinRole::LearnerThenVoter => {
+        let role_clause = match join_method {
+            JoinMethod::Learner | JoinMethod::LearnerThenVoter => {
                 arguments.push("--learner");
                 "as a learner"
             }
-            JoinRole::Voter => "as a voter, because the cluster already has a learner",
+            JoinMethod::Voter => "as a voter, because the cluster already has a learner",
         };
         arguments.push(&peer_urls_flag);
 
@@ -99,7 +99,7 @@ impl ReturningMember<'_> {
         let separate_wal_dir = None;
         let arguments = start_command.words(&roster.node(member), &data_dir, separate_wal_dir);
 
-        let membership_hint = if self.is_initial_cluster_flag_a_guess {
+        let membership_hint = if self.may_actual_member_list_differ {
             ". For --initial-cluster, use what `member add` printed"
         } else {
             ""

@@ -52,11 +52,14 @@ impl MemberRoster {
     }
 
     /// Collects the names and URLs of all members for use in command lines. The chosen input takes
-    /// precedence, other inputs fill in what it lacks, and `wal_members` adds members that only a
-    /// WAL names. Names and URLs that cannot be used in a command are dropped.
-    pub(super) fn with_wal_members(gathered: &Gathered<'_>, wal_members: &[Member]) -> Self {
+    /// precedence, other inputs fill in what it lacks, and `members_named_in_wals` adds members
+    /// that only a WAL names. Names and URLs that cannot be used in a command are dropped.
+    pub(super) fn with_wal_members(
+        gathered: &Gathered<'_>,
+        members_named_in_wals: &[Member],
+    ) -> Self {
         let mut members = merge_members_of_dbs(gathered);
-        for member in wal_members {
+        for member in members_named_in_wals {
             members.entry(member.id).or_insert_with(|| member.clone());
         }
 
@@ -129,7 +132,7 @@ impl MemberRoster {
         gathered: &Gathered<'_>,
         checked: &CheckedRecoveryDecision,
     ) -> OldMembership {
-        let raft_voters = self.voters_in_raft_log(gathered, checked);
+        let raft_voters = self.voters_from_wal_if_reliable(gathered, checked);
         let db_members = gathered
             .recovery_source_state()
             .into_iter()
@@ -146,23 +149,28 @@ impl MemberRoster {
         let known_to_have_run = &mut old_membership.members_known_to_have_run;
         known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
         for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
-            record_which_voters_have_run(&mut old_membership, wal, &raft_voters);
+            let proposers = raft_voters.iter().filter(|id| has_proposed_entry(wal, **id));
+            old_membership.members_known_to_have_run.extend(proposers);
+            // A starting member proposes its name and URLs, after the entry that added it.
+            old_membership
+                .members_whose_start_would_be_in_wal
+                .extend(voters_added_by_last_conf_change(wal));
         }
         old_membership
     }
 
-    fn voters_in_raft_log(
+    fn voters_from_wal_if_reliable(
         &self,
         gathered: &Gathered<'_>,
         checked: &CheckedRecoveryDecision,
     ) -> Vec<MemberId> {
         let Some(quorum) = gathered.quorum() else { return Vec::new() };
         // Each damaged WAL shows the voters only up to its first gap.
-        let may_wals_lag_behind_recovered_db = checked.recovery.as_ref().is_some_and(|recovery| {
-            let parts_without_intact_copy = &recovery.holes;
-            recovery.is_joined() && parts_without_intact_copy.is_empty()
+        let is_db_more_complete_than_wals = checked.recovery.as_ref().is_some_and(|recovery| {
+            let is_merged_from_damaged_copies = recovery.is_joined();
+            is_merged_from_damaged_copies && recovery.holes.is_empty()
         });
-        if may_wals_lag_behind_recovered_db {
+        if is_db_more_complete_than_wals {
             return Vec::new();
         }
 
@@ -255,28 +263,18 @@ fn drop_urls_too_long_for_command_line(members: &mut BTreeMap<MemberId, Member>)
     }
 }
 
-/// Adds the voters that `wal` shows to have run, and those that it shows being added, so that it
-/// would also show their start.
-fn record_which_voters_have_run(
-    old_membership: &mut OldMembership,
-    wal: &LogFacts,
-    voters: &[MemberId],
-) {
-    let has_proposed_entry = |id: &&MemberId| {
-        let request_id_prefix = id.0 as u16;
-        wal.proposers.contains_key(&request_id_prefix)
-    };
-    let known_to_have_run = &mut old_membership.members_known_to_have_run;
-    known_to_have_run.extend(voters.iter().filter(has_proposed_entry));
+/// etcd begins each request id with the low 16 bits of the proposer's member id.
+fn has_proposed_entry(wal: &LogFacts, member: MemberId) -> bool {
+    let request_id_prefix = member.0 as u16;
+    wal.proposers.contains_key(&request_id_prefix)
+}
 
-    let Some(last_change) = &wal.change else { return };
-    let before_change = &last_change.before;
-    let is_newly_added = |id: &MemberId| {
-        !before_change.voters.contains(&id.0) && !before_change.learners.contains(&id.0)
+fn voters_added_by_last_conf_change(wal: &LogFacts) -> Vec<MemberId> {
+    let Some(change) = wal.last_membership_change() else { return Vec::new() };
+    let was_member_before = |id: &MemberId| {
+        change.before.voters.contains(&id.0) || change.before.learners.contains(&id.0)
     };
-    let members_whose_start_would_be_logged =
-        &mut old_membership.members_whose_start_would_be_in_wal;
-    members_whose_start_would_be_logged.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
+    member_ids(&wal.conf.voters).filter(|id| !was_member_before(id)).collect()
 }
 
 /// Returns `members` without the former members whose name a current member has. An old backup

@@ -87,9 +87,9 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
     );
     let health_check = step(why, etcdctl.line(&["endpoint", "health"]));
 
-    let brief_why = "check whether the running members have a leader. Enough are running to form \
-        a quorum";
-    nodes.replace_by_leader_check_in_brief_advice(health_check, brief_why)
+    let shortcut_why = "check whether the running members have a leader. Enough are running to \
+        form a quorum";
+    nodes.with_etcdsnap_check_as_shortcut(health_check, shortcut_why)
 }
 
 fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
@@ -105,7 +105,7 @@ fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
 }
 
 /// The step uses etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the
-/// brief advice uses etcdsnap.
+/// shortcut uses etcdsnap.
 pub(super) fn save_snapshot_step(
     nodes: &ClusterNodes<'_>,
     client_urls: &[String],
@@ -121,12 +121,12 @@ pub(super) fn save_snapshot_step(
         format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
         etcdctl.with_environment(&etcdsnap_command),
     );
-    let runs_on_node_that_may_lack_etcdctl = nodes.is_unit_or_manifest_known();
-    if runs_on_node_that_may_lack_etcdctl {
+    // The user is then on a node that has etcdsnap, but may lack etcdctl.
+    if nodes.is_unit_or_manifest_known() {
         return etcdsnap_step;
     }
 
     let etcdctl_command = etcdctl.line(&["snapshot", "save", &output.to_string_lossy()]);
     step(format!("{why}{}", etcdctl.password_hint()), etcdctl_command)
-        .replaced_in_brief_advice_by([etcdsnap_step])
+        .with_shortcut([etcdsnap_step])
 }

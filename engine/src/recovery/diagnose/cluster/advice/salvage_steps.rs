@@ -3,14 +3,13 @@
 use super::{
     context::Gathered,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
-    recover_command::{PastRestoreBumpFlag, recover_task},
+    recover_command::{BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task},
     step::{Step, step, step_with_loss_warning, with_condition},
 };
 use crate::{
     base::finding::{Code, counted},
     recovery::diagnose::cluster::{
-        choice::final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT},
-        comparison::given::RecoverySettings,
+        choice::final_checks::CheckedRecoveryDecision, comparison::given::RecoverySettings,
     },
 };
 
@@ -26,7 +25,7 @@ pub(super) fn salvage_step(
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let Some(salvage) = &checked.newer_recovery_with_missing_data else {
-        return salvage_db_without_wal_step(gathered, user_options);
+        return salvage_hot_copy_without_wal_step(gathered, user_options);
     };
 
     let unverified = match salvage.doubtful_keys.len() {
@@ -64,14 +63,14 @@ pub(super) fn salvage_step(
 /// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to
 /// it, and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
-fn salvage_db_without_wal_step(
+fn salvage_hot_copy_without_wal_step(
     gathered: &Gathered<'_>,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let [input] = gathered.facts else { return None };
-    let has_wal_with_member_id = input.member.is_some();
-    let was_copied_during_writes = input.has(Code::HotCopy);
-    if input.is_backup_file() || has_wal_with_member_id || !was_copied_during_writes {
+    let is_data_dir_without_wal = input.is_data_dir() && input.member.is_none();
+    let is_salvaged_only_on_request = is_data_dir_without_wal && input.has(Code::HotCopy);
+    if !is_salvaged_only_on_request {
         return None;
     }
 
@@ -79,7 +78,7 @@ fn salvage_db_without_wal_step(
         the member list and bumps the revision";
     let output_name = "salvaged";
     let command =
-        recover_command_with_salvage_flag(gathered, user_options, output_name, REVISION_BUMP_UNIT);
+        recover_command_with_salvage_flag(gathered, user_options, output_name, MIN_REVISION_BUMP);
     Some(with_condition(step(why, command), IF_NO_OTHER_COPY))
 }
 
@@ -93,7 +92,7 @@ fn recover_command_with_salvage_flag(
     let task = recover_task(
         gathered,
         &with_salvage,
-        PastRestoreBumpFlag::Omitted,
+        BumpOfEarlierRestore::Omitted,
         output_name,
         new_cluster_bump,
     );

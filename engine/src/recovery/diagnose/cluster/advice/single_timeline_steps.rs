@@ -5,8 +5,9 @@ use super::{
     corrupt_alarm_steps::{disarm_corrupt_alarm_step, is_corrupt_alarm_active},
     divergence_steps::{
         back_up_diverged_members_steps, back_up_each_voter_steps, identify_diverged_members,
-        list_differing_keys_step, make_conditional_on_snapshot_attribution, may_be_running,
-        member_name_list, stop_diverged_members_steps, verify_equal_revisions_step,
+        list_differing_keys_step, may_be_running, member_name_list,
+        require_user_to_confirm_snapshot_origins, stop_diverged_members_steps,
+        verify_equal_revisions_step,
     },
     doctor_commands::doctor_command_for_all,
     etcdctl::EtcdctlCommands,
@@ -14,7 +15,7 @@ use super::{
     new_cluster_steps::{OldCluster, add_recovery_steps},
     node_commands::ClusterNodes,
     nospace_steps::{add_clear_nospace_steps, should_clear_nospace_first},
-    recover_command::{PastRestoreBumpFlag, recover_task},
+    recover_command::{BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task},
     rejoin_steps::ClusterToRejoin,
     replace_steps::add_replacement_steps,
     salvage_steps::salvage_step,
@@ -30,7 +31,7 @@ use crate::{
     base::{finding::joined_with_and, ids::MemberId},
     input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::{
-        choice::final_checks::{CheckedRecoveryDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
+        choice::final_checks::{CheckedRecoveryDecision, RecoveryObstacle},
         comparison::{
             divergence::{DataDivergence, DivergenceEvidence},
             given::RecoverySettings,
@@ -57,7 +58,7 @@ pub(super) fn add_single_timeline_steps(
     if let Some(RecoveryObstacle::AmbiguousRestore(_, restore_problem)) = checked.obstacle {
         next.add_with_headline(
             "pass the backup and the revision bump that were used to restore the cluster",
-            [restore_source_step(gathered, user_options, restore_problem)],
+            [ask_for_backup_of_earlier_restore_step(gathered, user_options, restore_problem)],
         );
     }
 
@@ -107,12 +108,12 @@ fn add_old_cluster_steps(
     let diverged_members =
         divergence.and_then(|divergence| identify_diverged_members(gathered, divergence));
 
-    if let Some(quorum) =
+    if let Some(voters) =
         voters_that_may_continue_old_cluster(gathered, divergence, diverged_members.as_deref())
     {
-        let intact = IntactMembers::new(gathered, &quorum, &diverged_members.unwrap_or_default());
-        if intact.is_majority(&quorum) {
-            add_intact_quorum_steps(nodes, checked, &quorum, &intact, cluster_to_rejoin, next);
+        let intact = IntactMembers::new(gathered, &voters, &diverged_members.unwrap_or_default());
+        if intact.is_majority(&voters) {
+            add_intact_quorum_steps(nodes, checked, &voters, &intact, cluster_to_rejoin, next);
             return OldCluster::CanStart;
         }
     }
@@ -121,9 +122,9 @@ fn add_old_cluster_steps(
         && needs_snapshot_of_each_member(gathered, divergence)
     {
         add_save_and_compare_steps(nodes, divergence, next);
-        let wal_identifies_diverged_members = divergence.evidence() == DivergenceEvidence::Wal;
-        if !wal_identifies_diverged_members {
-            return OldCluster::Unavailable;
+        let are_members_to_replace_known = divergence.evidence() == DivergenceEvidence::Wal;
+        if !are_members_to_replace_known {
+            return OldCluster::NotKept;
         }
     } else {
         next.add_with_headline("find the missing WALs", find_missing_wals_step(gathered));
@@ -134,7 +135,7 @@ fn add_old_cluster_steps(
             next.set_headline_unless_already_set(action_summaries);
             OldCluster::MayBeRunning
         }
-        None => OldCluster::Unavailable,
+        None => OldCluster::NotKept,
     }
 }
 
@@ -171,11 +172,12 @@ fn add_intact_quorum_steps(
         }
         if divergence.involves_snapshot_files() {
             let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
-            make_conditional_on_snapshot_attribution(gathered, divergence, added_steps);
+            require_user_to_confirm_snapshot_origins(gathered, divergence, added_steps);
         }
-        let is_first_action_in_headline = next.headline_actions.is_empty();
+        // No backup precedes the replacement then, so the headline must not suggest a deletion.
+        let is_replacement_the_first_action = next.headline_actions.is_empty();
         let keep_data_hint =
-            if is_first_action_in_headline { ", and keep the old data" } else { "" };
+            if is_replacement_the_first_action { ", and keep the old data" } else { "" };
         next.headline_actions.push(format!("replace {diverged_names}{keep_data_hint}"));
     }
 
@@ -239,6 +241,7 @@ fn voters_that_may_continue_old_cluster(
     if let Some(divergence) = divergence {
         let evidence = divergence.evidence();
         let does_quorum_agree = matches!(evidence, DivergenceEvidence::Quorum(_));
+        // Snapshots are taken from running members.
         let may_cluster_be_running =
             gathered.has_running_member() || divergence.involves_snapshot_files();
         if does_quorum_agree && diverged_members.is_some() && may_cluster_be_running {
@@ -260,7 +263,11 @@ fn voters_that_may_continue_old_cluster(
 
     let recovers_from_data_dir =
         gathered.recovery_source().is_some_and(|recovery_source| recovery_source.is_data_dir());
-    gathered.survey.quorum.clone().filter(|quorum| quorum.majority && recovers_from_data_dir)
+    if recovers_from_data_dir && gathered.has_intact_quorum() {
+        gathered.quorum().cloned()
+    } else {
+        None
+    }
 }
 
 /// In a cluster that may still run, nothing suggests that a voter is lost just because its data dir
@@ -327,17 +334,17 @@ fn add_save_and_compare_steps(
 /// Returns the step that asks for the backup and the revision bump of an earlier restore, without
 /// which the WAL written since then cannot be replayed. If `restore_problem` says that the WAL does
 /// not match the given backups, a placeholder replaces them in the command.
-fn restore_source_step(
+fn ask_for_backup_of_earlier_restore_step(
     gathered: &Gathered<'_>,
     user_options: &RecoverySettings,
     restore_problem: UncertainRestore,
 ) -> Step {
     let output_name = "recovered";
-    let new_cluster_bump = REVISION_BUMP_UNIT;
+    let new_cluster_bump = MIN_REVISION_BUMP;
     let mut task = recover_task(
         gathered,
         user_options,
-        PastRestoreBumpFlag::Placeholder,
+        BumpOfEarlierRestore::AskUser,
         output_name,
         new_cluster_bump,
     );

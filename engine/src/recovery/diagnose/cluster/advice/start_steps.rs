@@ -74,7 +74,11 @@ pub(super) fn add_start_steps(
         let is_first_member = position == 0;
         builder.add_start_step(id, is_first_member);
     }
-    builder.start_all_in_one_step_in_brief_advice(&stopped_members, &loss_statement);
+    // Repairs lie between the start steps, so the shortcut takes the place of the last one.
+    let start_all = builder.start_all_at_once_step(&stopped_members, &loss_statement);
+    if let Some(last_start_step) = builder.steps.last_mut() {
+        last_start_step.shortcut = Some(vec![start_all]);
+    }
 
     if repairs_permissions {
         action_summaries.push("repair the permissions".to_owned());
@@ -104,9 +108,9 @@ impl StartStepBuilder<'_> {
             self.add_free_disk_space_step(dir_on_full_disk);
             Some("free 64 MB or more")
         } else if data_dirs().any(|dir| !files_to_move_before_start(dir).is_empty()) {
-            let summary_already_says_nothing_is_lost =
-                self.is_single_voter && !self.has_loss_caveat;
-            if summary_already_says_nothing_is_lost {
+            // In this case, the summary after the verdict already says "no data is lost".
+            let would_note_repeat_verdict = self.is_single_voter && !self.has_loss_caveat;
+            if would_note_repeat_verdict {
                 self.data_loss_note_to_show_once.clear();
             }
             Some("move the damaged files away")
@@ -181,23 +185,13 @@ impl StartStepBuilder<'_> {
              dir{}{blocking_hint}{data_loss_note}",
             self.nodes.static_pod_hint()
         );
-        self.steps
-            .push(self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_brief_advice());
+        self.steps.push(self.nodes.start_step(&why, &[self.roster.name(id)]).skipped_by_shortcut());
     }
 
-    /// In the brief advice, one step starts all `members`.
-    fn start_all_in_one_step_in_brief_advice(
-        &mut self,
-        members: &[MemberId],
-        loss_statement: &str,
-    ) {
+    fn start_all_at_once_step(&self, members: &[MemberId], loss_statement: &str) -> Step {
         let timing = if members.len() > 1 { ", at the same time" } else { "" };
         let why = format!("{}{timing}. {loss_statement}", self.summarize_start(members));
-        let start_all =
-            self.nodes.start_step_preferring_etcdsnap(&why, &self.roster.names_of(members));
-        if let Some(last_step) = self.steps.last_mut() {
-            last_step.substitutes_in_brief_advice = Some(vec![start_all]);
-        }
+        self.nodes.start_step_preferring_etcdsnap(&why, &self.roster.names_of(members))
     }
 
     fn summarize_start(&self, members: &[MemberId]) -> String {
@@ -216,7 +210,7 @@ fn describe_intact_quorum(
     }
 
     let has_damaged_files = gathered.count_members_with_damaged_files(&intact.voters) > 0
-        || gathered.must_move_files_before_start(&intact.voters);
+        || gathered.must_move_damaged_files(&intact.voters);
     if has_damaged_files {
         format!(
             ". {} of {voter_count} voters have all their data, which is enough for quorum",
@@ -248,7 +242,7 @@ fn describe_expected_loss(
     let far_behind: Vec<String> = gathered
         .trusted_dirs_of(&intact.voters)
         .iter()
-        .filter(|dir| dir.standing.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
+        .filter(|dir| dir.wal_comparison.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
         .map(|dir| gathered.path(dir.index))
         .collect();
     let reservation = match far_behind.as_slice() {

@@ -1,4 +1,8 @@
 //! A step that the user takes next.
+//!
+//! The advice is planned as manual steps. A step can have a shortcut: steps that do the same job
+//! with less effort, usually with etcdsnap's own commands. Shorter versions of the advice show
+//! these instead.
 
 use serde::Serialize;
 
@@ -31,34 +35,34 @@ pub struct Step {
     preparations: Vec<String>,
     /// The action of the command, and its explanation.
     #[serde(skip)]
-    explained_action: String,
+    main_action: String,
     /// `why` without the situation.
     #[serde(skip)]
-    text_without_only_if_prefix: String,
+    why_without_condition: String,
     /// The steps that replace this one in `Answer::next_short`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) substitutes_in_brief_advice: Option<Vec<Step>>,
+    pub(super) shortcut: Option<Vec<Step>>,
     /// The steps that replace this one in `Answer::next_for_copy`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) substitutes_if_node_unknown: Option<Vec<Step>>,
+    pub(super) shortcut_for_copied_dir: Option<Vec<Step>>,
 }
 
 impl Step {
-    /// Creates an unconditional step in which the user runs `command`. `explained_action` says what
+    /// Creates an unconditional step in which the user runs `command`. `main_action` says what
     /// that does and why.
-    pub(crate) fn new(explained_action: String, command: String) -> Self {
+    pub(crate) fn new(main_action: String, command: String) -> Self {
         Self {
             only_if: None,
-            why: explained_action.clone(),
+            why: main_action.clone(),
             command,
             fallback_if: None,
             warns_of_loss: false,
             acts_on_node: false,
             preparations: Vec::new(),
-            text_without_only_if_prefix: explained_action.clone(),
-            explained_action,
-            substitutes_in_brief_advice: None,
-            substitutes_if_node_unknown: None,
+            why_without_condition: main_action.clone(),
+            main_action,
+            shortcut: None,
+            shortcut_for_copied_dir: None,
         }
     }
 
@@ -70,8 +74,9 @@ impl Step {
         preparations: impl IntoIterator<Item = S>,
     ) -> Self {
         self.preparations.extend(preparations.into_iter().map(Into::into));
-        self.text_without_only_if_prefix = Vec::from_iter(self.actions()).join(". Then ");
-        self.why.clone_from(&self.text_without_only_if_prefix);
+        let instructions = Vec::from_iter(self.actions()).join(". Then ");
+        self.why_without_condition.clone_from(&instructions);
+        self.why = instructions;
         self
     }
 
@@ -81,32 +86,29 @@ impl Step {
         Self { acts_on_node: true, ..self }
     }
 
-    /// Sets the steps that replace this one in the brief advice, `Answer::next_short`. An empty
-    /// `substitutes` omits it there.
-    pub(super) fn replaced_in_brief_advice_by(
-        self,
-        substitutes: impl IntoIterator<Item = Step>,
-    ) -> Self {
-        Self { substitutes_in_brief_advice: Some(substitutes.into_iter().collect()), ..self }
+    /// Sets the steps that replace this one in `Answer::next_short`. An empty
+    /// `shortcut` omits it there.
+    pub(super) fn with_shortcut(self, shortcut: impl IntoIterator<Item = Step>) -> Self {
+        Self { shortcut: Some(shortcut.into_iter().collect()), ..self }
     }
 
-    pub(super) fn omitted_from_brief_advice(self) -> Self {
-        self.replaced_in_brief_advice_by([])
+    pub(super) fn skipped_by_shortcut(self) -> Self {
+        self.with_shortcut([])
     }
 
-    /// Returns a copy of this step to replace `manual`, a step of the full recovery instructions,
+    /// Returns a copy of this step to stand for `replaced`, a step of the full instructions,
     /// in a shorter version of them.
     ///
-    /// The copy applies in the same situation as `manual` (`only_if`, `fallback_if`), and keeps its
-    /// own `only_if` if `manual` has none. It has no replacements of its own.
-    /// Its explanation has no "only if" prefix, which the caller adds once for each run of steps.
-    pub(super) fn inheriting_conditions_of(&self, manual: &Step) -> Self {
+    /// The copy applies in the same situation as `replaced` (`only_if`, `fallback_if`), and keeps
+    /// its own `only_if` if `replaced` has none. It has no replacements of its own. Its explanation
+    /// has no "only if" prefix, which the caller adds once for each run of steps.
+    pub(super) fn in_place_of(&self, replaced: &Step) -> Self {
         Self {
-            only_if: manual.only_if.clone().or_else(|| self.only_if.clone()),
-            why: self.text_without_only_if_prefix.clone(),
-            fallback_if: manual.fallback_if,
-            substitutes_in_brief_advice: None,
-            substitutes_if_node_unknown: None,
+            only_if: replaced.only_if.clone().or_else(|| self.only_if.clone()),
+            why: self.why_without_condition.clone(),
+            fallback_if: replaced.fallback_if,
+            shortcut: None,
+            shortcut_for_copied_dir: None,
             ..self.clone()
         }
     }
@@ -114,13 +116,13 @@ impl Step {
     /// Returns the explanation without its "only if" prefix, for output that prints the condition
     /// above the steps.
     pub fn why_alone(&self) -> &str {
-        &self.text_without_only_if_prefix
+        &self.why_without_condition
     }
 
     /// Returns what the user must do in this step: the preparations, and last the action that the
     /// command performs.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
-        self.preparations.iter().chain([&self.explained_action]).map(String::as_str)
+        self.preparations.iter().chain([&self.main_action]).map(String::as_str)
     }
 }
 
@@ -135,45 +137,43 @@ pub(super) fn step_with_loss_warning(
     Step { warns_of_loss: true, ..step(warning, command) }
 }
 
-pub(super) fn replace_all_in_brief_advice(steps: &mut [Step], substitutes: Vec<Step>) {
+pub(super) fn offer_shortcut(steps: &mut [Step], shortcut: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
-        omitted.substitutes_in_brief_advice = Some(Vec::new());
+        omitted.shortcut = Some(Vec::new());
     }
-    last_step.substitutes_in_brief_advice = Some(substitutes);
+    last_step.shortcut = Some(shortcut);
 }
 
-pub(super) fn replace_all_in_advice_for_unknown_node(steps: &mut [Step], substitutes: Vec<Step>) {
+pub(super) fn offer_shortcut_for_copied_dir(steps: &mut [Step], shortcut: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
-        omitted.substitutes_if_node_unknown = Some(Vec::new());
+        omitted.shortcut_for_copied_dir = Some(Vec::new());
     }
-    last_step.substitutes_if_node_unknown = Some(substitutes);
+    last_step.shortcut_for_copied_dir = Some(shortcut);
 }
 
 /// The version of the advice that prefers etcdsnap's commands to manual ones: `Answer::next_short`.
-pub(super) fn brief_advice(manual_steps: &[Step]) -> Vec<Step> {
-    apply_substitutes(manual_steps, |step| step.substitutes_in_brief_advice.as_deref())
+pub(super) fn apply_shortcuts(manual_steps: &[Step]) -> Vec<Step> {
+    replace_by_shortcuts(manual_steps, |step| step.shortcut.as_deref())
 }
 
 /// The version of the advice for a data dir whose node is unknown, such as a copy:
 /// `Answer::next_for_copy`.
-pub(super) fn advice_for_unknown_node(manual_steps: &[Step]) -> Vec<Step> {
-    apply_substitutes(manual_steps, |step| step.substitutes_if_node_unknown.as_deref())
+pub(super) fn apply_shortcuts_for_copied_dir(manual_steps: &[Step]) -> Vec<Step> {
+    replace_by_shortcuts(manual_steps, |step| step.shortcut_for_copied_dir.as_deref())
 }
 
-/// A step without substitutes is kept. A condition is stated once for each run of steps that share
+/// A step without a shortcut is kept. A condition is stated once for each run of steps that share
 /// it.
-fn apply_substitutes(
+fn replace_by_shortcuts(
     manual_steps: &[Step],
-    substitutes_of: fn(&Step) -> Option<&[Step]>,
+    shortcut_of: fn(&Step) -> Option<&[Step]>,
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for manual_step in manual_steps {
-        let substitutes = substitutes_of(manual_step).unwrap_or(std::slice::from_ref(manual_step));
-        steps.extend(
-            substitutes.iter().map(|substitute| substitute.inheriting_conditions_of(manual_step)),
-        );
+        let substitutes = shortcut_of(manual_step).unwrap_or(std::slice::from_ref(manual_step));
+        steps.extend(substitutes.iter().map(|substitute| substitute.in_place_of(manual_step)));
     }
 
     for group in steps.chunk_by_mut(|step, next| step.only_if == next.only_if) {

@@ -17,7 +17,8 @@ impl StepList {
         &mut self,
         actions: impl IntoIterator<Item: Into<String>>,
     ) {
-        if self.headline_actions.is_empty() && !self.steps.is_empty() {
+        let has_steps_to_summarize = !self.steps.is_empty();
+        if has_steps_to_summarize && self.headline_actions.is_empty() {
             self.headline_actions.extend(actions.into_iter().map(Into::<String>::into));
         }
     }

@@ -1,9 +1,9 @@
-//! Words what lies beside an input's own files: from the ledger if there is one, and otherwise from
-//! the inventory.
+//! Describes the files in an input that etcd does not read. If they were compared with the
+//! recovered data, the notes give the result.
 
 use std::path::Path;
 
-use super::context::{is_proven_complete, is_startable, may_lose_writes};
+use super::context::{is_proven_complete, is_startable};
 use crate::{
     base::{
         finding::{self, Code, Finding, Place, Severity},
@@ -20,7 +20,7 @@ use crate::{
             leftovers,
         },
         input_index::InputIndex,
-        ledger::{LedgerLine, LedgerStatus, ReportedFileOrigin},
+        ledger::{LedgerLine, ReportedFileOrigin},
     },
 };
 
@@ -80,7 +80,8 @@ fn retract_backup_warnings_superseded_by_recovery(
     file_loss_reports: &[&LedgerLine],
 ) {
     let is_unapplied_backup_data_reported_as_loss = file_loss_reports.iter().any(|report| {
-        may_lose_writes(report) && report.origin == ReportedFileOrigin::UnappliedDeltaOrArchiverRun
+        report.is_possible_loss()
+            && report.origin == ReportedFileOrigin::UnappliedDeltaOrArchiverRun
     });
     if is_unapplied_backup_data_reported_as_loss {
         findings.retain(|finding| !warns_of_unapplied_backup_data(finding));
@@ -101,7 +102,7 @@ fn are_all_writes_of_file_recovered(unused_file: &Stray, recovery: &Recovery) ->
         || recovery.ledger.iter().filter(|report| Path::new(&report.path) == unused_file.path);
     let was_compared = file_loss_reports().next().is_some();
     let is_wal_segment = matches!(unused_file.kind, StrayKind::Log { .. });
-    was_compared && !is_wal_segment && !file_loss_reports().any(may_lose_writes)
+    was_compared && !is_wal_segment && !file_loss_reports().any(LedgerLine::is_possible_loss)
 }
 
 fn harmless_file_notes(
@@ -111,7 +112,7 @@ fn harmless_file_notes(
     may_suggest_removal: bool,
 ) -> Vec<Finding> {
     let is_reported_elsewhere = |report: &&LedgerLine| {
-        may_lose_writes(report)
+        report.is_possible_loss()
             || report.cause.is_skipped_on_notable_assumption()
             || leftovers_with_unique_data.iter().any(|file| file.path == Path::new(&report.path))
     };
@@ -121,9 +122,9 @@ fn harmless_file_notes(
         if let Some(report) = reports_of_file.first()
             && !reports_of_file.iter().any(is_reported_elsewhere)
         {
-            let is_removable =
+            let is_unneeded =
                 may_suggest_removal && can_delete_without_loss(report, file_loss_reports);
-            notes.extend(leftover_file_note(opened, report, is_removable));
+            notes.extend(leftover_file_note(opened, report, is_unneeded));
         }
     }
     notes
@@ -136,33 +137,28 @@ fn warns_of_unapplied_backup_data(finding: &Finding) -> bool {
 }
 
 /// Returns whether the file or directory that `file_report` reports on can be deleted without loss.
-/// Every report at or below its path must say that the recovered data has its writes
-/// (`Contained`), or that it holds no etcd data (`Companion`).
+/// Every report at or below its path must say that the recovered data has its writes, or that it
+/// holds no etcd data.
 fn can_delete_without_loss(file_report: &LedgerLine, file_loss_reports: &[&LedgerLine]) -> bool {
     let mut reports_below = file_loss_reports
         .iter()
         .filter(|report| Path::new(&report.path).starts_with(&file_report.path));
-    reports_below.all(|report| {
-        let are_writes_recovered = report.status == LedgerStatus::Contained;
-        let holds_no_etcd_data = report.status == LedgerStatus::Companion;
-        are_writes_recovered || holds_no_etcd_data
-    })
+    reports_below
+        .all(|report| report.are_all_writes_recovered() || report.is_file_without_etcd_data())
 }
 
-/// Returns a note on the leftover file that `report` reports on. If the recovery does not need the
-/// file (`is_removable`) and deleting it is safe, the note includes an `rm` command. Returns `None`
+/// Returns a note on a leftover file, with an `rm` command if deleting it is safe. Returns `None`
 /// for anything that is not a leftover in a data dir, such as a db received from a leader.
 ///
 /// `opened` is the data dir, and `report` is the result of comparing the file with the recovered
-/// data. A `Companion` is a file without etcd data.
-fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) -> Option<Finding> {
+/// data.
+fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_unneeded: bool) -> Option<Finding> {
     let path = Path::new(&report.path);
     let is_among_member_files = leftovers::is_in_member_or_wal_dir(opened, path);
     let is_db_from_leader =
         opened.member_files()?.received.iter().any(|(_, received)| received == path);
     // Certificates and settings beside `member` are not ours to judge.
-    let holds_no_etcd_data = report.status == LedgerStatus::Companion;
-    let is_users_own_file = holds_no_etcd_data && !is_among_member_files;
+    let is_users_own_file = report.is_file_without_etcd_data() && !is_among_member_files;
     let is_leftover = matches!(
         report.origin,
         ReportedFileOrigin::UnusedFileInDataDir | ReportedFileOrigin::UnreadableFile
@@ -186,7 +182,7 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
     let etcd_reads_it_without_wal_dir_flag = opened.member_files().is_some_and(|files| {
         files.wal_dir != files.member.join("wal") && path.starts_with(files.member.join("wal"))
     });
-    if is_removable
+    if is_unneeded
         && !etcd_reads_it_without_wal_dir_flag
         && is_among_member_files
         && exists_without_symlinks()

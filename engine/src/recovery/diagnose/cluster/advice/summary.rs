@@ -3,8 +3,7 @@
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::{
-        ComparedInput, Gathered, has_recoverable_db, is_proven_complete, may_lose_writes,
-        needs_other_etcd_version,
+        ComparedInput, Gathered, has_recoverable_db, is_proven_complete, needs_other_etcd_version,
     },
     loss_findings::has_proven_loss,
     start_steps::possible_loss_caveat,
@@ -30,7 +29,7 @@ use crate::{
             },
         },
         input_index::PerInput,
-        ledger::{LedgerStatus, ReportedFileOrigin},
+        ledger::ReportedFileOrigin,
     },
 };
 
@@ -53,13 +52,11 @@ pub(super) fn overall_verdict(
     } else if needs_action_before_start(gathered, checked) {
         chosen_verdict.worsened_to(Verdict::Recoverable)
     } else {
-        chosen_verdict.worsened_to(Verdict::Healthy)
+        chosen_verdict
     }
 }
 
 fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
-    let uncommitted_conf_change_blocks_election =
-        gathered.quorum().is_some_and(|quorum| quorum.outvoted.is_some());
     let has_unreadable_input =
         matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
     let is_chosen_unsafe = gathered.recovery_source_index().is_some_and(|recovery_source| {
@@ -67,13 +64,12 @@ fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedRecoveryD
     });
     let has_dir_on_other_timeline = !checked.dirs_of_other_histories.is_empty();
 
-    let is_only_voter_unusable =
-        gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() == 1 && !quorum.majority);
-    let judges_whole_cluster = gathered.facts.len() > 1;
+    let is_only_voter_unusable = gathered.has_single_voter() && !gathered.has_intact_quorum();
+    let is_one_member_checked_alone = gathered.facts.len() <= 1;
     let has_too_few_voters =
-        is_only_voter_unusable || (judges_whole_cluster && lacks_majority(gathered));
+        is_only_voter_unusable || (!is_one_member_checked_alone && lacks_majority(gathered));
 
-    uncommitted_conf_change_blocks_election
+    gathered.is_election_blocked_by_uncommitted_conf_change()
         || is_chosen_unsafe
         || has_unreadable_input
         || gathered.wiped_voter_count() > 0
@@ -155,16 +151,17 @@ fn recovery_sentence(
 ) -> Option<String> {
     const MAX_LISTED_PATHS: usize = 2;
 
-    let has_no_known_cluster_to_start = quorum_with_known_voters(gathered).is_none();
+    let Recovery { base: source_path, unsettled: unverified_values, .. } = recovery;
+    let does_quorum_sentence_follow = quorum_with_known_voters(gathered).is_some();
     let sentence = if has_proven_loss(recovery) {
         match file_next_to_inputs_with_lost_writes(recovery) {
             Some(path) => format!("the recovered data is missing writes that are in {path}"),
             None => "some writes cannot be recovered".to_owned(),
         }
-    } else if !recovery.unsettled.is_empty() {
+    } else if !unverified_values.is_empty() {
         "some values could not be verified".to_owned()
     } else if !is_proven_complete(recovery) {
-        let possible_losses = recovery.ledger.iter().filter(|report| may_lose_writes(report));
+        let possible_losses = recovery.ledger.iter().filter(|report| report.is_possible_loss());
         let mut paths = Vec::from_iter(possible_losses.map(|report| &report.path));
         paths.dedup();
         format!(
@@ -175,12 +172,12 @@ fn recovery_sentence(
         "later writes may be missing from all of these files".to_owned()
     } else if recovery.is_joined() {
         "the data can be recovered by combining the damaged files".to_owned()
-    } else if is_rebuilt_without_loss(gathered, checked) {
+    } else if does_moving_damaged_files_fully_repair_only_voter(gathered, checked) {
         "no data is lost".to_owned()
     } else if !recovery.repairs.is_empty() {
         "the db can be repaired".to_owned()
-    } else if has_no_known_cluster_to_start {
-        format!("{} can be restored", recovery.base)
+    } else if !does_quorum_sentence_follow {
+        format!("{source_path} can be restored")
     } else {
         return None;
     };
@@ -241,7 +238,7 @@ fn quorum_sentence(
 
     if quorum.majority {
         let damaged = gathered.count_members_with_damaged_files(&quorum.intact);
-        if gathered.must_move_files_before_start(&quorum.intact) {
+        if gathered.must_move_damaged_files(&quorum.intact) {
             format!("{intact} of {voters} voters can start after the damaged files are moved away")
         } else if damaged > 0 {
             format!(
@@ -263,18 +260,19 @@ fn quorum_sentence(
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
-fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
-    let etcd_rebuilds_only_voter_from_wal = |quorum: &Quorum| {
-        let can_elect_leader = quorum.majority;
-        quorum.conf.voters.len() == 1
-            && can_elect_leader
-            && gathered.must_move_files_before_start(&quorum.intact)
-    };
+fn does_moving_damaged_files_fully_repair_only_voter(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> bool {
+    let needs_files_moved = |quorum: &Quorum| gathered.must_move_damaged_files(&quorum.intact);
     let hints_at_more_writes = |input: &Facts| {
         let has_leftovers_with_unique_data = !input.strays.is_empty();
-        input.has(Code::NewWal) || has_leftovers_with_unique_data
+        let has_lost_earlier_wal = input.has(Code::NewWal);
+        has_lost_earlier_wal || has_leftovers_with_unique_data
     };
-    gathered.quorum().is_some_and(etcd_rebuilds_only_voter_from_wal)
+    gathered.has_single_voter()
+        && gathered.has_intact_quorum()
+        && gathered.quorum().is_some_and(needs_files_moved)
         && gathered.recovery_source().is_some_and(Facts::is_data_dir)
         && checked.divergence.is_none()
         && !gathered.facts.iter().any(hints_at_more_writes)
@@ -298,9 +296,10 @@ fn describe_start_of_only_voter(
     let prediction =
         data_dir.and_then(|dir| checked.start_predictions.for_input(dir.index)?.as_ref());
     let is_release_untested = data_dir.is_some_and(|dir| dir.facts.has(Code::UntestedRelease));
-    let is_voter_intact = quorum.majority;
-    let must_move_files = is_voter_intact && gathered.must_move_files_before_start(&quorum.intact);
+    let is_voter_intact = gathered.has_intact_quorum();
+    let must_move_files = is_voter_intact && gathered.must_move_damaged_files(&quorum.intact);
 
+    let may_start_with_right_flags = prediction.is_none_or(ServerStart::is_safe);
     let member = only_voter_phrase(quorum);
     match (prediction.map(|prediction| prediction.outcome), prediction) {
         (Some(StartOutcome::Fails), _) if must_move_files => {
@@ -313,7 +312,7 @@ fn describe_start_of_only_voter(
             "using that etcd release would be an unsupported downgrade".to_owned()
         }
         (Some(StartOutcome::Starts), _) if is_voter_intact => format!("{member} can start"),
-        _ if is_voter_intact && prediction.is_none_or(|prediction| prediction.is_safe()) => {
+        _ if is_voter_intact && may_start_with_right_flags => {
             format!("{member} has all its data")
         }
         (_, Some(prediction)) if is_release_untested && is_voter_intact => format!(
@@ -343,7 +342,7 @@ fn most_trusted_dir_of<'g>(
 /// in files found next to the inputs: leftovers in a data dir, or other backups in a folder.
 /// Returns `None` if there is no such loss, or any other loss too.
 fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
-    let losses = || recovery.ledger.iter().filter(|report| report.status == LedgerStatus::LeftOut);
+    let losses = || recovery.ledger.iter().filter(|report| report.is_proven_loss());
     let parts_without_intact_copy = &recovery.holes;
     let has_no_other_loss = parts_without_intact_copy.is_empty()
         && losses().all(|report| {

@@ -159,7 +159,7 @@ impl RecoverySettings {
     /// it diagnoses or recovers all inputs. A suggested command thus names a backup folder again,
     /// not just the one backup taken from it. Additional paths are kept, and other tasks are
     /// unchanged.
-    pub(super) fn with_user_paths(&self, task: &Task, inputs: &[Facts]) -> Task {
+    pub(super) fn with_paths_as_typed(&self, task: &Task, inputs: &[Facts]) -> Task {
         let mut task = task.clone();
         let is_input = |path: &std::path::Path| inputs.iter().any(|input| input.path == path);
         let user_paths = self.paths_as_given(inputs);
@@ -170,8 +170,9 @@ impl RecoverySettings {
             paths.retain(|path| !is_input(path));
             let at_front = 0..0;
             paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
-            let were_some_user_paths_merged_into_one_backup = self.restore_source.is_some();
-            if were_some_user_paths_merged_into_one_backup {
+            // A backup that was built from several of the paths does not carry their WAL dirs.
+            let may_inputs_lack_typed_wal_dirs = self.restore_source.is_some();
+            if may_inputs_lack_typed_wal_dirs {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }

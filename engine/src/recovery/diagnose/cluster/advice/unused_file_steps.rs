@@ -64,15 +64,13 @@ impl UnusedFileAdvisor<'_> {
                         .filter_map(Facts::recoverable_state)
                         .any(|state| state.revision >= revision)
             }
-            StrayKind::Log { lacking: range_missing_from_members_wal, .. } => {
-                let last_missing_index = range_missing_from_members_wal.map_or(0, |(_, last)| last);
-                trusted_inputs.any(|input| {
-                    let has_entries = input
-                        .log
-                        .as_ref()
-                        .is_some_and(|log| log.last().index >= last_missing_index);
-                    let is_other_member = input.member != self.data_dir.member;
-                    is_other_member && has_entries
+            StrayKind::Log { lacking: entries_missing_from_own_wal, .. } => {
+                let other_members =
+                    trusted_inputs.filter(|input| input.member != self.data_dir.member);
+                let mut other_wals = other_members.filter_map(|input| input.log.as_ref());
+                other_wals.any(|wal| {
+                    entries_missing_from_own_wal
+                        .is_none_or(|(_, last_index)| wal.last().index >= last_index)
                 })
             }
             StrayKind::DataDir(_) => false,
