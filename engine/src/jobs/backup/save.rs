@@ -152,16 +152,17 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
         if job.is_output_a_directory {
             save_under_generated_name(path, &input_at_requested_time, job)
         } else {
-            save_under_given_name(&input_at_requested_time, job)
+            save_to_destination(&input_at_requested_time, job)
         }
     })
 }
 
-fn save_under_given_name(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
+fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
     let member_id = input.raft_identity(&options.reading).map(|identity| identity.member);
+    let creation_time = options.packing.created;
     let read_provenance =
-        || SnapshotProvenance::of(input, &options.reading, options.packing.created, progress);
+        || SnapshotProvenance::of(input, &options.reading, creation_time, progress);
 
     job.write_keeping_backup_with_higher_revision(input, member_id, || {
         job.verify_and_write(input, &read_provenance)

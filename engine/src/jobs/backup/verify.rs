@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::{Serialize, Serializer};
 
 pub(super) use self::checks::check_node_files;
-use self::checks::{InputVerifier, add_findings_from_opening};
+use self::checks::{InputVerifier, UnusedFilesCheck, add_findings_from_opening};
 use super::moments::verify as verify_continuous_archive;
 #[cfg(feature = "kube")]
 use super::node_files;
@@ -38,12 +38,6 @@ pub struct Options {
     /// Whether to list the comparison of the db with its WAL among the checks even if there is no
     /// WAL to compare it with. A member's db is always compared.
     pub against_log: bool,
-}
-
-impl Options {
-    fn reports_skipped_wal_comparison(&self) -> bool {
-        self.against_log
-    }
 }
 
 /// The checks of an input and their findings.
@@ -135,17 +129,12 @@ pub fn verify(
 ) -> Result<Answered<Verified>, Error> {
     require_enough_memory(|| {
         if let Some(verification) =
-            verify_node_config_tar_or_continuous_archive(path, &options.reading, progress)?
+            verify_if_kubeadm_files_or_continuous_archive(path, &options.reading, progress)?
         {
-            return Ok(Answered::without_input_state(path, Verified::new(path, verification)));
+            return Ok(Answered::with_only_input_path(path, Verified::new(path, verification)));
         }
 
-        let verify_all_checksums = IntegrityLevel::TreeDigestAndPageChecksums;
-        let in_place_read = StreamingScanNeeds {
-            integrity_level: verify_all_checksums,
-            ..StreamingScanNeeds::default()
-        };
-        let reading = options.reading.leaving_db_compressed(in_place_read).without_salvage();
+        let reading = with_full_integrity_check(&options.reading);
         let mut answered = ask(path, &reading, progress, |input| {
             verify_opened_input(path, input, options, progress)
         })?;
@@ -155,9 +144,17 @@ pub fn verify(
     })
 }
 
+fn with_full_integrity_check(reading: &member::Options) -> member::Options {
+    let scan = StreamingScanNeeds {
+        integrity_level: IntegrityLevel::TreeDigestAndPageChecksums,
+        ..StreamingScanNeeds::default()
+    };
+    reading.leaving_db_compressed(scan).without_salvage()
+}
+
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous
 /// archive. Returns `None` for all others.
-fn verify_node_config_tar_or_continuous_archive(
+fn verify_if_kubeadm_files_or_continuous_archive(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -170,8 +167,9 @@ fn verify_node_config_tar_or_continuous_archive(
         return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
 
-    let is_packed_in_tar_or_zip = unpacking.multi_file_backup_unpacked_from(path).is_some();
-    if !is_packed_in_tar_or_zip && member::is_continuous(path, unpacking) {
+    // An archive inside a tar or zip file is verified by `verify_opened_input`.
+    let must_be_unpacked_first = unpacking.multi_file_backup_unpacked_from(path).is_some();
+    if !must_be_unpacked_first && member::is_continuous(path, unpacking) {
         return verify_continuous_archive(path, reading, progress).map(Some);
     }
 
@@ -184,7 +182,7 @@ fn verify_opened_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verified, Error> {
-    input.refuse_keyless_data_dir_beside_backup()?;
+    input.refuse_empty_data_dir_mistaken_for_backup()?;
 
     // Only unpacking has shown what the file is.
     if input.is_continuous_archive() {
@@ -193,13 +191,19 @@ fn verify_opened_input(
         return Ok(Verified::new(path, verification));
     }
 
-    let verifier = InputVerifier { path, input, options, progress };
+    let verifier = InputVerifier {
+        path,
+        input,
+        reading: &options.reading,
+        reports_skipped_wal_comparison: options.against_log,
+        progress,
+    };
     let no_earlier_db_verification = None;
-    let mut verification = verifier.check_data_and_node_config_tar(no_earlier_db_verification)?;
+    let mut verification = verifier.check_data_and_kubeadm_files(no_earlier_db_verification)?;
 
     // If a file cannot be read, only damage is a certain answer.
-    let read_error = verifier.check_unused_files(&mut verification)?;
-    if let Some(error) = read_error
+    let unused_files_check = verifier.check_unused_files(&mut verification)?;
+    if let UnusedFilesCheck::PreventedBy(error) = unused_files_check
         && verification.is_sound()
     {
         return Err(error.into());
@@ -223,14 +227,17 @@ pub(in crate::jobs) fn run_checks_after_db(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let reports_skipped_wal_comparison = false;
-    let options = Options { reading: reading.clone(), against_log: reports_skipped_wal_comparison };
-    let verifier =
-        InputVerifier { path: &input.located().path, input, options: &options, progress };
-    let mut verification = verifier.check_data_and_node_config_tar(Some(db_verification))?;
+    let verifier = InputVerifier {
+        path: &input.located().path,
+        input,
+        reading,
+        reports_skipped_wal_comparison: false,
+        progress,
+    };
+    let mut verification = verifier.check_data_and_kubeadm_files(Some(db_verification))?;
 
-    let read_error = verifier.check_unused_files(&mut verification)?;
-    if read_error.is_some() {
+    let unused_files_check = verifier.check_unused_files(&mut verification)?;
+    if matches!(unused_files_check, UnusedFilesCheck::PreventedBy(_)) {
         verification.add_skipped_check(
             UNUSED_FILES_CHECK,
             "not checked: a file in the data dir cannot be read",

@@ -90,10 +90,11 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(original) = input.original_with_later_revisions() {
+        if let Some(input_before_rewind) = input.original_with_later_revisions() {
+            // Only the original knows the files that were read.
             return Self {
                 remarks: input.remarks().to_vec(),
-                ..Self::of(&Input(original.clone()))
+                ..Self::of(&Input(input_before_rewind.clone()))
             };
         }
 
@@ -108,8 +109,8 @@ impl StateRead {
             coverage: None,
             lacking: input.wal_damage(),
             may_be_cut: truncated_wal_warning(input).is_some(),
-            without_restored: count_requests_needing_restored_data(input),
-            db_alone: input.located().member.is_some() && input.member_files().is_none(),
+            without_restored: count_deletes_and_conditional_txns_since_restore(input),
+            db_alone: input.is_from_member_dir() && input.member_files().is_none(),
             archive_damage: input
                 .unpacked()
                 .map(|unpacked| unpacked.checked.findings.clone())
@@ -139,6 +140,10 @@ impl StateRead {
             }
         }
         findings
+    }
+
+    pub(crate) fn is_wal_applied(&self) -> bool {
+        self.report.is_some()
     }
 
     pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
@@ -179,15 +184,16 @@ impl StateRead {
     }
 }
 
-fn count_requests_needing_restored_data(input: &Input) -> Option<u64> {
+/// Returns `None` unless the state lacks the restored keys, on which such requests may depend.
+fn count_deletes_and_conditional_txns_since_restore(input: &Input) -> Option<u64> {
     let is_from_wal_alone = input.wal_replay()?.base == Base::Empty;
     if !is_from_wal_alone {
         return None;
     }
 
-    let restore_index = input.wal()?.restored?;
+    let raft_index_of_restore = input.wal()?.restored?;
     let wal = input.raft_files()?.as_log();
-    Some(wal.dependent_after(restore_index))
+    Some(wal.dependent_after(raft_index_of_restore))
 }
 
 impl<T> Answered<T> {
@@ -198,10 +204,14 @@ impl<T> Answered<T> {
 
     /// Creates an answer about an input at `path` that could not be read.
     pub fn unread(path: &Path, answer: T) -> Self {
-        Self::without_input_state(path, answer)
+        Self::with_only_input_path(path, answer)
     }
 
-    pub(crate) fn without_input_state(path: &Path, answer: T) -> Self {
+    fn with_answer<U>(self, answer: U) -> Answered<U> {
+        Answered { answer, committed: self.committed, state: self.state }
+    }
+
+    pub(crate) fn with_only_input_path(path: &Path, answer: T) -> Self {
         let state = StateRead { path: path.to_path_buf(), ..StateRead::default() };
         Self { answer, committed: Committed::default(), state }
     }
@@ -236,8 +246,7 @@ pub fn ask<T>(
         Ok(())
     })?;
 
-    let Answered { answer: (), committed, state } = answered;
-    Ok(Answered { answer: answer.expect("the last question has succeeded"), committed, state })
+    Ok(answered.with_answer(answer.expect("the last question has succeeded")))
 }
 
 /// The work of [`ask`], which is compiled only once. `query` stores its answer itself.
@@ -247,12 +256,12 @@ fn run_query_retrying_if_files_change(
     progress: &dyn Progress,
     query: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
-    let mut coverage = None;
+    let mut searched_revisions_and_gaps = None;
     let query_with_coverage = &mut |input: &Input| {
         // Some questions write files.
         fail_if_memory_ran_out()?;
         query(input)?;
-        coverage = HistoryCoverage::read(input, options, progress)?;
+        searched_revisions_and_gaps = HistoryCoverage::read_if_requested(input, options, progress)?;
         Ok(())
     };
 
@@ -264,10 +273,10 @@ fn run_query_retrying_if_files_change(
         let open_input = || open_cached(path, options, progress).map(Input);
         let (input, answer) = query_with_retry_if_files_change(open_input, query_with_coverage)
             .map_err(|error| explain_open_error(path, error))?;
-        attach_input_state(&input, options, answer)
+        add_input_description(&input, options, answer)
     })?;
 
-    answered.state.coverage = coverage;
+    answered.state.coverage = searched_revisions_and_gaps;
     Ok(answered)
 }
 
@@ -292,7 +301,7 @@ fn salvage_and_run_query(
     })?;
 
     let answer = answer.map_err(|error| attribute_error_to_lost_records(&input, error));
-    attach_input_state(&input, options, answer)
+    add_input_description(&input, options, answer)
 }
 
 /// A missing namespace or revision may be among the lost records.
@@ -312,7 +321,7 @@ fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
 }
 
 /// Like [`ask`], for a query that reads only a few records: it uses the db before all records
-/// are verified. If `query` meets damage or its answer `is_suspicious`, and the WAL can replace
+/// are verified. If `query` meets damage or its answer `suggests_damage`, and the WAL can replace
 /// the db, verifies all records and asks again.
 ///
 /// # Errors
@@ -322,7 +331,7 @@ pub fn ask_about_few<T>(
     options: &Options,
     progress: &dyn Progress,
     query: impl Fn(&Input) -> Result<T, Error>,
-    is_suspicious: impl Fn(&T) -> bool,
+    suggests_damage: impl Fn(&T) -> bool,
 ) -> Result<Answered<T>, Error> {
     if options.salvage {
         return ask(path, options, progress, query);
@@ -336,16 +345,17 @@ pub fn ask_about_few<T>(
     })?;
 
     let may_be_damaged = match &answer {
-        Ok(answer) => is_suspicious(answer),
+        Ok(answer) => suggests_damage(answer),
         Err(error) => error.kind() == ErrorKind::Damage || input.wal_replay_failure().is_some(),
     };
-    let may_need_rebuild_from_wal = may_be_damaged && input.is_replaceable();
-    if may_need_rebuild_from_wal {
+    let can_rebuild_db_from_wal = input.is_replaceable();
+    let should_retry_with_full_verification = may_be_damaged && can_rebuild_db_from_wal;
+    if should_retry_with_full_verification {
         drop(input);
         return ask(path, options, progress, query);
     }
 
-    attach_input_state(&input, options, answer)
+    add_input_description(&input, options, answer)
 }
 
 /// Answers `query` about a compressed snapshot without unpacking it. Returns `None` if the
@@ -365,26 +375,29 @@ pub(crate) fn ask_without_decompressing<T>(
     }
 
     let open_and_answer = || -> Result<_, archive::Error> {
-        let Some(archive) = Archive::open(path, &options.unpacking, progress)? else {
+        let Some(compressed_file) = Archive::open(path, &options.unpacking, progress)? else {
             return Ok(None);
         };
-        let has_intact_metadata = Container::has_sound_ends;
-        let Some(container) = archive.container()?.filter(has_intact_metadata) else {
+        let has_intact_manifest_and_seek_table = Container::has_sound_ends;
+        let Some(container) =
+            compressed_file.container()?.filter(has_intact_manifest_and_seek_table)
+        else {
             return Ok(None);
         };
         let Some(manifest) = container.manifest() else { return Ok(None) };
 
-        let answer = query(&container, &manifest.facts, archive.kind())?;
-        archive.check()?;
+        let answer = query(&container, &manifest.facts, compressed_file.kind())?;
+        // The answer is void if the file has changed meanwhile.
+        compressed_file.check()?;
 
         let committed =
             Committed { entries_uncommitted: 0, revision_committed: Some(manifest.facts.revision) };
         Ok(answer
-            .map(|answer| Answered { committed, ..Answered::without_input_state(path, answer) }))
+            .map(|answer| Answered { committed, ..Answered::with_only_input_path(path, answer) }))
     };
 
     match open_and_answer() {
-        // It may be a directory.
+        // No file has this path, but a directory may.
         Err(error) if error.is_missing() => Ok(None),
         result => result.map_err(archive_error_at(path)),
     }
@@ -402,7 +415,7 @@ fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
     }
 }
 
-fn attach_input_state<T>(
+fn add_input_description<T>(
     input: &Input,
     options: &Options,
     answer: Result<T, Error>,
@@ -411,7 +424,7 @@ fn attach_input_state<T>(
         answer.map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
     let mut answered = Answered::of(input, answer);
-    // An input that stays open has the doubts of an earlier question.
+    // An input that stays open still has the warnings of an earlier query.
     answered.state.time_warnings.clone_from(&options.time_to_revision_warnings);
     Ok(answered)
 }

@@ -118,7 +118,7 @@ impl FromWal {
             branch: wal_details.branch,
             nested_transaction: wal_details.nested_transaction,
             user: wal_details.user.map(|user| String::from_utf8_lossy(user).into_owned()),
-            range_end: (!wal_details.range_end.is_empty()).then(|| wal_details.range_end.to_vec()),
+            range_end: wal_details.is_range_deletion().then(|| wal_details.range_end.to_vec()),
             lease_unknown: wal_details.is_lease_unknown,
         }
     }
@@ -195,23 +195,23 @@ impl Change {
     fn from_record(
         record: &mvcc::Record<'_>,
         included: IncludedFields,
-        committed: Committed,
-        clock: &Clock,
+        commit_status: Committed,
+        revision_timeline: &Clock,
     ) -> Self {
         let is_deletion = record.key.tombstone;
         let revision = record.key.revision.main;
-        let entry_that_wrote_revision = clock.entry_that_created_revision(revision);
+        let raft_entry = revision_timeline.entry_that_created_revision(revision);
 
-        let may_be_uncommitted = committed.lacks(revision);
+        let may_be_uncommitted = commit_status.lacks(revision);
         Self {
             r#type: if is_deletion { ChangeType::Delete } else { ChangeType::Put },
             revision,
             sub: record.key.revision.sub,
             key: included.key.then(|| record.kv.key.into()),
             record: (!is_deletion).then(|| Record::from_db_record(record, included.value)),
-            written: clock.written(revision),
-            raft_index: entry_that_wrote_revision.map(|entry| entry.index),
-            proposer: entry_that_wrote_revision.and_then(|entry| entry.proposer),
+            written: revision_timeline.written(revision),
+            raft_index: raft_entry.map(|entry| entry.index),
+            proposer: raft_entry.and_then(|entry| entry.proposer),
             uncommitted: may_be_uncommitted,
             missing_versions: 0,
             version_guessed: false,
@@ -285,20 +285,20 @@ impl ChangeDescriber<'_> {
 fn add_details_of_wal_only_change(
     change: &mut Change,
     wal_details: &WalChangeDetails<'_>,
-    key: &[u8],
+    key_or_range_start: &[u8],
 ) {
     change.from_wal = Some(FromWal::from_details(wal_details));
     change.uncommitted = wal_details.outcome == Outcome::PossiblyUncommitted;
     change.lease_ended = wal_details.revokes_lease;
-    let unknown_proposer = None;
-    change.proposer = unknown_proposer;
+    // The proposer was looked up by the revision, which may be unknown for such a change.
+    change.proposer = None;
 
     if wal_details.is_value_unknown {
         change.record = None;
     }
-    let must_show_start_of_deleted_range = !wal_details.range_end.is_empty();
-    if must_show_start_of_deleted_range {
-        change.key = Some(key.into());
+    if wal_details.is_range_deletion() {
+        // The start of the range is shown even if the answer otherwise omits keys.
+        change.key = Some(key_or_range_start.into());
     }
 }
 

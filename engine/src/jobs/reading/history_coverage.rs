@@ -36,7 +36,7 @@ pub struct HistoryCoverage {
 
 impl HistoryCoverage {
     /// Returns `None` unless `reading` asks for the past or for a salvage.
-    pub(super) fn read(
+    pub(super) fn read_if_requested(
         opened: &Opened,
         reading: &Options,
         progress: &dyn Progress,
@@ -66,33 +66,35 @@ impl HistoryCoverage {
     }
 
     fn from_db(opened: &Opened) -> Self {
-        let lost_records = HistoryGap::unlimited(GapCause::LostRecords);
+        let records_lost_anywhere = HistoryGap::unlimited(GapCause::LostRecords);
         let Some(revisions) = uncompacted_revisions(opened) else {
-            let mut gaps = vec![lost_records];
-            gaps.extend(lost_entries_after_db(opened));
+            let mut gaps = vec![records_lost_anywhere];
+            gaps.extend(gap_from_truncated_wal(opened));
             return Self { gaps, ..Self::default() };
         };
 
-        let compacted = HistoryGap::unlimited(GapCause::Compacted);
         let compact_revision = revisions.first - 1;
-        let mut gaps = vec![HistoryGap { last_revision: Some(compact_revision), ..compacted }];
+        let mut gaps = vec![HistoryGap {
+            last_revision: Some(compact_revision),
+            ..HistoryGap::unlimited(GapCause::Compacted)
+        }];
 
         let missing = opened.losses().and_then(|losses| losses.missing_revisions.as_ref());
         for &(first, last) in missing.into_iter().flatten() {
             gaps.push(HistoryGap {
                 first_revision: Some(first),
                 last_revision: Some(last),
-                ..lost_records
+                ..records_lost_anywhere
             });
         }
         let may_any_revision_lack_records =
-            opened.may_lack_records() && !has_only_lost_end_of_wal(opened);
+            opened.may_lack_records() && !is_wal_truncated_but_no_db_page_lost(opened);
         if may_any_revision_lack_records {
             // A revision with one surviving record may have had more.
-            gaps.push(lost_records);
+            gaps.push(records_lost_anywhere);
         }
 
-        gaps.extend(lost_entries_after_db(opened));
+        gaps.extend(gap_from_truncated_wal(opened));
         Self { revisions: Some(revisions), gaps, ..Self::default() }
     }
 
@@ -107,8 +109,9 @@ impl HistoryCoverage {
             ..Self::default()
         };
         if let Some(gap) = gap_after_last_entry(opened, wal) {
-            let entries_whose_commit_may_be_lost = wal.uncommitted_at_end;
-            coverage.gaps.extend(entries_whose_commit_may_be_lost);
+            // The lost end of the WAL may have committed its last readable entries.
+            let entries_with_unknown_outcome = wal.uncommitted_at_end;
+            coverage.gaps.extend(entries_with_unknown_outcome);
             coverage.gaps.push(gap);
         }
 
@@ -160,7 +163,7 @@ fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
     })
 }
 
-fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
+fn is_wal_truncated_but_no_db_page_lost(opened: &Opened) -> bool {
     let is_salvaged_without_lost_pages =
         opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
     let is_wal_unapplied = opened.wal_replay().is_none();
@@ -168,7 +171,7 @@ fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
     is_salvaged_without_lost_pages && is_wal_unapplied && ends_before_committed_index()
 }
 
-fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
+fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
     let last_known_index = match opened.wal_replay() {
         Some(replay) => Some(replay.applied_to()),
         None => {
@@ -179,7 +182,7 @@ fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
 
     let is_known_truncated = match opened.wal_replay() {
         Some(replay) => replay.ends_at_damage(),
-        None => has_only_lost_end_of_wal(opened),
+        None => is_wal_truncated_but_no_db_page_lost(opened),
     };
     if !is_known_truncated && !may_wal_be_truncated(opened) {
         return None;
@@ -193,18 +196,20 @@ fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
 }
 
 fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> {
-    let gap = wal.possible_gap_at_end;
+    let open_ended_gap = wal.possible_gap_at_end;
     let commit_beyond_wal =
         opened.highest_committed_index().filter(|index| *index > wal.entries.last);
     let Some(commit_index) = commit_beyond_wal else {
-        return may_wal_be_truncated(opened).then_some(gap);
+        return may_wal_be_truncated(opened).then_some(open_ended_gap);
     };
 
-    match cause_of_gap(opened, commit_index) {
-        cause @ GapCause::LeaderSnapshot => {
-            Some(HistoryGap { cause, last_entry: Some(commit_index), ..gap })
-        }
-        _ => Some(gap),
+    let cause = cause_of_gap(opened, commit_index);
+    // A snapshot replaces the entries up to its index. Damage may have taken any number of them.
+    let is_end_of_gap_known = cause == GapCause::LeaderSnapshot;
+    if is_end_of_gap_known {
+        Some(HistoryGap { cause, last_entry: Some(commit_index), ..open_ended_gap })
+    } else {
+        Some(open_ended_gap)
     }
 }
 
@@ -213,12 +218,15 @@ fn may_wal_be_truncated(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
     let part_after_damage = wal.detached_records_after_gap();
 
-    let is_damage_lossless =
+    let did_all_entries_survive_damage =
         opened.wal_damage().is_some_and(|Lacking(damage)| damage.is_lossless());
     let ends_in_damage = match part_after_damage {
-        Some(part) => part.ends_damaged || (part.entries.is_empty() && !is_damage_lossless),
-        None => matches!(wal.end, LogEnd::Damaged(..)) && !is_damage_lossless,
+        Some(part) => {
+            part.ends_damaged || (part.entries.is_empty() && !did_all_entries_survive_damage)
+        }
+        None => matches!(wal.end, LogEnd::Damaged(..)) && !did_all_entries_survive_damage,
     };
+    // A torn write after intact entries is the normal result of a crash.
     let is_first_entry_torn =
         wal.entries.is_empty() && part_after_damage.is_none() && matches!(wal.end, LogEnd::Torn(_));
 

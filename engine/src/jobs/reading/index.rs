@@ -33,8 +33,8 @@ impl Input {
         }
 
         let up_to_latest_revision = None;
-        let keep_pages_cached = Passes::Several;
-        let index = self.scan_with_page_check(keep_pages_cached, progress, |db| {
+        let expected_read_passes = Passes::Several;
+        let index = self.scan_with_page_check(expected_read_passes, progress, |db| {
             Versions::build(&KeySpace::open(&Store::new(*db))?, up_to_latest_revision, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
@@ -89,15 +89,13 @@ impl KeyRange {
         Self { start: prefix.to_vec(), end }
     }
 
-    /// The places of these keys in the index, without the empty key that a revision bump writes.
+    /// The positions of these keys in the index, without the empty key that a revision bump writes.
     pub fn positions_in_index(
         &self,
         sorted_keys_at_revision: &Past<'_, '_>,
     ) -> Result<Range<usize>, mvcc::Error> {
         const LOWEST_NON_EMPTY_KEY: &[u8] = &[0];
-        let starts_at_revision_bump_key = !mvcc::is_readable_by_clients(&self.start);
-        let start: &[u8] =
-            if starts_at_revision_bump_key { LOWEST_NON_EMPTY_KEY } else { &self.start };
+        let start: &[u8] = if self.start.is_empty() { LOWEST_NON_EMPTY_KEY } else { &self.start };
         sorted_keys_at_revision.places(start, self.end.as_deref())
     }
 }

@@ -7,7 +7,7 @@ use std::{path::Path, sync::Arc};
 pub(crate) use self::errors::{
     archive_error_at, explain_open_error, file_changed_error, no_db_records_error,
 };
-use super::memory::{require_enough_memory, run_with_memory_watch};
+use super::memory::{require_enough_memory, with_out_of_memory_as_root_cause};
 use crate::{
     base::finding::{Finding, Purpose, Severity},
     base::ids::{ClusterId, MemberId},
@@ -83,16 +83,15 @@ impl Input {
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let options_for_writing_job = options.without_salvage_or_consuming_cached_input();
         let input = require_enough_memory(|| {
-            let opened = member::open_cached(
-                path,
-                &options.without_salvage_or_consuming_cached_input(),
-                progress,
-            );
+            let opened = member::open_cached(path, &options_for_writing_job, progress);
             opened.map(Self).map_err(|error| explain_open_error(path, error))
         })?;
 
-        run_with_memory_watch(|| work(&input).map_err(|error| input.replace_with_root_cause(error)))
+        with_out_of_memory_as_root_cause(|| {
+            work(&input).map_err(|error| input.replace_with_root_cause(error))
+        })
     }
 
     /// Opens `path` again, up to another entry or with another member's WAL, as a comparison of
@@ -108,9 +107,10 @@ impl Input {
     ) -> Result<Opened, Error> {
         let other_members_wal = replay_request.lent.as_ref();
         let applies_own_wal_first = other_members_wal.is_some_and(|wal| wal.after_own);
+        let is_backup_file = || archive::is_file(path);
         let first_wal_dir = match other_members_wal {
             Some(wal) if !applies_own_wal_first => Some(wal.wal_dir.clone()),
-            _ if archive::is_file(path) => None,
+            _ if is_backup_file() => None,
             _ => options.wal_dir.clone(),
         };
 
@@ -139,8 +139,9 @@ impl Input {
     /// If the WAL could not be applied, if the file is not a database that can be opened, or if the
     /// data dir is empty and has a snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
-        self.refuse_keyless_data_dir_beside_backup()?;
+        self.refuse_empty_data_dir_mistaken_for_backup()?;
         if self.is_salvaged() {
+            // The salvage has already dealt with everything that is refused below.
             return Ok(self.database()?);
         }
 
@@ -259,13 +260,14 @@ impl Input {
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
     pub(crate) fn scan_with_page_check<T>(
         &self,
-        page_cache_policy: Passes,
+        expected_read_passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
-        if !self.read_cache.has_readable_pages()
+        let are_pages_verified = self.read_cache.has_readable_pages();
+        if !are_pages_verified
             && let Some(scan_of_intact_pages) =
-                self.try_scan_during_page_check(page_cache_policy, progress, &job)?
+                self.try_scan_during_page_check(expected_read_passes, progress, &job)?
         {
             self.read_cache.note_readable_pages();
             return Ok(scan_of_intact_pages.result);
@@ -282,19 +284,19 @@ impl Input {
     /// As [`Input::db`].
     pub(crate) fn try_scan_during_page_check<T>(
         &self,
-        page_cache_policy: Passes,
+        expected_read_passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<Option<Regular<T>>, Error> {
         let db = self.db()?;
 
-        let were_pages_checked_on_open = self.known_pages().is_some();
-        if were_pages_checked_on_open {
+        let is_page_check_still_needed = self.known_pages().is_none();
+        if !is_page_check_still_needed {
             return Ok(None);
         }
 
         let result_if_pages_proved_intact =
-            check_during(&db, bucket::KEY.as_bytes(), &page_cache_policy.into(), progress, job);
+            check_during(&db, bucket::KEY.as_bytes(), &expected_read_passes.into(), progress, job);
         Ok(result_if_pages_proved_intact)
     }
 
@@ -350,8 +352,10 @@ impl Input {
         let Some(missing_entries) = self.wal_damage() else { return Ok(()) };
         let member::Lacking(wal_damage) = &missing_entries;
         let last_intact_index = wal_damage.good_to;
-        let stop_before_damage = Hint::GoOnTo(last_intact_index);
-        Err(Error::new(missing_entries).at(&self.located().path).hint(stop_before_damage))
+        let suggest_stopping_before_damage = Hint::GoOnTo(last_intact_index);
+        Err(Error::new(missing_entries)
+            .at(&self.located().path)
+            .hint(suggest_stopping_before_damage))
     }
 
     fn require_complete_backup_series(&self) -> Result<(), Error> {
@@ -362,14 +366,14 @@ impl Input {
         }
 
         let damage = self.remarks().iter().filter(|finding| finding.severity == Severity::Damage);
-        let stop_before_damage = match self.archived() {
+        let suggest_stopping_before_damage = match self.archived() {
             Some(continuous_archive) => {
                 let last_intact_raft_index = continuous_archive.index;
                 Hint::PiecesTo(last_intact_raft_index)
             }
             None => Hint::DeltasTo(last_intact_revision),
         };
-        Err(self.damage_error(damage.cloned().collect()).hint(stop_before_damage))
+        Err(self.damage_error(damage.cloned().collect()).hint(suggest_stopping_before_damage))
     }
 
     /// Refuses what [`Input::require_whole`] refuses, and a member whose db differs from its log. A
@@ -396,6 +400,10 @@ impl Input {
             .damage_error(findings)
             .with_message_prefix("nothing was written")
             .hint(Hint::Recover))
+    }
+
+    pub(crate) fn is_from_member_dir(&self) -> bool {
+        self.located().member.is_some()
     }
 
     /// Returns whether a server has the files open.
@@ -465,6 +473,11 @@ impl Input {
     pub(crate) fn read_v2_summary(&self) -> Summary {
         let original_input = self.as_originally_opened();
         original_input.v2_summary().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// Reads the v2 store now, so that [`Input::read_v2_summary`] need not touch the files later.
+    pub(crate) fn preload_v2_summary(&self) {
+        self.read_v2_summary();
     }
 
     /// Checks that every byte could be read and that the files did not change during the read.

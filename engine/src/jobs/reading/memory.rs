@@ -26,7 +26,7 @@ use crate::{
 /// # Errors
 /// One for which [`Error::is_out_of_memory`] is true, or else that of `work`.
 pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    run_with_memory_watch(|| {
+    with_out_of_memory_as_root_cause(|| {
         let result = work()?;
         fail_if_memory_ran_out()?;
         Ok(result)
@@ -34,7 +34,7 @@ pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Resu
 }
 
 /// For work that writes an output, whose success must therefore be reported.
-pub(crate) fn run_with_memory_watch<T>(
+pub(crate) fn with_out_of_memory_as_root_cause<T>(
     work: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
     MemoryWatch::for_new_job().during(|| work().map_err(prefer_out_of_memory_error))

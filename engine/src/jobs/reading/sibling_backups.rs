@@ -49,15 +49,17 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
 pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
     let backups = member.adjacent_backups_if_store_is_empty();
-    if backups.is_empty() || backups.iter().any(|path| path.is_dir()) {
+    // A directory may hold anything. It also stands for a data dir that cannot be listed.
+    let are_all_backups_single_files = !backups.iter().any(|path| path.is_dir());
+    if backups.is_empty() || !are_all_backups_single_files {
         return false;
     }
 
     let may_hold_other_data = |file: &Entry| {
-        let is_file_of_known_size = file.bytes.is_some();
-        let is_backup = is_file_of_known_size && backups.contains(&file.path);
-        let was_set_aside_on_request = file.kind == EntryKind::DirSetAsideOnRequest;
-        file.may_hold_data() && !was_set_aside_on_request && !is_backup
+        let is_single_file = file.bytes.is_some();
+        let is_backup = is_single_file && backups.contains(&file.path);
+        let was_set_aside_by_user = file.kind == EntryKind::DirSetAsideOnRequest;
+        file.may_hold_data() && !was_set_aside_by_user && !is_backup
     };
     member
         .list_extra_files_in_data_dir(&Silent)
@@ -96,7 +98,7 @@ impl Opened {
 
 impl Input {
     /// Refuses an empty store that has a backup beside it.
-    pub(crate) fn refuse_keyless_data_dir_beside_backup(&self) -> Result<(), Error> {
+    pub(crate) fn refuse_empty_data_dir_mistaken_for_backup(&self) -> Result<(), Error> {
         let backups: Vec<String> = self
             .adjacent_backups_if_store_is_empty()
             .iter()

@@ -33,13 +33,13 @@ pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<Str
     if let Some(valid_unicode_text) = edited::decode_utf8_or_utf16(&bytes) {
         return Ok(valid_unicode_text);
     }
-    decode_ignoring_invalid_comments(&bytes)
+    decode_allowing_invalid_bytes_in_non_yaml_comments(&bytes)
         .map_err(|line| invalid_file(format!("line {line} is not UTF-8: save the file as UTF-8")))
 }
 
 /// Decodes a file of systemd, which takes any bytes in a comment. etcd and Kubernetes do not take
 /// them in YAML. The error is the number of a line that its program would refuse.
-fn decode_ignoring_invalid_comments(bytes: &[u8]) -> Result<String, usize> {
+fn decode_allowing_invalid_bytes_in_non_yaml_comments(bytes: &[u8]) -> Result<String, usize> {
     const BYTE_ORDER_MARK: char = '\u{feff}';
 
     let text = edited::lossy_text(bytes).trim_start_matches(BYTE_ORDER_MARK).to_owned();
@@ -49,7 +49,8 @@ fn decode_ignoring_invalid_comments(bytes: &[u8]) -> Result<String, usize> {
     for (line_number, line) in (1..).zip(text.lines()) {
         let has_invalid_bytes = line.contains(char::REPLACEMENT_CHARACTER);
         let is_comment = line.trim_start().starts_with(['#', ';']);
-        if has_invalid_bytes && (is_yaml || !is_comment) {
+        let are_invalid_bytes_allowed = is_comment && !is_yaml;
+        if has_invalid_bytes && !are_invalid_bytes_allowed {
             return Err(line_number);
         }
     }

@@ -22,6 +22,15 @@ impl KeyVersion {
         Self { create_revision: put.kv.create_revision, version: put.kv.version }
     }
 
+    fn of_put_if_known(record: &Record<'_>) -> Option<Self> {
+        let version = Self::from_put(record);
+        (!record.key.tombstone && version.is_known()).then_some(version)
+    }
+
+    fn count_earlier_puts(self) -> u64 {
+        u64::try_from(self.version.saturating_sub(1)).unwrap_or_default()
+    }
+
     pub(crate) fn is_known(self) -> bool {
         self.create_revision > 0 && self.version > 0
     }
@@ -67,8 +76,8 @@ impl<'a> VersionGapDetector<'a> {
         let previous = self.replace_last_version(record.kv.key, version);
 
         if !change.is_in_db {
-            let history_is_never_complete = i64::MAX;
-            return count_missing_versions(previous, record, history_is_never_complete);
+            // The first versions of a key may be older than the WAL.
+            return previous.map_or(0, |previous| count_records_missing_between(previous, record));
         }
         match self.scan_start_revision {
             Some(scan_start_revision) => {
@@ -114,26 +123,30 @@ pub(crate) fn count_missing_versions(
     record: &Record<'_>,
     history_complete_after: i64,
 ) -> u64 {
-    let current = KeyVersion::from_put(record);
-    if record.key.tombstone
-        || !current.is_known()
-        || previous.is_some_and(|previous| !previous.is_known())
-    {
+    if let Some(previous) = previous {
+        return count_records_missing_between(previous, record);
+    }
+    let Some(current) = KeyVersion::of_put_if_known(record) else { return 0 };
+
+    let are_all_versions_expected = current.create_revision > history_complete_after;
+    if are_all_versions_expected { current.count_earlier_puts() } else { 0 }
+}
+
+fn count_records_missing_between(previous: KeyVersion, record: &Record<'_>) -> u64 {
+    const LOST_TOMBSTONE: u64 = 1;
+
+    let Some(current) = KeyVersion::of_put_if_known(record) else { return 0 };
+    if !previous.is_known() {
         return 0;
     }
 
-    let missing = match previous {
-        Some(previous) if previous.create_revision == current.create_revision => {
-            current.version.saturating_sub(previous.version).saturating_sub(1)
-        }
-        // The deletion is missing too.
-        Some(_version_before_lost_deletion) => current.version,
-        None if current.create_revision > history_complete_after => {
-            current.version.saturating_sub(1)
-        }
-        None => 0,
-    };
-    u64::try_from(missing).unwrap_or_default()
+    let was_key_recreated = previous.create_revision != current.create_revision;
+    if was_key_recreated {
+        LOST_TOMBSTONE + current.count_earlier_puts()
+    } else {
+        let skipped_versions = current.version.saturating_sub(previous.version).saturating_sub(1);
+        u64::try_from(skipped_versions).unwrap_or_default()
+    }
 }
 
 /// Like [`count_missing_versions`], if all records of the db were read. A compaction keeps the last

@@ -14,7 +14,7 @@ use serde::{Serialize, Serializer};
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
 pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
-use self::writer::{DataDirWriter, VerifiedDraft};
+use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
@@ -241,8 +241,9 @@ fn add_input_findings(
 /// used etcdutl relies on its refusal.
 fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
     let is_member_read_without_wal = restored.state.db_alone;
-    let is_wal_applied = restored.state.report.is_some();
-    let is_standalone_file = !path.is_dir() && !is_member_read_without_wal && !is_wal_applied;
+
+    let is_standalone_file =
+        !path.is_dir() && !is_member_read_without_wal && !restored.state.is_wal_applied();
     let was_only_structure_checked = restored.checked == [InputCheck::Structure];
     if !is_standalone_file || options.skip_hash_check || !was_only_structure_checked {
         return None;
@@ -291,8 +292,9 @@ pub(crate) fn restore_opened_input(
 
     let writer =
         DataDirWriter { input, plan, options, earlier_verification: known.verification, progress };
-    let VerifiedDraft { prepared, draft, verification } = writer.verify_input_and_write_draft()?;
-    let staged = writer.finish_data_dirs(&prepared, draft)?;
+    let RestoreInProgress { new_db_contents, files_unless_dry_run, verification } =
+        writer.verify_input_and_start_writing()?;
+    let staged = writer.finish_data_dirs(&new_db_contents, files_unless_dry_run)?;
 
     // These read the input, so they run before its last check and before anything gets its name.
     let is_kubernetes_without_revision_bump =
@@ -311,21 +313,21 @@ pub(crate) fn restore_opened_input(
 /// its checksum. Its other pages stay as they are.
 struct InputSummary {
     v2_store: Summary,
-    commit_status: Committed,
+    raft_commit_status: Committed,
     checks: InputChecks,
-    state: StateRead,
+    how_input_was_read: StateRead,
 }
 
 impl InputSummary {
     fn read(input: &Input, options: &Options, known: &KnownInputFacts<'_>) -> Self {
         Self {
             v2_store: input.read_v2_summary(),
-            commit_status: input.committed(),
+            raft_commit_status: input.committed(),
             checks: match known.checks {
                 Some(checks) => checks.clone(),
                 None => InputChecks::performed_on(input, options.skip_hash_check),
             },
-            state: StateRead::of(input),
+            how_input_was_read: StateRead::of(input),
         }
     }
 }
@@ -346,11 +348,11 @@ fn describe_restore(
 ) -> Restored {
     let FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump } =
         finished;
-    let key_selection = &outcome.cut;
+    let kept_and_dropped = &outcome.cut;
     let removed = Removed {
         records: outcome.records_removed,
-        keys: key_selection.keys_dropped,
-        leases: key_selection.leases_dropped,
+        keys: kept_and_dropped.keys_dropped,
+        leases: kept_and_dropped.leases_dropped,
         alarms: outcome.alarms_cleared,
     };
 
@@ -360,11 +362,11 @@ fn describe_restore(
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
-        keys: key_selection.keys_kept.or(verification.live_keys).unwrap_or_default(),
+        keys: kept_and_dropped.keys_kept.or(verification.live_keys).unwrap_or_default(),
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
-        entries_replayed: input.state.entries_applied().unwrap_or_default(),
-        committed: input.commit_status,
+        entries_replayed: input.how_input_was_read.entries_applied().unwrap_or_default(),
+        committed: input.raft_commit_status,
         v2: input.v2_store,
         verified: input.checks.describe(),
         checked: input.checks.to_vec(),
@@ -376,7 +378,7 @@ fn describe_restore(
         old_cluster: startup_advisor.old_initial_cluster,
         db_bytes: outcome.db_bytes,
         is_unraised_kubernetes: is_kubernetes_without_revision_bump,
-        state: input.state,
+        state: input.how_input_was_read,
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct SaveJob<'o> {
     pub output_filesystem: Option<Filesystem>,
     /// Whether the output is a directory, in which the snapshot must still get a name.
     pub is_output_a_directory: bool,
-    /// The mark in the generated name.
+    /// Why the snapshot may be a bad backup. Its generated name says so.
     pub distrust_mark_in_file_name: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
@@ -108,16 +108,10 @@ impl<'o> SaveJob<'o> {
             return Err(Error::refusal(message).at(out));
         }
 
-        let placeholder_name = GeneratedName {
-            time: options.packing.creation_time_or_now(),
-            cluster: ClusterId(0),
-            revision: 0,
-            suspect: None,
-            is_encrypted: options.packing.recipients.is_some(),
-        };
-        let placeholder_path = out.join(placeholder_name.to_string());
+        // The real name depends on the input, but a bad output should fail before that is read.
+        let path_for_output_checks = out.join(example_backup_name(options).to_string());
+        let mut job = Self::new(input_paths, &path_for_output_checks, options, progress)?;
 
-        let mut job = Self::new(input_paths, &placeholder_path, options, progress)?;
         job.is_output_a_directory = true;
         job.destination.output.path = out.to_owned();
         Ok(job)
@@ -132,8 +126,8 @@ impl<'o> SaveJob<'o> {
         let writer =
             SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
 
-        // Read the WAL before the output is published, because that checks that it did not change.
-        let _cached_before_publishing = input.read_v2_summary();
+        // This reads the WAL, so it must precede the writer's check that the input is unchanged.
+        input.preload_v2_summary();
 
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
@@ -183,7 +177,7 @@ impl<'o> SaveJob<'o> {
             suspect: self.distrust_mark_in_file_name,
             kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
-            wal_applied: state.report.is_some(),
+            wal_applied: state.is_wal_applied(),
             entries_replayed: state.entries_applied().unwrap_or_default(),
             committed: input.committed(),
             v2: input.read_v2_summary(),
@@ -208,5 +202,15 @@ impl<'o> SaveJob<'o> {
         } else {
             saved.findings.extend(node_files::missing_encryption_keys_note(input, self.progress));
         }
+    }
+}
+
+fn example_backup_name(options: &Options) -> GeneratedName {
+    GeneratedName {
+        time: options.packing.creation_time_or_now(),
+        cluster: ClusterId(0),
+        revision: 0,
+        suspect: None,
+        is_encrypted: options.packing.recipients.is_some(),
     }
 }

@@ -112,18 +112,18 @@ impl SnapshotWriter<'_> {
         let input = compacted.as_ref().map_or(self.input, |copy| &copy.input);
         let hashes_of_input_file =
             if options.compact { None } else { verification.file_hasher.as_ref() };
+        let was_input_file_hashed = hashes_of_input_file.is_some();
         let reusable_trailer_digest = match &compacted {
             Some(copy) => copy.digest,
-            None if hashes_of_input_file.is_some() => {
-                snapshot::carried_digest(&input.image(), &self.db)
-            }
+            None if was_input_file_hashed => self.input_trailer_if_output_is_identical(),
             None => None,
         };
 
         let db = input.db()?;
         let (meta_pages, data_pages) = snapshot::meta_and_data_pages(&db)?;
-        let is_input_already_the_snapshot = reusable_trailer_digest.is_some();
-        let contents_and_known_hashes = if is_input_already_the_snapshot {
+        let can_compress_file_as_is = reusable_trailer_digest.is_some();
+        let contents_and_known_hashes = if can_compress_file_as_is {
+            // The file's SHA-256, if it is known, is among these hashes.
             (Contents::File { bytes: input.bytes(), sha256: None }, hashes_of_input_file.into())
         } else {
             (Contents::Database { metas: &meta_pages, pages: data_pages }, KnownSha256::Nothing)
@@ -143,6 +143,10 @@ impl SnapshotWriter<'_> {
             file_digest: compressed.file_digest,
         };
         Ok((written, verification))
+    }
+
+    fn input_trailer_if_output_is_identical(&self) -> Option<Digest> {
+        snapshot::carried_digest(&self.input.image(), &self.db)
     }
 
     /// The index of a compressed snapshot needs the offsets of the records after the compaction.
@@ -206,10 +210,12 @@ impl SnapshotWriter<'_> {
         let SnapshotDestination { output, read_back: read_back_extent, .. } = self.destination;
         let db = &self.db;
 
-        let image = self.input.image();
-        let has_trailing_bytes = image.behind() != 0;
-        let reusable_trailer_digest =
-            if has_trailing_bytes { None } else { snapshot::carried_digest(&image, db) };
+        let bytes_after_snapshot = self.input.image().behind();
+        let reusable_trailer_digest = if bytes_after_snapshot == 0 {
+            self.input_trailer_if_output_is_identical()
+        } else {
+            None
+        };
 
         let write = |progress: &dyn Progress| {
             snapshot::copy_to_file(
@@ -226,10 +232,11 @@ impl SnapshotWriter<'_> {
         let (copy, file_digest) =
             self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
-        // With a known digest, the output equals the input.
-        let file_digest = file_digest.or(verification.file_digest);
+        // A copy that reuses the trailer is not hashed, because it equals the input.
+        let whole_file_digest = file_digest.or(verification.file_digest);
+        let trailer_digest = Some(copy.digest);
         Ok((
-            WrittenSnapshot::uncompressed(copy.bytes, Some(copy.digest), file_digest),
+            WrittenSnapshot::uncompressed(copy.bytes, trailer_digest, whole_file_digest),
             verification,
         ))
     }

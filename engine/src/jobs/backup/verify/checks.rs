@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use super::{Options, UNUSED_FILES_CHECK};
+use super::UNUSED_FILES_CHECK;
 use crate::{
     base::finding::{Code, Finding},
     base::limits::Limits,
@@ -35,8 +35,14 @@ use crate::{
 pub(super) struct InputVerifier<'v> {
     pub path: &'v Path,
     pub input: &'v Input,
-    pub options: &'v Options,
+    pub reading: &'v member::Options,
+    pub reports_skipped_wal_comparison: bool,
     pub progress: &'v dyn Progress,
+}
+
+pub(super) enum UnusedFilesCheck {
+    Completed,
+    PreventedBy(IoError),
 }
 
 struct DataVerification {
@@ -47,19 +53,19 @@ struct DataVerification {
 
 impl InputVerifier<'_> {
     /// The db is not checked again if the caller passes its verification.
-    pub fn check_data_and_node_config_tar(
+    pub fn check_data_and_kubeadm_files(
         &self,
         db_verification: Option<Verification>,
     ) -> Result<Verification, Error> {
-        let Self { path, input, options, progress } = *self;
+        let Self { path, input, reading, progress, .. } = *self;
 
         let DataVerification { mut verification, is_db_usable } =
             self.check_data(db_verification)?;
-        if options.reports_skipped_wal_comparison() {
+        if self.reports_skipped_wal_comparison {
             add_skipped_check_unless_compared_with_wal(&mut verification);
         }
 
-        let is_backup = input.located().member.is_none();
+        let is_backup = !input.is_from_member_dir();
         if is_db_usable
             && is_backup
             && let Ok(revisions) = input.revisions()
@@ -69,25 +75,19 @@ impl InputVerifier<'_> {
 
         let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);
         let usable_input = is_db_usable.then_some(input);
-        check_node_files(
-            path,
-            file_kind,
-            usable_input,
-            &options.reading,
-            &mut verification,
-            progress,
-        )?;
+        check_node_files(path, file_kind, usable_input, reading, &mut verification, progress)?;
 
         Ok(verification)
     }
 
     fn check_data(&self, db_verification: Option<Verification>) -> Result<DataVerification, Error> {
-        let unpacked_unless_only_copied =
+        // A plain file from standard input or an object store is only copied, and has no kind.
+        let compressed_or_encrypted_file =
             self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
-        let Some(unpacked) = unpacked_unless_only_copied else {
+        let Some(unpacked) = compressed_or_encrypted_file else {
             let is_wal_applied = self.input.wal_replay().is_some();
-            let page_cache_policy = if is_wal_applied { Passes::Several } else { Passes::One };
-            return self.check_db_and_wal(db_verification, page_cache_policy);
+            let expected_read_passes = if is_wal_applied { Passes::Several } else { Passes::One };
+            return self.check_db_and_wal(db_verification, expected_read_passes);
         };
 
         // Every finding about a database with lost pages would only be a consequence.
@@ -105,20 +105,20 @@ impl InputVerifier<'_> {
     fn check_db_and_wal(
         &self,
         db_verification: Option<Verification>,
-        page_cache_policy: Passes,
+        expected_read_passes: Passes,
     ) -> Result<DataVerification, Error> {
         let db_verification = match db_verification {
             Some(verification) => verification,
-            None => self.check_db(page_cache_policy)?,
+            None => self.check_db(expected_read_passes)?,
         };
         let is_db_usable = db_verification.is_usable();
 
-        let verification =
-            check_files(self.input, db_verification, &self.options.reading, self.progress)?;
-        Ok(DataVerification { verification, is_db_usable })
+        let db_and_wal_verification =
+            check_files(self.input, db_verification, self.reading, self.progress)?;
+        Ok(DataVerification { verification: db_and_wal_verification, is_db_usable })
     }
 
-    fn check_db(&self, page_cache_policy: Passes) -> Result<Verification, Error> {
+    fn check_db(&self, expected_read_passes: Passes) -> Result<Verification, Error> {
         let Self { input, progress, .. } = *self;
 
         if let Some(reason) = unopenable_db_beside_wal(input) {
@@ -127,9 +127,9 @@ impl InputVerifier<'_> {
         let _openable_db = input.db_even_if_wal_is_unapplied()?;
 
         let scratch_file = scratch_for(input);
-        let storage = ScanStorage { scratch: scratch_file.as_ref(), records_dropped_by_bump: None };
+        let storage = ScanStorage { scratch: scratch_file.as_ref(), ..ScanStorage::default() };
         snapshot::verify_with_read_passes(
-            page_cache_policy,
+            expected_read_passes,
             &input.image(),
             Limits::default(),
             storage,
@@ -152,8 +152,9 @@ impl InputVerifier<'_> {
             )?;
         }
 
-        let only_prevents_parallel_hashing = |finding: &Finding| finding.code == Code::DigestStates;
-        let is_file_intact = findings.iter().all(only_prevents_parallel_hashing);
+        // Saved SHA-256 states only let a reader hash in parallel, so wrong ones lose no data.
+        let only_slows_down_hashing = |finding: &Finding| finding.code == Code::DigestStates;
+        let is_file_intact = findings.iter().all(only_slows_down_hashing);
         let detail = if unpack_result.has_loss {
             "part of the snapshot is lost"
         } else if is_file_intact {
@@ -174,21 +175,20 @@ impl InputVerifier<'_> {
     pub fn check_unused_files(
         &self,
         verification: &mut Verification,
-    ) -> Result<Option<IoError>, Error> {
-        let warnings =
-            unused_data_warnings(self.input, self.options.reading.access, self.progress)?;
+    ) -> Result<UnusedFilesCheck, Error> {
+        let warnings = unused_data_warnings(self.input, self.reading.access, self.progress)?;
         if warnings.is_empty() {
-            return Ok(None);
+            return Ok(UnusedFilesCheck::Completed);
         }
 
         if let Some(read_error) = self.first_read_error_in_data_dir()? {
             verification.add_findings_outside_checks(warnings);
-            return Ok(Some(read_error));
+            return Ok(UnusedFilesCheck::PreventedBy(read_error));
         }
 
         let detail = "other files in the data dir may contain writes that are missing from the db and the WAL";
         verification.add(UNUSED_FILES_CHECK, detail.to_owned(), warnings);
-        Ok(None)
+        Ok(UnusedFilesCheck::Completed)
     }
 
     fn first_read_error_in_data_dir(&self) -> Result<Option<IoError>, Error> {
@@ -225,15 +225,18 @@ pub(in crate::jobs::backup) fn check_node_files(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     // Only an encrypted backup gets node files, so no other is worth a request.
-    let is_worth_looking_for_tar = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
+    let is_tar_expected = file_kind == Some(Kind::Encrypted);
+    let is_lookup_cheap = !is_url(backup_path);
 
-    if is_worth_looking_for_tar && node_files::is_beside(backup_path, &reading.unpacking)? {
+    if (is_tar_expected || is_lookup_cheap)
+        && node_files::is_beside(backup_path, &reading.unpacking)?
+    {
         let tar_path = shelf::certs_and_config_bundle_of(backup_path);
         let tar_verification =
             node_files::check(&tar_path, usable_input, &reading.unpacking, progress)?;
         verification.append(tar_verification);
     } else if let Some(backup) = usable_input
-        && backup.located().member.is_none()
+        && !backup.is_from_member_dir()
     {
         verification.add_findings_outside_checks(node_files::missing_encryption_keys_note(
             backup, progress,
@@ -242,6 +245,7 @@ pub(in crate::jobs::backup) fn check_node_files(
     Ok(())
 }
 
+/// A build without Kubernetes support does not look for these files.
 #[cfg(not(feature = "kube"))]
 pub(in crate::jobs::backup) fn check_node_files(
     _backup_path: &Path,

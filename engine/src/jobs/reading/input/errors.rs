@@ -43,8 +43,11 @@ impl Input {
     pub(super) fn wal_not_applied_error(&self, reason: &NotReplayed) -> Error {
         let path = &self.located().path;
 
-        if let Some(BootError::NoBase { start }) = reason.boot()
-            && self.db_state() == Some(DbState::Sound)
+        // An intact db would be the base of the replay, unless the caller has excluded it.
+        let is_db_intact = self.db_state() == Some(DbState::Sound);
+        let replay_start_error = reason.boot();
+        if let Some(BootError::NoBase { start }) = replay_start_error
+            && is_db_intact
         {
             let message = format!(
                 "cannot rebuild the data from the WAL alone because the WAL begins after entry {start}"

@@ -39,7 +39,7 @@ pub(crate) struct WalChangeDetails<'a> {
     /// The revision of the change lies strictly between these two.
     pub exclusive_min_revision: i64,
     pub exclusive_max_revision: i64,
-    /// An index into [`WalHistory::entry_ranges`].
+    /// An index into [`WalHistory::gapless_wal_parts`].
     pub entry_range: usize,
     /// Not empty if this stands for the keys of a range deletion that cannot be named.
     pub range_end: &'a [u8],
@@ -50,6 +50,10 @@ pub(crate) struct WalChangeDetails<'a> {
 impl WalChangeDetails<'_> {
     pub(crate) fn certainly_took_effect(&self) -> bool {
         self.outcome != Outcome::Unknown
+    }
+
+    pub(crate) fn is_range_deletion(&self) -> bool {
+        !self.range_end.is_empty()
     }
 
     pub(super) fn lowest_possible_revision(&self) -> i64 {
@@ -67,19 +71,30 @@ pub(super) struct PastChange<'a> {
     /// Revisions and the version are 0 if they are not proven, and the sub revision is then −1.
     pub record: Record<'a>,
     pub wal_details: WalChangeDetails<'a>,
-    /// It is listed before the db's records from this revision on, even if
-    /// [`WalChangeDetails::exclusive_max_revision`] is later.
-    pub sort_before_db_revision: Option<i64>,
+    /// Orders the change among the db's records if its revision has no upper bound.
+    estimated_next_revision: Option<i64>,
+}
+
+impl<'a> PastChange<'a> {
+    pub fn new(record: Record<'a>, wal_details: WalChangeDetails<'a>) -> Self {
+        Self { record, wal_details, estimated_next_revision: None }
+    }
+
+    pub fn sorts_before(&self, revision: i64) -> bool {
+        let next_revision =
+            self.estimated_next_revision.unwrap_or(self.wal_details.exclusive_max_revision);
+        next_revision <= revision
+    }
 }
 
 /// The proven revisions in consecutive entries of the WAL. Damage divides a WAL into several such
-/// ranges.
+/// parts.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ContiguousEntries {
+pub(super) struct GaplessWalPart {
     pub first_revision: Option<i64>,
     pub last_revision: Option<i64>,
     /// Whether an entry may have removed keys that cannot be named.
-    pub may_delete_unknown_keys: bool,
+    pub may_have_unlisted_deletions: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -101,13 +116,13 @@ pub(crate) struct RevisionRequest<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct WalHistory<'a> {
     pub(super) changes: Vec<PastChange<'a>>,
-    pub(super) entry_ranges: Vec<ContiguousEntries>,
+    pub(super) gapless_wal_parts: Vec<GaplessWalPart>,
     /// The proven revisions of all keys in ascending order, with their times.
     pub(super) revision_times: Vec<RevisionTime>,
     /// The requests behind the proven revisions of these keys in ascending order, also where
     /// the db has the changes.
     pub(super) requests: Vec<RevisionRequest<'a>>,
-    /// Whether the first range of entries begins with an empty store.
+    /// Whether the first part of the WAL begins with an empty store.
     pub(super) starts_from_empty_store: bool,
     /// Where the WAL begins; `None` without a WAL.
     pub period: Option<WalPeriod>,
@@ -135,12 +150,13 @@ impl<'a> WalHistory<'a> {
             history.drop_changes_stored_in_db(key_space.compact_revision(), applied_index);
         }
         if wal.ends_before_db() {
-            history.order_trailing_changes_among_db_records(key_space.current_revision());
+            history.estimate_revisions_of_last_changes(key_space.current_revision());
         }
 
+        // Without its revision, a change cannot be matched reliably with its record in the db.
         let may_duplicate_db_records = !is_db_intact
             && !input.is_wal_only()
-            && history.may_have_unproven_revision_after(key_space.compact_revision());
+            && history.may_have_change_of_unknown_revision_after(key_space.compact_revision());
         let has_gap = history.has_missing_entries()
             || wal.ends_before_db()
             || input.wal_replay().is_some_and(|replay| replay.ends_at_damage());
@@ -164,37 +180,38 @@ impl<'a> WalHistory<'a> {
         });
     }
 
-    fn may_have_unproven_revision_after(&self, revision: i64) -> bool {
+    fn may_have_change_of_unknown_revision_after(&self, revision: i64) -> bool {
         self.changes.iter().any(|change| {
-            let is_revision_unproven = change.record.key.revision.main == 0;
-            is_revision_unproven && change.wal_details.exclusive_max_revision > revision
+            let is_revision_unknown = change.record.key.revision.main == 0;
+            is_revision_unknown && change.wal_details.exclusive_max_revision > revision
         })
     }
 
     pub(super) fn has_missing_entries(&self) -> bool {
-        self.entry_ranges.len() > 1
+        self.gapless_wal_parts.len() > 1
     }
 
     /// Places the changes that no proven revision follows, for a db that has applied all of them
     /// and ends at `db_revision`. Each comes directly after the newest revision that a client had
     /// seen by then. That only decides the order of the rows.
-    fn order_trailing_changes_among_db_records(&mut self, db_revision: i64) {
-        let mut newest_revision_seen_by_clients = 0;
+    fn estimate_revisions_of_last_changes(&mut self, db_revision: i64) {
+        let mut highest_earlier_revision = 0;
 
         for change in &mut self.changes {
-            newest_revision_seen_by_clients =
-                newest_revision_seen_by_clients.max(change.wal_details.exclusive_min_revision);
-            if let Some(compared_revision) = change.wal_details.mod_revision_required_by_txn
-                && compared_revision < db_revision
+            let details = &change.wal_details;
+            highest_earlier_revision = highest_earlier_revision.max(details.exclusive_min_revision);
+
+            // A client can compare with any number, even one that the store had not reached.
+            let is_plausible = |revision: &i64| *revision < db_revision;
+            if let Some(revision_read_by_client) =
+                details.mod_revision_required_by_txn.filter(is_plausible)
             {
-                newest_revision_seen_by_clients =
-                    newest_revision_seen_by_clients.max(compared_revision);
+                highest_earlier_revision = highest_earlier_revision.max(revision_read_by_client);
             }
 
-            let lacks_upper_bound = change.wal_details.exclusive_max_revision == i64::MAX;
+            let lacks_upper_bound = details.exclusive_max_revision == i64::MAX;
             if lacks_upper_bound {
-                change.sort_before_db_revision =
-                    Some(newest_revision_seen_by_clients.saturating_add(1));
+                change.estimated_next_revision = Some(highest_earlier_revision.saturating_add(1));
             }
         }
     }

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     WalChangeDetails, WalHistory,
-    changes::{ContiguousEntries, PastChange, RevisionRequest, RevisionTime},
+    changes::{GaplessWalPart, PastChange, RevisionRequest, RevisionTime},
     is_before_range_end,
 };
 use crate::{
@@ -26,6 +26,8 @@ use crate::{
     },
 };
 
+const UNKNOWN_REVISION: i64 = 0;
+const UNKNOWN_VERSION: i64 = 0;
 const UNKNOWN_SUB_REVISION: i64 = -1;
 const NO_LEASE: i64 = 0;
 
@@ -86,9 +88,9 @@ struct ChangeCollector<'a> {
     /// The earliest time at which the last entry can have been written.
     last_entry_time: Option<Time>,
     earlier_entries_with_same_time: u64,
-    last_proven_revision: i64,
-    /// The changes from here on have no proven revision behind them yet.
-    position_of_first_unbounded_change: usize,
+    last_known_revision: i64,
+    /// An index into the changes. No request with a known revision follows those from here on yet.
+    first_change_without_max_revision: usize,
     /// The keys that may exist, each with its lease if that is certain.
     lease_by_possibly_live_key: BTreeMap<&'a [u8], Option<i64>>,
     /// The keys that were put with each lease, or with an unknown one.
@@ -99,7 +101,8 @@ impl<'a> ChangeCollector<'a> {
     fn add_request(&mut self, request: &Request<'a>) {
         self.track_index_and_time(request);
         if let Some(revision) = request.revision {
-            self.record_proven_revision(request, revision);
+            self.set_max_revision_of_earlier_changes(revision);
+            self.record_revision_created_by(request, revision);
         }
 
         let is_branch_unknown = request.branch.is_none();
@@ -107,21 +110,20 @@ impl<'a> ChangeCollector<'a> {
             && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
         for write in &request.writes {
             let details = self.describe_write(request, write, may_txn_write_in_failure_branch);
-            let revision_or_zero_if_unproven = request.revision.unwrap_or_default();
-            self.add_write(write, revision_or_zero_if_unproven, details);
+            self.add_write(write, request.revision.unwrap_or(UNKNOWN_REVISION), details);
         }
 
         if let Some(revision) = request.revision {
-            self.last_proven_revision = revision;
-            self.position_of_first_unbounded_change = self.history.changes.len();
+            self.last_known_revision = revision;
+            self.first_change_without_max_revision = self.history.changes.len();
         }
     }
 
     fn track_index_and_time(&mut self, request: &Request<'a>) {
         let expected_index = self.last_index.and_then(|index| index.checked_add(1));
-        let starts_new_range = expected_index != Some(request.index);
-        if starts_new_range {
-            self.history.entry_ranges.push(ContiguousEntries::default());
+        let starts_new_part = expected_index != Some(request.index);
+        if starts_new_part {
+            self.history.gapless_wal_parts.push(GaplessWalPart::default());
         }
         self.last_index = Some(request.index);
 
@@ -134,14 +136,14 @@ impl<'a> ChangeCollector<'a> {
         self.last_entry_time = time;
     }
 
-    fn record_proven_revision(&mut self, request: &Request<'a>, revision: i64) {
-        let history = &mut self.history;
-
-        for earlier_change in
-            history.changes.iter_mut().skip(self.position_of_first_unbounded_change)
-        {
-            earlier_change.wal_details.exclusive_max_revision = revision;
+    fn set_max_revision_of_earlier_changes(&mut self, exclusive_max_revision: i64) {
+        for change in self.history.changes.iter_mut().skip(self.first_change_without_max_revision) {
+            change.wal_details.exclusive_max_revision = exclusive_max_revision;
         }
+    }
+
+    fn record_revision_created_by(&mut self, request: &Request<'a>, revision: i64) {
+        let history = &mut self.history;
         history
             .revision_times
             .push(RevisionTime { revision, write_time: request.write_time_bounds });
@@ -155,9 +157,9 @@ impl<'a> ChangeCollector<'a> {
             });
         }
 
-        if let Some(current_range) = history.entry_ranges.last_mut() {
-            current_range.first_revision.get_or_insert(revision);
-            current_range.last_revision = Some(revision);
+        if let Some(current_part) = history.gapless_wal_parts.last_mut() {
+            current_part.first_revision.get_or_insert(revision);
+            current_part.last_revision = Some(revision);
         }
     }
 
@@ -190,11 +192,11 @@ impl<'a> ChangeCollector<'a> {
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
             exclusive_min_revision: request
                 .revision
-                .map_or(self.last_proven_revision, |revision| revision.saturating_sub(1)),
+                .map_or(self.last_known_revision, |revision| revision.saturating_sub(1)),
             exclusive_max_revision: request
                 .revision
                 .map_or(i64::MAX, |revision| revision.saturating_add(1)),
-            entry_range: self.history.entry_ranges.len().saturating_sub(1),
+            entry_range: self.history.gapless_wal_parts.len().saturating_sub(1),
             ..WalChangeDetails::default()
         }
     }
@@ -209,17 +211,17 @@ impl<'a> ChangeCollector<'a> {
             WriteKind::Put => self.add_put(write, revision_with(write.sub), details),
             WriteKind::Delete => self.add_deletion(write.key, revision_with(write.sub), details),
             WriteKind::DeleteRange | WriteKind::RevokeLease => {
+                // A comparison is about one key, and says nothing about the other keys.
                 let details = WalChangeDetails { mod_revision_required_by_txn: None, ..details };
                 for removed in &write.removed {
                     self.add_deletion(removed.key, revision_with(removed.sub), details);
                 }
 
-                let may_delete_further_keys =
-                    write.may_remove_others || write.effect == EffectOnKeys::Unknown;
-                if may_delete_further_keys {
+                let is_unknown_whether_anything_was_deleted = write.effect == EffectOnKeys::Unknown;
+                if write.may_remove_others || is_unknown_whether_anything_was_deleted {
                     let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
                     let unknown_sub_revision = None;
-                    self.add_possible_deletions(
+                    self.add_keys_possibly_deleted_by_range_or_lease(
                         write,
                         revision_with(unknown_sub_revision),
                         uncertain,
@@ -232,29 +234,29 @@ impl<'a> ChangeCollector<'a> {
     fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: WalChangeDetails<'a>) {
         let certain_lease = if details.certainly_took_effect() { write.lease } else { None };
         self.lease_by_possibly_live_key.insert(write.key, certain_lease);
-        if write.lease != Some(NO_LEASE) {
+        let may_have_lease = write.lease != Some(NO_LEASE);
+        if may_have_lease {
             self.keys_by_lease.entry(write.lease).or_default().push(write.key);
         }
 
         let creates_key = write.required_mod_revision == Some(0);
+        let inferred_version = write.version.or(creates_key.then_some(1));
         let kv = KeyValueRef {
             key: write.key,
-            create_revision: write.create_revision.unwrap_or_default(),
+            create_revision: write.create_revision.unwrap_or(UNKNOWN_REVISION),
             mod_revision: revision.main,
-            version: write.version.or(creates_key.then_some(1)).unwrap_or_default(),
+            version: inferred_version.unwrap_or(UNKNOWN_VERSION),
             value: write.value.unwrap_or_default(),
             lease: write.lease.unwrap_or_default(),
         };
 
-        self.history.changes.push(PastChange {
-            record: Record { key: RecordKey { revision, tombstone: false }, kv },
-            wal_details: WalChangeDetails {
-                is_value_unknown: write.value.is_none(),
-                is_lease_unknown: write.lease.is_none(),
-                ..details
-            },
-            sort_before_db_revision: None,
-        });
+        let put = Record { key: RecordKey { revision, tombstone: false }, kv };
+        let details = WalChangeDetails {
+            is_value_unknown: write.value.is_none(),
+            is_lease_unknown: write.lease.is_none(),
+            ..details
+        };
+        self.history.changes.push(PastChange::new(put, details));
     }
 
     fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: WalChangeDetails<'a>) {
@@ -263,34 +265,32 @@ impl<'a> ChangeCollector<'a> {
         }
 
         let kv = KeyValueRef { key, ..KeyValueRef::default() };
-        self.history.changes.push(PastChange {
-            record: Record { key: RecordKey { revision, tombstone: true }, kv },
-            wal_details: details,
-            sort_before_db_revision: None,
-        });
+        let tombstone = Record { key: RecordKey { revision, tombstone: true }, kv };
+        self.history.changes.push(PastChange::new(tombstone, details));
     }
 
     /// Adds one for each key that a range deletion or the end of a lease may have removed.
-    fn add_possible_deletions(
+    fn add_keys_possibly_deleted_by_range_or_lease(
         &mut self,
         write: &Write<'a>,
         revision: Revision,
         details: WalChangeDetails<'a>,
     ) {
-        if let Some(current_range) = self.history.entry_ranges.last_mut() {
-            current_range.may_delete_unknown_keys = true;
+        if let Some(current_part) = self.history.gapless_wal_parts.last_mut() {
+            current_part.may_have_unlisted_deletions = true;
         }
 
+        let is_range_empty = !is_before_range_end(write.key, write.range_end);
         let affected_keys = if details.revokes_lease {
             self.take_keys_possibly_attached_to(write.lease)
-        } else if is_before_range_end(write.key, write.range_end) {
+        } else if is_range_empty {
+            Vec::new()
+        } else {
             let known_keys = self.live_keys_in_range(write.key, write.range_end);
             let placeholder_for_unknown_keys =
                 WalChangeDetails { range_end: write.range_end, ..details };
             self.add_deletion(write.key, revision, placeholder_for_unknown_keys);
             known_keys
-        } else {
-            Vec::new()
         };
 
         for key in affected_keys {

@@ -120,9 +120,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
 
     fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
         while let Some(change) = self.wal_changes.get(self.next_position) {
-            let following_revision =
-                change.sort_before_db_revision.unwrap_or(change.wal_details.exclusive_max_revision);
-            if following_revision > revision {
+            if !change.sorts_before(revision) {
                 break;
             }
 

@@ -1,8 +1,8 @@
 //! Extends the history of a db with the older changes that its WAL still has.
 //!
-//! [`WalHistory::read`] turns the requests of `wal_changes` into changes of single keys. [`ChangeMerger`] puts
-//! them in order with the records of the db, and [`WalHistory::value_at`] finds the value of a key at a
-//! compacted revision. This module knows nothing about Kubernetes.
+//! [`WalHistory::read`] turns the requests of `wal_changes` into changes of single keys.
+//! [`ChangeMerger`] puts them in order with the records of the db, and [`WalHistory::value_at`]
+//! finds the value of a key at a compacted revision. This module knows nothing about Kubernetes.
 
 mod changes;
 mod collector;

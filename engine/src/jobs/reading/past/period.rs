@@ -104,7 +104,7 @@ pub(crate) struct TimeCutoff {
     time: Time,
     /// Whether to list only the changes that are certainly earlier.
     excludes_possibly_later_changes: bool,
-    last_db_revision: i64,
+    max_revision_of_db_records: i64,
 }
 
 impl TimeCutoff {
@@ -115,8 +115,11 @@ impl TimeCutoff {
         reading: &Options,
         clock: &Clock,
     ) -> Option<Self> {
-        let can_time_be_resolved_to_revision = !input.may_lack_records();
-        if can_time_be_resolved_to_revision {
+        const INCLUDE_ALL_REVISIONS: i64 = i64::MAX;
+        const INCLUDE_NO_REVISION: i64 = 0;
+
+        // In an intact input, one revision limits the db and the WAL alike.
+        if !input.may_lack_records() {
             return None;
         }
 
@@ -126,7 +129,8 @@ impl TimeCutoff {
                 Some(Self {
                     time,
                     excludes_possibly_later_changes: false,
-                    last_db_revision: newest_possibly_written.unwrap_or(i64::MAX),
+                    max_revision_of_db_records: newest_possibly_written
+                        .unwrap_or(INCLUDE_ALL_REVISIONS),
                 })
             }
             Moment::Before(time) => {
@@ -134,7 +138,8 @@ impl TimeCutoff {
                 Some(Self {
                     time,
                     excludes_possibly_later_changes: true,
-                    last_db_revision: newest_certainly_written.unwrap_or_default(),
+                    max_revision_of_db_records: newest_certainly_written
+                        .unwrap_or(INCLUDE_NO_REVISION),
                 })
             }
             Moment::Revision(_) => None,
@@ -143,7 +148,7 @@ impl TimeCutoff {
 
     fn includes(&self, change: &MergedChange<'_, '_>) -> bool {
         let Some(wal_details) = change.wal_details_if_not_in_db() else {
-            return change.record.key.revision.main <= self.last_db_revision;
+            return change.record.key.revision.main <= self.max_revision_of_db_records;
         };
 
         if self.excludes_possibly_later_changes {

@@ -51,9 +51,7 @@ impl<'a> WalHistory<'a> {
         let next_change = later_changes.first().copied();
         match earlier_changes.last() {
             Some(last_change) => self.record_left_by(last_change, revision),
-            None if self.does_lack_of_earlier_writes_prove_absence(revision, next_change) => {
-                Ok(None)
-            }
+            None if self.is_unwritten_key_certainly_absent_at(revision, next_change) => Ok(None),
             None => Err(self.explain_absence_of_writes().to_owned()),
         }
     }
@@ -66,7 +64,7 @@ impl<'a> WalHistory<'a> {
         let PastChange { record, wal_details, .. } = last_change;
         let index = wal_details.index;
 
-        if !self.entry_range_reaches(wal_details.entry_range, revision) {
+        if !self.is_wal_gapless_up_to(wal_details.entry_range, revision) {
             return Err(format!("the WAL may be missing changes after entry {index}"));
         }
         if wal_details.is_value_unknown || wal_details.is_lease_unknown {
@@ -88,18 +86,18 @@ impl<'a> WalHistory<'a> {
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
     pub(crate) fn has_all_changes_up_to(&self, revision: i64) -> bool {
-        let first_entry_range = 0;
-        self.starts_from_empty_store && self.entry_range_reaches(first_entry_range, revision)
+        let first_wal_part = 0;
+        self.starts_from_empty_store && self.is_wal_gapless_up_to(first_wal_part, revision)
     }
 
-    fn entry_range_reaches(&self, entry_range: usize, revision: i64) -> bool {
-        self.entry_ranges
-            .get(entry_range)
-            .is_some_and(|entries| entries.last_revision >= Some(revision))
+    fn is_wal_gapless_up_to(&self, wal_part_index: usize, revision: i64) -> bool {
+        self.gapless_wal_parts
+            .get(wal_part_index)
+            .is_some_and(|wal_part| wal_part.last_revision >= Some(revision))
     }
 
     /// For a key that the WAL does not write up to `revision`.
-    fn does_lack_of_earlier_writes_prove_absence(
+    fn is_unwritten_key_certainly_absent_at(
         &self,
         revision: i64,
         first_later_change: Option<&PastChange<'_>>,
@@ -110,15 +108,15 @@ impl<'a> WalHistory<'a> {
 
         // A later creation proves it, if nothing can have deleted the key in between.
         let Some(change) = first_later_change else { return false };
-        let Some(entries) = self.entry_ranges.get(change.wal_details.entry_range) else {
+        let Some(wal_part) = self.gapless_wal_parts.get(change.wal_details.entry_range) else {
             return false;
         };
 
         let creates_key =
             change.wal_details.certainly_took_effect() && change.record.kv.version == 1;
         let has_all_entries_since_revision =
-            entries.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
-        creates_key && has_all_entries_since_revision && !entries.may_delete_unknown_keys
+            wal_part.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
+        creates_key && has_all_entries_since_revision && !wal_part.may_have_unlisted_deletions
     }
 }
 

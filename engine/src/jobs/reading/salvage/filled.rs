@@ -52,23 +52,24 @@ impl DbFilledFromWal {
             }
         }
 
-        let Some(related_copies) = SameHistoryCopies::group_by_history(&readable_copies).pop()
+        // This reuses the recovery from several members, with a group of only one.
+        let Some(own_db_and_wal) = SameHistoryCopies::group_by_history(&readable_copies).pop()
         else {
             return Ok(None);
         };
-        let Some(newest_joined_db) = related_copies.join(progress)?.into_iter().next_back() else {
+        let candidate_dbs_oldest_first = own_db_and_wal.join(progress)?;
+        let Some(merged_db) = candidate_dbs_oldest_first.into_iter().next_back() else {
             return Ok(None);
         };
 
-        let has_records_from_wal = newest_joined_db.join_report.records_only_in_wal > 0;
-        let has_newer_entries = newest_joined_db
+        let has_records_from_wal = merged_db.join_report.records_only_in_wal > 0;
+        let has_newer_entries = merged_db
             .entries
             .last()
-            .is_some_and(|entry| entry.index > newest_joined_db.replay_start_index);
+            .is_some_and(|entry| entry.index > merged_db.replay_start_index);
         let is_improvement =
             has_records_from_wal || (is_consistent_index_lost && has_newer_entries);
-        Ok(is_improvement
-            .then(|| Self::from_merged_db_and_wal(newest_joined_db, wal, commit_index)))
+        Ok(is_improvement.then(|| Self::from_merged_db_and_wal(merged_db, wal, commit_index)))
     }
 
     fn from_merged_db_and_wal(

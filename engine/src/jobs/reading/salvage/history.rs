@@ -45,7 +45,7 @@ pub(super) struct MergedHistory<'a> {
     buckets: BTreeMap<Vec<u8>, Records>,
     key_records: Vec<KeyRecord<'a>>,
     /// Records of these revisions are left out, because their keys would seem to exist.
-    pub omitted_revisions: BTreeSet<i64>,
+    pub revisions_of_dropped_stale_records: BTreeSet<i64>,
 }
 
 impl<'a> MergedHistory<'a> {
@@ -70,7 +70,7 @@ impl<'a> MergedHistory<'a> {
         })?;
 
         let mut key_records = Vec::new();
-        let mut omitted_revisions = BTreeSet::new();
+        let mut revisions_of_dropped_stale_records = BTreeSet::new();
         let mut keys_with_later_record = BTreeSet::new();
         for record in records_by_revision.into_values().rev() {
             let preserves_current_state = record.origin == RecordOrigin::CurrentDb
@@ -80,7 +80,7 @@ impl<'a> MergedHistory<'a> {
                 keys_with_later_record.insert(record.key);
                 key_records.push(record);
             } else {
-                omitted_revisions.insert(record.revision.main);
+                revisions_of_dropped_stale_records.insert(record.revision.main);
             }
         }
         key_records.reverse();
@@ -88,7 +88,7 @@ impl<'a> MergedHistory<'a> {
         let mut buckets = copy_buckets_without_key_records(current_db)?;
         copy_compaction_marks(older_db, buckets.entry(bucket::META.into()).or_default())?;
 
-        Ok(Self { buckets, key_records, omitted_revisions })
+        Ok(Self { buckets, key_records, revisions_of_dropped_stale_records })
     }
 
     pub fn truncate_after(&mut self, last: ReplayPosition) {

@@ -27,8 +27,9 @@ pub(super) struct LossTracker {
     data_source_description: Option<String>,
     /// Each of these means that the data is not proven to be complete.
     warnings: Vec<Finding>,
-    is_complete_unless_warned: bool,
-    is_last_compaction_known: bool,
+    /// Whether nothing is missing beyond what `warnings` lists.
+    are_all_records_accounted_for: bool,
+    may_compact_revision_be_stale: bool,
 }
 
 impl LossTracker {
@@ -39,8 +40,8 @@ impl LossTracker {
             losses,
             data_source_description: None,
             warnings: Vec::new(),
-            is_complete_unless_warned: false,
-            is_last_compaction_known: true,
+            are_all_records_accounted_for: false,
+            may_compact_revision_be_stale: false,
         }
     }
 
@@ -71,14 +72,13 @@ impl LossTracker {
         let is_meta_bucket_reachable_from_root =
             meta_bucket.is_some_and(|bucket| bucket.from == BucketFrom::Tree);
         let is_from_newest_transaction = salvage_report.source.tree.is_newest();
-        self.is_last_compaction_known =
-            is_meta_bucket_reachable_from_root && is_from_newest_transaction;
+        self.may_compact_revision_be_stale =
+            !is_meta_bucket_reachable_from_root || !is_from_newest_transaction;
     }
 
     /// Notes what the saved records lack, if the WAL has supplied none.
     pub fn note_lost_records(&mut self, salvage_report: &Report) {
         let keys = &salvage_report.keys;
-        let earlier_warning_count = self.warnings.len();
 
         let may_lack_records_before_compaction = keys.missing_below_mark;
         if may_lack_records_before_compaction {
@@ -88,7 +88,8 @@ impl LossTracker {
         }
         self.warn_of_incomplete_revisions(salvage_report);
 
-        let has_gap_at_end = keys.holes.iter().any(|gap| gap.before.is_none());
+        let mut revisions_following_gaps = keys.holes.iter().map(|gap| gap.before);
+        let has_gap_at_end = revisions_following_gaps.any(|revision| revision.is_none());
         let is_from_newest_transaction = salvage_report.source.tree.is_newest();
         if !is_from_newest_transaction || has_gap_at_end {
             self.warn_and_mark_incomplete(format!(
@@ -98,9 +99,8 @@ impl LossTracker {
         }
         self.warn_of_unverified_records(salvage_report);
 
-        let has_new_warnings = self.warnings.len() > earlier_warning_count;
         let may_lack_records = keys.hole_count > 0 || salvage_report.records.lost > 0;
-        self.is_complete_unless_warned = !has_new_warnings && !may_lack_records;
+        self.are_all_records_accounted_for = !may_lack_records;
     }
 
     /// [`Self::finish`] names the revisions that have no record at all.
@@ -147,8 +147,8 @@ impl LossTracker {
 
     pub fn note_rebuilt_from_wal(&mut self) {
         self.data_source_description = Some("the WAL, which has every entry".to_owned());
-        self.is_complete_unless_warned = true;
-        self.is_last_compaction_known = true;
+        self.are_all_records_accounted_for = true;
+        self.may_compact_revision_be_stale = false;
         self.damage.reason_to_distrust_records = None;
     }
 
@@ -156,27 +156,27 @@ impl LossTracker {
     pub fn note_filled_from_wal(
         &mut self,
         filled: &DbFilledFromWal,
-        omitted_revisions: &BTreeSet<i64>,
+        revisions_of_dropped_stale_records: &BTreeSet<i64>,
     ) {
-        let repair = &filled.join_report;
-        self.note_records_from_wal(repair.records_only_in_wal);
-        self.is_complete_unless_warned = true;
+        let merge_report = &filled.join_report;
+        self.note_records_from_wal(merge_report.records_only_in_wal);
+        self.are_all_records_accounted_for = true;
 
         let guessed_versions = &mut self.losses.guessed_versions;
-        guessed_versions.records.clone_from(&repair.unverified_wal_records);
+        guessed_versions.records.clone_from(&merge_report.unverified_wal_records);
         guessed_versions.keys =
-            set_of(repair.unverified_keys.iter().map(|KeyName(key)| key.clone()));
-        guessed_versions.replay_start_revision = repair.replay_start_revision;
+            set_of(merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()));
+        guessed_versions.replay_start_revision = merge_report.replay_start_revision;
 
-        for unresolved in repair.missing_data.iter().chain(&repair.unverified_data) {
+        for unresolved in merge_report.missing_data.iter().chain(&merge_report.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
         }
-        self.warn_of_omitted_revisions(omitted_revisions);
+        self.warn_of_omitted_revisions(revisions_of_dropped_stale_records);
 
         let was_replayed_on_incomplete_db =
-            filled.replayed_entry_count > 0 && !repair.missing_data.is_empty();
+            filled.replayed_entry_count > 0 && !merge_report.missing_data.is_empty();
         if was_replayed_on_incomplete_db {
-            self.note_replay_start(repair.replay_start_revision, filled.replay_start_index);
+            self.note_replay_start(merge_report.replay_start_revision, filled.replay_start_index);
         }
 
         let uncommitted_count = filled.commit_status.entries_uncommitted;
@@ -187,22 +187,23 @@ impl LossTracker {
         }
     }
 
-    fn note_records_from_wal(&mut self, record_count: u64) {
-        self.losses.records_from_wal = record_count;
+    fn note_records_from_wal(&mut self, lost_records_found_in_wal: u64) {
+        self.losses.records_from_wal = lost_records_found_in_wal;
 
-        let records = counted(record_count, "record", "records");
-        self.data_source_description = Some(match record_count {
+        let records = counted(lost_records_found_in_wal, "record", "records");
+        self.data_source_description = Some(match lost_records_found_in_wal {
+            // The WAL has only added entries that are newer than the db.
             0 => "the readable part of the db and from the WAL".to_owned(),
             _ => format!("the readable part of the db and from {records} in the WAL"),
         });
     }
 
-    fn warn_of_omitted_revisions(&mut self, omitted_revisions: &BTreeSet<i64>) {
-        if omitted_revisions.is_empty() {
+    fn warn_of_omitted_revisions(&mut self, revisions_of_dropped_stale_records: &BTreeSet<i64>) {
+        if revisions_of_dropped_stale_records.is_empty() {
             return;
         }
 
-        let ranges = omitted_revisions.iter().map(|&revision| revision..=revision);
+        let ranges = revisions_of_dropped_stale_records.iter().map(|&revision| revision..=revision);
         let revisions = format_ranges("revision", &merge_revision_ranges(ranges));
         self.warn_and_mark_incomplete(format!(
             "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
@@ -214,17 +215,17 @@ impl LossTracker {
         self.losses.db_index = Some(consistent_index);
     }
 
-    fn clear_unreliable_replay_start(&mut self) {
+    fn forget_replay_start(&mut self) {
         self.losses.replayed_after = None;
         self.losses.db_index = None;
     }
 
     fn is_data_complete_so_far(&self) -> bool {
-        self.is_complete_unless_warned && self.warnings.is_empty()
+        self.are_all_records_accounted_for && self.warnings.is_empty()
     }
 
     /// The state to which WAL entries were applied, if that may lack records.
-    pub fn start_of_unreliable_replay(&self) -> Option<ReplayPosition> {
+    pub fn replay_start_if_db_was_incomplete(&self) -> Option<ReplayPosition> {
         if self.is_data_complete_so_far() {
             return None;
         }
@@ -232,9 +233,10 @@ impl LossTracker {
     }
 
     pub fn note_truncated_history(&mut self, last_kept: ReplayPosition) {
-        let is_whole_replay_dropped = self.losses.replayed_after == Some(last_kept.revision);
+        let revision_before_wal_replay = self.losses.replayed_after;
+        let is_whole_replay_dropped = revision_before_wal_replay == Some(last_kept.revision);
         if is_whole_replay_dropped {
-            self.clear_unreliable_replay_start();
+            self.forget_replay_start();
         }
 
         self.warn_and_mark_incomplete(format!(
@@ -273,7 +275,7 @@ impl LossTracker {
 
         self.losses.complete = self.is_data_complete_so_far();
         if self.losses.complete {
-            self.clear_unreliable_replay_start();
+            self.forget_replay_start();
         } else {
             self.warn_of_incomplete_data();
         }
@@ -285,7 +287,8 @@ impl LossTracker {
     fn note_missing_revisions(&mut self, ranges: Vec<RangeInclusive<i64>>) {
         if !ranges.is_empty() {
             let revisions = format_ranges("revision", &ranges);
-            let status = if self.is_last_compaction_known { "lost" } else { "lost or compacted" };
+            let status =
+                if self.may_compact_revision_be_stale { "lost or compacted" } else { "lost" };
             self.warn_and_mark_incomplete(format!(
                 "the records from {revisions} are {status}, so any key last written before then may show an outdated value"
             ));

@@ -133,7 +133,7 @@ fn build_replacement_db_if_needed(
     let PlannedSalvage { plan, wal_alignment: wal, .. } =
         salvage.scan_pages_and_plan(include_freed_pages)?;
 
-    let (db_file_before_wal, report) = match save_readable_records(salvage, plan) {
+    let (salvaged_db_file, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
         Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
             return empty_replacement_db_if_needed(salvage.input, &error, losses);
@@ -148,10 +148,10 @@ fn build_replacement_db_if_needed(
     let lists_changes_by_revision = salvage.reading.wanted_key_history.is_some();
     if lists_changes_by_revision {
         let recovered =
-            add_data_from_wal(salvage, db_file_before_wal.try_clone()?, &report, wal, losses)?;
-        drop_unreliable_revisions(salvage, recovered, &db_file_before_wal, losses).map(Some)
+            add_data_from_wal(salvage, salvaged_db_file.try_clone()?, &report, wal, losses)?;
+        drop_unreliable_revisions(salvage, recovered, &salvaged_db_file, losses).map(Some)
     } else {
-        add_data_from_wal(salvage, db_file_before_wal, &report, wal, losses).map(Some)
+        add_data_from_wal(salvage, salvaged_db_file, &report, wal, losses).map(Some)
     }
 }
 
@@ -187,12 +187,12 @@ fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
 /// Sets no new compaction mark, because that would hide the records from a reader.
 fn save_readable_records(
     salvage: &SalvageContext<'_>,
-    plan: Plan<'_>,
+    records_to_save: Plan<'_>,
 ) -> Result<(Source, Report), Error> {
     write_temporary_file(salvage, |file| {
-        let txid = plan.txid();
+        let txid = records_to_save.txid();
         let (db_without_meta_pages, report) =
-            plan.keeping_all_revisions_readable().write(file, salvage.progress)?;
+            records_to_save.keeping_all_revisions_readable().write(file, salvage.progress)?;
         db_without_meta_pages.seal(txid)?;
         Ok(report)
     })
@@ -219,31 +219,31 @@ fn write_temporary_file<T>(
 /// Adds what the WAL has: the lost records of the db, and the entries after it.
 fn add_data_from_wal(
     salvage: &SalvageContext<'_>,
-    db_file_before_wal: Source,
+    salvaged_db_file: Source,
     report: &Report,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     losses.note_lost_pages(report);
 
-    match salvage.recover_lost_records_from_wal(db_file_before_wal.bytes(), report, wal.as_ref())? {
+    match salvage.recover_lost_records_from_wal(salvaged_db_file.bytes(), report, wal.as_ref())? {
         Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
         Some(WalRepair::GapsFilledFromWal(filled)) => {
-            add_back_compacted_key_versions(salvage, &filled, &db_file_before_wal, losses)
+            restore_versions_compacted_by_wal_merge(salvage, &filled, &salvaged_db_file, losses)
         }
         None => {
             losses.note_lost_records(report);
-            apply_newer_wal_entries(salvage, db_file_before_wal, report.revision, wal, losses)
+            apply_newer_wal_entries(salvage, salvaged_db_file, report.revision, wal, losses)
         }
     }
 }
 
 fn apply_newer_wal_entries(
     salvage: &SalvageContext<'_>,
-    db_file_before_wal: Source,
+    salvaged_db_file: Source,
     db_revision: i64,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
@@ -257,10 +257,10 @@ fn apply_newer_wal_entries(
                 "cannot verify that the WAL continues from where the damaged db ends",
             );
         }
-        return Ok(RecoveredData { db_file: db_file_before_wal, replay: earlier_replay });
+        return Ok(RecoveredData { db_file: salvaged_db_file, replay: earlier_replay });
     };
 
-    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file_before_wal, wal)?;
+    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, salvaged_db_file, wal)?;
     match &result {
         Ok(replay) if replay.applied > 0 => {
             losses.note_replay_start(db_revision, replay.consistent_index)
@@ -271,25 +271,25 @@ fn apply_newer_wal_entries(
     Ok(RecoveredData { db_file, replay: result.ok() })
 }
 
-fn add_back_compacted_key_versions(
+fn restore_versions_compacted_by_wal_merge(
     salvage: &SalvageContext<'_>,
     filled: &DbFilledFromWal,
-    db_file_before_wal: &Source,
+    salvaged_db_file: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
 
     let compacted_db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
-    let db_with_old_versions = Db::from_bytes(db_file_before_wal.bytes(), limits)?;
+    let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
     let history =
         MergedHistory::merge(compacted_db_with_wal_records, db_with_old_versions, progress)?;
-    let no_index_limit = None;
-    let recovered = write_history_as_db(salvage, &history, no_index_limit)?;
+    let up_to_end_of_wal = None;
+    let recovered = write_history_as_db(salvage, &history, up_to_end_of_wal)?;
 
     filled.db.require_readable_and_unchanged()?;
-    db_file_before_wal.require_readable_and_unchanged()?;
+    salvaged_db_file.require_readable_and_unchanged()?;
 
-    losses.note_filled_from_wal(filled, &history.omitted_revisions);
+    losses.note_filled_from_wal(filled, &history.revisions_of_dropped_stale_records);
     Ok(recovered)
 }
 
@@ -298,11 +298,13 @@ fn add_back_compacted_key_versions(
 fn drop_unreliable_revisions(
     salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
-    db_file_before_wal: &Source,
+    salvaged_db_file: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
-    let Some(replay_start) = losses.start_of_unreliable_replay() else { return Ok(recovered) };
+    let Some(replay_start) = losses.replay_start_if_db_was_incomplete() else {
+        return Ok(recovered);
+    };
     let Some(wal) = salvage.wal else { return Ok(recovered) };
 
     let mut applied_entries = wal.raft_files.as_log().effective();
@@ -317,13 +319,14 @@ fn drop_unreliable_revisions(
         return Ok(recovered);
     };
 
-    let mut history =
-        MergedHistory::merge(db, Db::from_bytes(db_file_before_wal.bytes(), limits)?, progress)?;
+    // A replayed compaction may have removed versions that the truncated history needs.
+    let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
+    let mut history = MergedHistory::merge(db, db_with_old_versions, progress)?;
     history.truncate_after(last_reliable);
     let truncated = write_history_as_db(salvage, &history, Some(last_reliable.index))?;
 
     recovered.db_file.require_readable_and_unchanged()?;
-    db_file_before_wal.require_readable_and_unchanged()?;
+    salvaged_db_file.require_readable_and_unchanged()?;
 
     losses.note_truncated_history(last_reliable);
     Ok(truncated)
@@ -337,12 +340,20 @@ fn write_history_as_db(
 ) -> Result<RecoveredData, Error> {
     let (db_file, ()) = write_temporary_file(salvage, |file| history.write_db(file))?;
 
-    // No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
+    attach_empty_replay_report(salvage, db_file, last_applied_index)
+}
+
+/// No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
+fn attach_empty_replay_report(
+    salvage: &SalvageContext<'_>,
+    db_file: Source,
+    last_applied_index: Option<u64>,
+) -> Result<RecoveredData, Error> {
     let page_scan = Survey::read(db_file.bytes(), salvage.progress)
         .map_err(|error| salvage.explain_error(error))?;
     let wal = match salvage.wal {
         Some(wal) => MemberWal { last_index_to_apply: last_applied_index, ..wal }
-            .align_with_db(&page_scan, salvage.limits)?,
+            .find_replay_start(&page_scan, salvage.limits)?,
         None => Err(WalMismatch::NoWal),
     };
     drop(page_scan);
@@ -350,9 +361,9 @@ fn write_history_as_db(
     let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file, wal)?;
     let mut replay = result.ok();
     if let Some(replay) = &mut replay {
-        // The caller has not asked for that end.
-        let no_requested_end_index = None;
-        replay.target.to = no_requested_end_index;
+        // The salvage chose this end, so the report must not present it as the user's.
+        let end_index_requested_by_user = None;
+        replay.target.to = end_index_requested_by_user;
     }
     Ok(RecoveredData { db_file, replay })
 }

@@ -42,7 +42,7 @@ pub(crate) enum WalRepair {
 }
 
 impl<'s> SalvageContext<'s> {
-    /// Surveys the db and decides what to save of it.
+    /// Scans the pages of the db and decides what to save of it.
     pub fn scan_pages_and_plan(
         &self,
         include_freed_pages: bool,
@@ -51,7 +51,7 @@ impl<'s> SalvageContext<'s> {
             .map_err(|error| self.explain_error(error))?;
 
         let wal_alignment =
-            self.wal.map(|wal| wal.align_with_db(&page_scan, self.limits)).transpose()?;
+            self.wal.map(|wal| wal.find_replay_start(&page_scan, self.limits)).transpose()?;
         let applicable_wal = wal_alignment.as_ref().and_then(|result| result.as_ref().ok());
 
         let does_wal_continue_from_db = applicable_wal.is_some();
@@ -82,7 +82,7 @@ impl<'s> SalvageContext<'s> {
     }
 
     /// Looks in the WAL for the records that `salvaged_db` lacks, according to its `report`.
-    /// `wal_alignment` comes from the survey.
+    /// `wal_alignment` comes from [`Self::scan_pages_and_plan`].
     pub fn recover_lost_records_from_wal(
         &self,
         salvaged_db: &[u8],

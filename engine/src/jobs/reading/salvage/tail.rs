@@ -82,6 +82,7 @@ fn could_produce_record(write: &KeyWrite<'_>, record: &Record<'_>) -> bool {
             !is_deletion && put.key == key && (put.ignore_value || put.value == record.kv.value)
         }
         KeyWrite::Delete(delete) if delete.range_end.is_empty() => is_deletion && delete.key == key,
+        // Only the start of the range is compared, so a key beyond its end matches too.
         KeyWrite::Delete(delete) => is_deletion && delete.key.as_slice() <= key,
     }
 }

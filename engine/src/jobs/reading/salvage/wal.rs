@@ -25,7 +25,7 @@ pub(crate) struct MemberWal<'r> {
 impl<'r> MemberWal<'r> {
     /// Finds the entry from which the WAL continues the db, or explains why it does not. Runs
     /// before anything is saved.
-    pub(super) fn align_with_db(
+    pub(super) fn find_replay_start(
         self,
         page_scan: &Survey<'_>,
         limits: Limits,
@@ -34,10 +34,11 @@ impl<'r> MemberWal<'r> {
             return Ok(Err(WalMismatch::NoWal));
         }
 
-        let Some(db_with_intact_meta_bucket) = page_scan.without_keys()? else {
+        // There is no such db if the bucket `meta`, which holds the consistent index, is damaged.
+        let Some(metadata_only_db) = page_scan.without_keys()? else {
             return Ok(Err(WalMismatch::ConsistentIndexLost));
         };
-        let store = Store::new(Db::from_bytes(&db_with_intact_meta_bucket.db, limits)?);
+        let store = Store::new(Db::from_bytes(&metadata_only_db.db, limits)?);
         let (meta, _findings) = MetaRecords::read(&store)?;
         let consistent_index = meta.consistent_index.unwrap_or_default();
 
@@ -53,7 +54,7 @@ impl<'r> MemberWal<'r> {
 
         let until = Until { commit: self.commit_policy, to: self.last_index_to_apply };
         let replay_end =
-            replay::target(&store, db_with_intact_meta_bucket.revision, &wal, &replay_start, until);
+            replay::target(&store, metadata_only_db.revision, &wal, &replay_start, until);
         if let Err(error) = replay_end {
             return Ok(Err(WalMismatch::Refused(error.to_string())));
         }
@@ -114,6 +115,7 @@ impl<'r> ApplicableWal<'r> {
         progress: &dyn Progress,
     ) -> Result<Result<Replayed, replay::Error>, Error> {
         let replayed = replay::replay(db, &self.wal, &self.replay_start, self.until, progress);
+        // If the files changed or could not be read, neither a result nor an error can be trusted.
         self.wal_and_snap_files.check()?;
 
         match replayed {

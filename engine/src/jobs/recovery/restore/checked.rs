@@ -80,7 +80,7 @@ impl InputChecks {
             DbOnDisk::BypassedByRebuildOrSalvage(_) if is_from_wal_alone => {
                 self.source = RestoredDataSource::Wal
             }
-            DbOnDisk::BypassedByRebuildOrSalvage(_) => {}
+            DbOnDisk::BypassedByRebuildOrSalvage(_) => self.source = RestoredDataSource::File,
             DbOnDisk::BaseOfReplay(file_before_replay) => self.sha256 = file_before_replay.sha256,
             DbOnDisk::Unchanged if skips_sha256 => self.source = RestoredDataSource::UncheckedFile,
             DbOnDisk::Unchanged => {
@@ -91,7 +91,9 @@ impl InputChecks {
         }
 
         if let Some(compressed_snapshot) = input.still_compressed_db() {
-            let uncompressed_snapshot = compressed_snapshot.full_snapshot_facts(input.bytes());
+            let db_with_value_locators = input.bytes();
+            let uncompressed_snapshot =
+                compressed_snapshot.full_snapshot_facts(db_with_value_locators);
             self.sha256 = uncompressed_snapshot.digest.or(self.sha256);
         }
     }
@@ -153,10 +155,11 @@ impl InputChecks {
 
     /// Lists the checks, and says which damage none of them would notice.
     pub fn describe(&self) -> String {
-        // The checks of deltas and of a WAL sort after `Structure`.
-        const LAST_SINGLE_FILE_CHECK: InputCheck = InputCheck::Structure;
-        let is_single_file = self.performed.last() == Some(&LAST_SINGLE_FILE_CHECK);
-        if is_single_file && let Some(sha256) = self.sha256 {
+        let is_about_snapshot_file = |check: &InputCheck| {
+            matches!(check, InputCheck::Sha256 | InputCheck::ChunkChecksums | InputCheck::Structure)
+        };
+        let has_no_wal_or_deltas = self.performed.iter().all(is_about_snapshot_file);
+        if has_no_wal_or_deltas && let Some(sha256) = self.sha256 {
             return format!("sha256 {sha256} and structure: every byte is as it was when saved");
         }
 

@@ -17,25 +17,29 @@ use crate::{
 };
 
 impl DataDirWriter<'_> {
-    /// Writes and syncs the first db of `draft`.
+    /// Writes and syncs the first db of `unfinished_files`.
     pub(super) fn write_db_from_compressed_snapshot(
         &self,
         compressed_snapshot: &StillCompressedDb,
-        prepared: &Prepared<'_, '_>,
-        draft: &mut UnverifiedRestoreFiles,
+        new_db_contents: &Prepared<'_, '_>,
+        unfinished_files: &mut UnverifiedRestoreFiles,
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;
         let values = input.values();
-        let reuses_prewritten_file = draft.reuses_unpacked_file;
+        let is_output_the_file_written_during_scan = unfinished_files.reuses_unpacked_file;
 
-        let db_awaiting_key_records = prepared
-            .write_all_but_key_leaves(draft, &|record| values.record_with_value(record), progress)
+        let remaining_work = new_db_contents
+            .write_all_but_key_leaves(
+                unfinished_files,
+                &|record| values.record_with_value(record),
+                progress,
+            )
             .map_err(restore_error)?;
-        let Some((leaf_layout, db_file, db_path)) = db_awaiting_key_records else { return Ok(()) };
+        let Some((leaf_layout, db_file, db_path)) = remaining_work else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
         let prewritten = compressed_snapshot.leaf_pages_written_during_scan.as_ref();
-        let are_values_in_place = reuses_prewritten_file
+        let are_values_in_place = is_output_the_file_written_during_scan
             && prewritten.is_some_and(|prewritten| prewritten.matches_layout(&leaf_layout));
         if !are_values_in_place {
             let Some(value_writer) = LeafPageFiller::new(&leaf_layout, db_file) else {
@@ -49,6 +53,7 @@ impl DataDirWriter<'_> {
             value_writer.finish().map_err(write_error)?;
         }
 
+        // These are the records that the snapshot never had, such as that of a revision bump.
         leaf_layout.write_records_missing_from_snapshot(db_file).map_err(write_error)?;
         drop(leaf_layout);
 

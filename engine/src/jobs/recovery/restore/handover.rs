@@ -49,7 +49,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
             .records;
         let restores_all_members = matches!(options.target, Target::All { .. });
         if restores_all_members {
-            refuse_merging_old_members(plan, &members_in_db)?;
+            refuse_new_member_with_urls_of_several_old_ones(plan, &members_in_db)?;
         }
 
         let (meta, _findings) =
@@ -58,8 +58,9 @@ impl<'h> ClusterStartupAdvisor<'h> {
             Some(membership) => membership.clone(),
             None => OldMembership::of_db(members_in_db.clone(), &meta),
         };
-        let (dropped_members_warning, old_initial_cluster) =
-            restore::dropped_members(plan, &old_membership.default_new_membership()).unzip();
+        let expected_members = old_membership.default_new_membership();
+        let (dropped_members_warning, initial_cluster_with_all_old_voters) =
+            restore::dropped_members(plan, &expected_members).unzip();
 
         let mut plan_warnings = Vec::from_iter(dropped_members_warning);
         plan_warnings.extend(different_owner_warning(input, plan));
@@ -75,7 +76,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
             highest_revision_of_old_cluster: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,
             plan_warnings,
-            old_initial_cluster,
+            old_initial_cluster: initial_cluster_with_all_old_voters,
         })
     }
 
@@ -182,7 +183,10 @@ fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, Error> {
 
 /// `--initial-cluster` gives all URLs with the same name to one member,
 /// but the nodes of the old members would each start a cluster of their own with its data dir.
-fn refuse_merging_old_members(plan: &Plan, old_members: &[members::Member]) -> Result<(), Error> {
+fn refuse_new_member_with_urls_of_several_old_ones(
+    plan: &Plan,
+    old_members: &[members::Member],
+) -> Result<(), Error> {
     for new_member in &plan.cluster.members {
         // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same
         // URLs.

@@ -28,10 +28,9 @@ pub(super) struct DataDirWriter<'r> {
 }
 
 /// A restore whose input has an intact structure.
-pub(super) struct VerifiedDraft<'r> {
-    pub prepared: Prepared<'r, 'r>,
-    /// `None` for a dry run.
-    pub draft: Option<UnverifiedRestoreFiles>,
+pub(super) struct RestoreInProgress<'r> {
+    pub new_db_contents: Prepared<'r, 'r>,
+    pub files_unless_dry_run: Option<UnverifiedRestoreFiles>,
     pub verification: Verification,
 }
 
@@ -59,9 +58,10 @@ impl StagedDataDirs<'_> {
 }
 
 impl<'r> DataDirWriter<'r> {
-    pub fn verify_input_and_write_draft(&self) -> Result<VerifiedDraft<'r>, Error> {
-        let copies_db_file =
-            self.plan.is_copy() && !self.options.dry_run && self.reusable_unpacked_file().is_none();
+    pub fn verify_input_and_start_writing(&self) -> Result<RestoreInProgress<'r>, Error> {
+        let copies_db_file = !self.plan.rewrites_db()
+            && !self.options.dry_run
+            && self.temp_file_reusable_as_output_db().is_none();
 
         if copies_db_file {
             self.copy_while_verifying()
@@ -72,50 +72,56 @@ impl<'r> DataDirWriter<'r> {
 
     pub fn finish_data_dirs<'p>(
         &self,
-        prepared: &'p Prepared<'_, '_>,
-        draft: Option<UnverifiedRestoreFiles>,
+        new_db_contents: &'p Prepared<'_, '_>,
+        files_unless_dry_run: Option<UnverifiedRestoreFiles>,
     ) -> Result<StagedDataDirs<'p>, Error> {
-        let Some(mut draft) = draft else {
-            let outcome = prepared.outcome(self.progress).map_err(restore_error)?;
+        let Some(mut files) = files_unless_dry_run else {
+            let outcome = new_db_contents.outcome(self.progress).map_err(restore_error)?;
             let required_space = Planned { space: outcome.space.clone(), ..Planned::default() };
             required_space.check()?;
             return Ok(StagedDataDirs::DryRun(outcome));
         };
 
         if let Some(compressed_snapshot) = self.input.still_compressed_db() {
-            self.write_db_from_compressed_snapshot(compressed_snapshot, prepared, &mut draft)?;
+            self.write_db_from_compressed_snapshot(
+                compressed_snapshot,
+                new_db_contents,
+                &mut files,
+            )?;
         }
-        Ok(StagedDataDirs::Written(prepared.finish(draft, self.progress)?))
+        Ok(StagedDataDirs::Written(new_db_contents.finish(files, self.progress)?))
     }
 
     /// A copy does not follow the pages, so it can begin before anything is verified.
-    fn copy_while_verifying(&self) -> Result<VerifiedDraft<'r>, Error> {
+    fn copy_while_verifying(&self) -> Result<RestoreInProgress<'r>, Error> {
         let keep_all_records = None;
-        let prepared = self
+        let new_db_contents = self
             .prepare_contents(keep_all_records)
             .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
 
-        let copy = |progress: &dyn Progress| prepared.write_unverified_files(progress);
+        let copy = |progress: &dyn Progress| new_db_contents.write_unverified_files(progress);
         let verify = || {
             let without_collecting_obsolete_records = None;
             let verification =
                 self.verify(&self.image_to_verify(), without_collecting_obsolete_records)?;
-            let pages_to_copy = verification.used_pages.clone();
-            prepared.set_used_pages(pages_to_copy);
+            let used_pages_for_new_freelist = verification.used_pages.clone();
+            new_db_contents.set_used_pages(used_pages_for_new_freelist);
             Ok(verification)
         };
-        let (draft, verification) = write_while_verifying(self.progress, copy, verify)?;
+        let (files, verification) = write_while_verifying(self.progress, copy, verify)?;
 
-        Ok(VerifiedDraft { prepared, draft: Some(draft?), verification })
+        Ok(RestoreInProgress { new_db_contents, files_unless_dry_run: Some(files?), verification })
     }
 
     /// Choosing records needs intact pages. All cores check them first, so that the disk can begin
     /// early; the checksum, which cannot use a second core, runs beside the writing.
-    fn verify_structure_then_write(&self) -> Result<VerifiedDraft<'r>, Error> {
+    fn verify_structure_then_write(&self) -> Result<RestoreInProgress<'r>, Error> {
         let image = self.image_to_verify();
         let has_checksum = matches!(image.trailer(), Trailer::Present(_));
+        // Without a rewrite, the unpacked input may become the output and lose its checksum.
+        let can_hash_input_while_writing = self.plan.rewrites_db();
         let defers_checksum =
-            has_checksum && self.earlier_verification.is_none() && self.plan.rewrites_db();
+            has_checksum && self.earlier_verification.is_none() && can_hash_input_while_writing;
         let prefer_full_verification_error = |error| {
             if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
         };
@@ -130,24 +136,29 @@ impl<'r> DataDirWriter<'r> {
         let records_to_keep = obsolete_record_collector.and_then(|obsolete| {
             self.try_select_live_records_without_rescan(obsolete, &verification)
         });
-        let prepared =
+        let new_db_contents =
             self.prepare_contents(records_to_keep).map_err(prefer_full_verification_error)?;
-        let pages_to_copy = verification.used_pages.clone();
-        prepared.set_used_pages(pages_to_copy);
+        let used_pages_for_new_freelist = verification.used_pages.clone();
+        new_db_contents.set_used_pages(used_pages_for_new_freelist);
 
         let write = |progress: &dyn Progress| {
-            (!self.options.dry_run).then(|| prepared.write_unverified_files(progress))
+            (!self.options.dry_run).then(|| new_db_contents.write_unverified_files(progress))
         };
         let verify_checksum = || {
             if defers_checksum && !has_right_digest(&image, self.progress)? {
-                let error_if_second_check_passes = rewrite::Error::Changed.into();
-                return Err(prefer_full_verification_error(error_if_second_check_passes));
+                // If a full verification now finds no damage, the input has changed meanwhile.
+                let input_changed_error = rewrite::Error::Changed.into();
+                return Err(prefer_full_verification_error(input_changed_error));
             }
             Ok(())
         };
-        let (draft, ()) = write_while_verifying(self.progress, write, verify_checksum)?;
+        let (files, ()) = write_while_verifying(self.progress, write, verify_checksum)?;
 
-        Ok(VerifiedDraft { prepared, draft: draft.transpose()?, verification })
+        Ok(RestoreInProgress {
+            new_db_contents,
+            files_unless_dry_run: files.transpose()?,
+            verification,
+        })
     }
 
     /// Only the whole verification describes all damage.
@@ -175,11 +186,12 @@ impl<'r> DataDirWriter<'r> {
         obsolete: NonCurrentRecordSet,
         verification: &Verification,
     ) -> Option<Cut<'r>> {
-        let needs_rescan_for_missing_leases = verification
-            .findings
-            .iter()
-            .any(|finding| matches!(finding.code, Code::LeaseMissing | Code::MoreFindings));
-        if needs_rescan_for_missing_leases {
+        let has_finding =
+            |code: Code| verification.findings.iter().any(|finding| finding.code == code);
+        let are_findings_truncated = has_finding(Code::MoreFindings);
+        let must_scan_for_keys_of_missing_leases =
+            has_finding(Code::LeaseMissing) || are_findings_truncated;
+        if must_scan_for_keys_of_missing_leases {
             return None;
         }
 
@@ -199,15 +211,18 @@ impl<'r> DataDirWriter<'r> {
             return Ok(verification.clone());
         }
 
-        let scratch_file = match self.plan.targets().last() {
-            Some(data_dir) if !self.options.dry_run => scratch(Some(data_dir)),
-            _ => None,
-        };
+        let scratch_file =
+            if self.options.dry_run { None } else { self.scratch_file_on_output_disk() };
         let storage = ScanStorage {
             scratch: scratch_file.as_ref(),
             records_dropped_by_bump: obsolete_record_collector,
         };
         verified_with(self.input, image, storage, self.progress)
+    }
+
+    fn scratch_file_on_output_disk(&self) -> Option<File> {
+        let output_dir = self.plan.targets().last()?;
+        scratch(Some(output_dir))
     }
 
     fn prepare_contents(
@@ -220,20 +235,20 @@ impl<'r> DataDirWriter<'r> {
             records_to_keep,
             self.progress,
         ) {
-            Ok(prepared) => {
-                Ok(prepared.reusing_file_as_db_of_first_member(self.reusable_unpacked_file()))
-            }
+            Ok(new_db_contents) => Ok(new_db_contents
+                .reusing_file_as_db_of_first_member(self.temp_file_reusable_as_output_db())),
             Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
 
     /// The file that reading the input has left, if it can become the first db.
-    fn reusable_unpacked_file(&self) -> Option<&'r File> {
+    fn temp_file_reusable_as_output_db(&self) -> Option<&'r File> {
         match self.input.still_compressed_db() {
-            Some(compressed_snapshot) => compressed_snapshot
-                .leaf_pages_written_during_scan
-                .as_ref()
-                .map(|prewritten| &prewritten.file),
+            Some(compressed_snapshot) => {
+                let partly_written_output =
+                    compressed_snapshot.leaf_pages_written_during_scan.as_ref()?;
+                Some(&partly_written_output.file)
+            }
             None if self.plan.rewrites_db() => None,
             None => self.input.unpacked()?.linkable_temp_file.as_ref(),
         }
