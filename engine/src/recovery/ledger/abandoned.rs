@@ -14,7 +14,7 @@ use super::{
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     reason::LossCheckOutcome,
-    requests::highest_revision_seen_by_clients,
+    requests::highest_revision_named_in_requests,
     wal_match::WalMatch,
 };
 use crate::{
@@ -30,12 +30,14 @@ impl DataLossLedger {
     /// of the recovered data's own raft log, or if the WAL shows that the recovered data itself has
     /// lost writes.
     pub(super) fn may_restore_explain_losses_from(&self, first_report_index: usize) -> bool {
-        let allows_restore = |report: &LedgerLine| {
-            !report.cause.wal_replay_contradicts_recovered_data()
-                && !report.shares_raft_log_with_recovered_data()
+        let has_other_cause = |report: &LedgerLine| {
+            let is_recovered_data_itself_suspect =
+                report.cause.wal_replay_contradicts_recovered_data();
+            let has_no_restore_in_between = report.shares_raft_log_with_recovered_data();
+            is_recovered_data_itself_suspect || has_no_restore_in_between
         };
         self.has_possible_loss_from(first_report_index)
-            && self.possible_losses_from(first_report_index).all(allows_restore)
+            && !self.possible_losses_from(first_report_index).any(has_other_cause)
     }
 
     /// The reports from `first_report_index` on are the results for one backup or one copy of a
@@ -46,8 +48,8 @@ impl DataLossLedger {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if report.has_diverged() {
-                let may_differ_only_by_restarted_raft_log = report.kind == ReportedFileKind::Wal;
-                !may_differ_only_by_restarted_raft_log
+                let would_differ_even_after_lossless_restore = report.kind == ReportedFileKind::Wal;
+                !would_differ_even_after_lossless_restore
             } else {
                 report.contradicts_recovered_data()
             }
@@ -56,13 +58,13 @@ impl DataLossLedger {
 }
 
 /// A backup or a copy of a member that may be from before a restore.
-struct OldCopy {
+struct OldBackupOrMemberDir {
     facts: BackupFacts,
     has_db: bool,
     /// Whether it is a renamed member dir beside the present one.
-    is_renamed_member_dir: bool,
+    was_moved_aside_by_admin: bool,
     /// Whether the time in its facts is that of its own last write.
-    is_time_reliable: bool,
+    is_last_write_time_reliable: bool,
     /// Whether it is shown to have writes that the recovered data lacks.
     has_unrecovered_writes: bool,
 }
@@ -75,16 +77,15 @@ impl UnusedFileChecker<'_> {
     ///
     /// That is only done for a lack of evidence. If the results prove writes that the recovered
     /// data lacks, they stay, because a user who names this dir may want those writes back.
-    pub fn dismiss_given_dir_if_superseded_by_restore(
+    pub fn excuse_losses_of_member_dir_replaced_by_restore(
         &self,
         ledger: &mut DataLossLedger,
         input: &RecoveryInput<'_>,
         first_report_index: usize,
     ) -> Result<(), LedgerError> {
-        let is_inside_other_input =
-            self.given_inputs.iter().any(|other| input.path.parent() == Some(other.path));
-        let is_member_dir = self.main_input.member_files().is_some();
-        if !is_inside_other_input || !is_member_dir {
+        let is_leftover_in_given_data_dir = self.enclosing_input.member_files().is_some()
+            && self.given_inputs.iter().any(|data_dir| input.path.parent() == Some(data_dir.path));
+        if !is_leftover_in_given_data_dir {
             return Ok(());
         }
 
@@ -121,20 +122,20 @@ impl UnusedFileChecker<'_> {
         // is needed here. If the cluster went back for another reason, nobody has accepted that. If
         // the files may only be in the wrong order, because copying them changed their times, the
         // fall says nothing.
-        let was_cluster_backed_up_after_restore = match self.cause_of_revision_drop_between_backups
-        {
+        let is_restore_accepted = match self.cause_of_revision_drop_between_backups {
             Some(RevisionDropCause::Restore) => true,
             Some(RevisionDropCause::MemberRollback | RevisionDropCause::Unknown) => false,
-            Some(RevisionDropCause::UnreliableFileTimes) | None => {
-                self.has_backup_after_restore(input, &db_and_wal, has_unrecovered_writes)?
-            }
+            Some(RevisionDropCause::UnreliableFileTimes) | None => self
+                .was_cluster_restored_and_backed_up_since(
+                    input,
+                    &db_and_wal,
+                    has_unrecovered_writes,
+                )?,
         };
 
         match &db_and_wal.db {
-            Some(db) if was_cluster_backed_up_after_restore => {
-                self.evidence.may_db_predate_last_restore(db)
-            }
-            _ => Ok(was_cluster_backed_up_after_restore),
+            Some(db) if is_restore_accepted => self.evidence.may_db_predate_last_restore(db),
+            _ => Ok(is_restore_accepted),
         }
     }
 
@@ -142,7 +143,7 @@ impl UnusedFileChecker<'_> {
     /// written; the cluster was restored from a snapshot; and a new backup was taken, which the
     /// recovered data contains. That shows that the admin has accepted the restore, so the caller
     /// need not report the writes that it discarded as lost.
-    fn has_backup_after_restore(
+    fn was_cluster_restored_and_backed_up_since(
         &self,
         input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
@@ -152,14 +153,14 @@ impl UnusedFileChecker<'_> {
         else {
             return Ok(false);
         };
-        if self.may_writes_be_lost_unintentionally(&old_copy, db_and_wal)? {
+        if self.has_divergence_that_no_restore_explains(&old_copy, db_and_wal)? {
             return Ok(false);
         }
-        let predates_current_wal =
-            old_copy.is_renamed_member_dir && self.evidence.is_before_restored_log(db_and_wal)?;
+        let predates_restore_that_began_current_wal = old_copy.was_moved_aside_by_admin
+            && self.evidence.is_before_restored_log(db_and_wal)?;
 
         let backups_in_recovered_data =
-            self.evidence.inputs_with_fully_recovered_db.iter().filter(|input| input.is_backup());
+            self.evidence.inputs_with_db_in_recovered_data.iter().filter(|input| input.is_backup());
         for backup in backups_in_recovered_data {
             let Some(backup_db) = &backup.db else { continue };
             let Some(backup_input) = self.given_inputs.for_input(backup.input_index) else {
@@ -184,7 +185,7 @@ impl UnusedFileChecker<'_> {
             // A restore that keeps the ids and the revision only shows in the WAL that it began. It
             // lies between the two if the old copy is from before that WAL, and the entries of that
             // WAL produced the backup.
-            if predates_current_wal
+            if predates_restore_that_began_current_wal
                 && self.evidence.match_db_with_recovered_log(backup_db, backup_db.position())?
                     == WalMatch::Confirmed
             {
@@ -203,21 +204,21 @@ impl UnusedFileChecker<'_> {
         input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
-    ) -> Option<OldCopy> {
+    ) -> Option<OldBackupOrMemberDir> {
         let time = input.opened.ok().and_then(|opened| last_write_time(opened, self.options));
         let facts = db_and_wal.backup_facts(time)?;
 
-        let is_renamed_member_dir =
+        let was_moved_aside_by_admin =
             db_and_wal.wal.is_some() && self.is_next_to_current_member_dir(input.path);
         // If such a dir is not on disk, it lies in a tar file, and `time` may only be the time of
         // that file.
-        let is_dir_inside_tar = is_renamed_member_dir && !input.path.exists();
+        let is_dir_inside_tar = was_moved_aside_by_admin && !input.path.exists();
         let has_db = db_and_wal.db.is_some();
-        Some(OldCopy {
+        Some(OldBackupOrMemberDir {
             facts,
             has_db,
-            is_renamed_member_dir,
-            is_time_reliable: !is_dir_inside_tar,
+            was_moved_aside_by_admin,
+            is_last_write_time_reliable: !is_dir_inside_tar,
             has_unrecovered_writes,
         })
     }
@@ -228,16 +229,15 @@ impl UnusedFileChecker<'_> {
     /// The sign is that this db had diverged from the recovered data even before the last restore.
     /// Two things still show a decision: somebody has renamed the member dir, or another backup in
     /// the folder shows an earlier restore.
-    fn may_writes_be_lost_unintentionally(
+    fn has_divergence_that_no_restore_explains(
         &self,
-        old_copy: &OldCopy,
+        old_copy: &OldBackupOrMemberDir,
         db_and_wal: &DbAndWal<'_>,
     ) -> Result<bool, LedgerError> {
         let Some(db) = &db_and_wal.db else { return Ok(false) };
-        let was_discarded_by_admin = old_copy.is_renamed_member_dir;
-        Ok(!was_discarded_by_admin
-            && self.evidence.has_diverged_before_restore(db)?
-            && !self.other_backup_shows_restore_that_discarded(&old_copy.facts))
+        Ok(!old_copy.was_moved_aside_by_admin
+            && self.evidence.had_diverged_from_recovered_data_before_last_restore(db)?
+            && !self.did_earlier_restore_discard_writes_of(&old_copy.facts))
     }
 
     /// Whether the timestamps show that `old_copy`, a backup or member dir that is suspected to be
@@ -248,31 +248,31 @@ impl UnusedFileChecker<'_> {
     /// must also be later than the modification time of the backup's file.
     fn is_written_after_backup(
         &self,
-        old_copy: &OldCopy,
+        old_copy: &OldBackupOrMemberDir,
         backup: &Opened,
         taken_at: Option<Time>,
     ) -> bool {
         let backup_file = self.options.unpacking.file_metadata(&backup.located().db).ok().flatten();
         let later_of_mtime_and_taken_at = backup_file.map(|file| file.modified).max(taken_at);
-        old_copy.is_time_reliable
+        old_copy.is_last_write_time_reliable
             && is_clearly_later(old_copy.facts.time, later_of_mtime_and_taken_at)
     }
 
     /// Whether another backup in the directory shows that the cluster was restored to a revision
     /// below that of `old_backup`, before the last restore of the recovered data. That earlier
     /// restore then explains why the last writes of `old_backup` are missing.
-    fn other_backup_shows_restore_that_discarded(&self, old_backup: &BackupFacts) -> bool {
+    fn did_earlier_restore_discard_writes_of(&self, old_backup: &BackupFacts) -> bool {
         let last_restored_revision =
             Some(self.evidence.recovered_db.min_revision_at_raft_log_start());
         let mut other_backups = self
             .unchosen_files_in_backup_folder
             .iter()
-            .filter_map(|unchosen_file| unchosen_file.why_not_chosen.facts_if_older_backup());
+            .filter_map(|unchosen_file| unchosen_file.why_not_chosen.facts_if_presumed_older());
 
         other_backups.any(|backup| {
-            let restored_revision = backup.min_revision_at_raft_log_start();
-            let has_discarded_old_writes = restored_revision < old_backup.revision;
-            let precedes_last_restore = restored_revision < last_restored_revision;
+            let estimated_restored_revision = backup.min_revision_at_raft_log_start();
+            let has_discarded_old_writes = estimated_restored_revision < old_backup.revision;
+            let precedes_last_restore = estimated_restored_revision < last_restored_revision;
             backup.shows_restore_since(&[old_backup])
                 && has_discarded_old_writes
                 && precedes_last_restore
@@ -287,7 +287,7 @@ impl UnusedFileChecker<'_> {
     /// the revisions do.
     fn is_restore_between(
         &self,
-        old_copy: &OldCopy,
+        old_copy: &OldBackupOrMemberDir,
         backup_db: &IntactDb<'_>,
         backup_facts: &BackupFacts,
     ) -> bool {
@@ -298,18 +298,19 @@ impl UnusedFileChecker<'_> {
         }
 
         let may_be_source_of_restore = old_copy.has_db && !old_copy.has_unrecovered_writes;
+        let revision_that_old_copy_must_precede = if may_be_source_of_restore {
+            backup_db.revision
+        } else {
+            backup_db.min_revision_at_raft_log_start()
+        };
         let is_backup_newer_by_content = match old_copy.facts.revision {
-            Some(old_revision @ 1..) if may_be_source_of_restore => {
-                old_revision < backup_db.revision
-            }
-            Some(old_revision @ 1..) => old_revision < backup_db.min_revision_at_raft_log_start(),
+            Some(old_revision @ 1..) => old_revision < revision_that_old_copy_must_precede,
             _ => {
-                let old_has_other_members = old_copy.facts.members.is_disjoint(&backup_db.members);
-                let backup_has_current_members =
+                let is_old_from_replaced_cluster = old_copy.was_moved_aside_by_admin
+                    && old_copy.facts.members.is_disjoint(&backup_db.members);
+                let is_backup_from_current_cluster =
                     self.evidence.recovered_db.members == backup_db.members;
-                old_copy.is_renamed_member_dir
-                    && old_has_other_members
-                    && backup_has_current_members
+                is_old_from_replaced_cluster && is_backup_from_current_cluster
             }
         };
 
@@ -355,12 +356,13 @@ impl DbAndWal<'_> {
         }
 
         let wal = self.wal.as_ref()?;
-        let revision = highest_revision_seen_by_clients(wal);
-        let can_compare_revision_with_index = revision > 0;
+        let revision = highest_revision_named_in_requests(wal);
+        // An index is only of use beside a revision, because their distance shows a restore.
+        let is_revision_known = revision > 0;
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: can_compare_revision_with_index.then_some(wal.last_index_including_lost_entries),
+            index: is_revision_known.then_some(wal.last_index_including_lost_entries),
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })

@@ -7,10 +7,10 @@ use super::{
     intact_db::IntactDb,
     line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
     log_entries::WalEntries,
-    member_lines::EarlierResults,
+    member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, InputWithDb, LedgerError, RecoveryInput},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
     requests::MAX_PLAUSIBLE_REVISION,
 };
@@ -70,32 +70,32 @@ pub struct DataLossLedger {
 }
 
 /// What must be read of an input besides its opened state.
-struct RereadFiles {
+struct ArchivedWalAndDamagedDb {
     /// The entries of the run, if the input is a continuous archive.
     archived_wal: Option<ArchivedWal>,
     /// The db file as it is on disk, if entries were applied to it although it has lost writes.
     damaged_db: Option<Source>,
 }
 
-impl RereadFiles {
+impl ArchivedWalAndDamagedDb {
     /// Reads what opening `input` did not keep. The applied entries of a continuous archive are
-    /// only read if there are other inputs to compare them with.
+    /// only of use if there are other inputs to compare them with.
     fn read(
         input: &RecoveryInput<'_>,
-        has_other_inputs_to_compare_with: bool,
+        include_applied_entries: bool,
         options: &Options,
     ) -> Result<Self, LedgerError> {
         let mut files = Self { archived_wal: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
-        let include_applied_entries = has_other_inputs_to_compare_with;
+
         files.archived_wal = opened.read_archived_wal(include_applied_entries, options)?;
 
         // The entries that were applied to a damaged db got wrong revisions, so only its file
         // counts.
         let was_wal_replayed_on_db =
             opened.wal_replay().is_some_and(|replay| replay.base == Base::Db && replay.applied > 0);
-        let has_replay_given_wrong_revisions = was_wal_replayed_on_db && !input.is_intact;
-        if has_replay_given_wrong_revisions {
+        let was_wal_replayed_on_damaged_db = was_wal_replayed_on_db && !input.is_intact;
+        if was_wal_replayed_on_damaged_db {
             files.damaged_db = Some(opened.reopen_db_file(options.access)?);
         }
         Ok(files)
@@ -115,12 +115,16 @@ impl DataLossLedger {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, LedgerError> {
-        let has_several_inputs = given_inputs.len() > 1;
-        let mut reread_files = Vec::new();
+        let needs_entries_to_compare_inputs = given_inputs.len() > 1;
+        let mut extra_files = Vec::new();
         for input in given_inputs {
-            reread_files.push(RereadFiles::read(input, has_several_inputs, options)?);
+            extra_files.push(ArchivedWalAndDamagedDb::read(
+                input,
+                needs_entries_to_compare_inputs,
+                options,
+            )?);
         }
-        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &reread_files)?;
+        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &extra_files)?;
 
         let recovered_db = IntactDb::from_opened(recovered.opened)?;
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
@@ -136,19 +140,24 @@ impl DataLossLedger {
         for (db_and_wal, input) in dbs_and_wals.iter().zip(given_inputs) {
             let input_index = db_and_wal.input_index;
             let first_report_index = ledger.reports.len();
-            let earlier_results = EarlierResults {
-                db_report: db_reports.remove(&input_index),
+            let finished_checks = DbAndReplayChecks {
+                intact_db_report: db_reports.remove(&input_index),
                 replay_warning: replay_warnings.remove(&input_index),
                 recovered_wal_prefix: evidence.recovered_wal_prefix_of(input_index),
             };
             let is_whole_wal_recovered =
-                ledger.report_db_and_wal(&evidence, db_and_wal, earlier_results)?;
+                ledger.report_db_and_wal(&evidence, db_and_wal, finished_checks)?;
 
             match input.opened {
                 Ok(opened) => {
-                    ledger.report_applied_deltas(opened, first_report_index);
+                    ledger.report_applied_delta_snapshots(opened, first_report_index);
                     ledger.check_for_lost_bolt_commit(&evidence, db_and_wal, opened, options)?;
-                    if may_depend_on_replay_of(recovered, &recovered_db, input_index, opened) {
+                    if may_be_result_of_replaying_wal_of(
+                        recovered,
+                        &recovered_db,
+                        input_index,
+                        opened,
+                    ) {
                         ledger.check_for_entries_applied_twice(
                             &evidence, db_and_wal, opened, options,
                         )?;
@@ -156,13 +165,13 @@ impl DataLossLedger {
 
                     let file_checker = UnusedFileChecker::new(
                         &evidence,
-                        input,
                         opened,
+                        input.unchosen_files_in_backup_folder,
                         is_whole_wal_recovered,
                         given_inputs,
                         options,
                     );
-                    file_checker.dismiss_given_dir_if_superseded_by_restore(
+                    file_checker.excuse_losses_of_member_dir_replaced_by_restore(
                         &mut ledger,
                         input,
                         first_report_index,
@@ -178,7 +187,7 @@ impl DataLossLedger {
             }
         }
 
-        ensure_damaged_dbs_unchanged(given_inputs, &reread_files)?;
+        ensure_damaged_dbs_unchanged(given_inputs, &extra_files)?;
         Ok(ledger)
     }
 
@@ -198,18 +207,18 @@ impl DataLossLedger {
     /// Reports each delta snapshot that was applied to `opened` as contained in the recovered data.
     /// It does nothing if a report on that input, from `first_report_index` on, shows a possible
     /// loss, because that report already names the lacking revisions.
-    fn report_applied_deltas(&mut self, opened: &Opened, first_report_index: usize) {
+    fn report_applied_delta_snapshots(&mut self, opened: &Opened, first_report_index: usize) {
         let are_deltas_part_of_reported_loss = self.has_possible_loss_from(first_report_index);
         if are_deltas_part_of_reported_loss {
             return;
         }
 
         for delta_path in opened.applied_deltas() {
-            let report = LedgerLine::new(LossCheckOutcome::DeltaOfFullyRecoveredDb);
+            let report = LedgerLine::new(LossCheckOutcome::DeltaSnapshotInRecoveredData);
             self.add_report(
                 delta_path,
                 ReportedFileKind::Delta,
-                LedgerLine { origin: ReportedFileOrigin::Delta, ..report },
+                LedgerLine { origin: ReportedFileOrigin::AppliedToInput, ..report },
             );
         }
     }
@@ -278,13 +287,13 @@ impl DataLossLedger {
 fn read_dbs_and_wals<'a>(
     recovered: &RecoveredData<'a>,
     given_inputs: &[RecoveryInput<'a>],
-    reread_files: &'a [RereadFiles],
+    extra_files: &'a [ArchivedWalAndDamagedDb],
 ) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
-    for ((input_index, input), reread) in given_inputs.with_input_indexes().zip(reread_files) {
-        let mut db_and_wal = DbAndWal::read(input, reread.archived_wal.as_ref())?;
+    for ((input_index, input), files) in given_inputs.with_input_indexes().zip(extra_files) {
+        let mut db_and_wal = DbAndWal::read(input, files.archived_wal.as_ref())?;
         db_and_wal.input_index = input_index;
-        if let Some(db_file) = &reread.damaged_db {
+        if let Some(db_file) = &files.damaged_db {
             db_and_wal.damaged_db = Some(db_file.bytes());
         }
         dbs_and_wals.push(db_and_wal);
@@ -305,11 +314,11 @@ fn read_dbs_and_wals<'a>(
 /// The results are void if a file has changed while it was read.
 fn ensure_damaged_dbs_unchanged(
     given_inputs: &[RecoveryInput<'_>],
-    reread_files: &[RereadFiles],
+    extra_files: &[ArchivedWalAndDamagedDb],
 ) -> Result<(), LedgerError> {
-    for (input, reread) in given_inputs.iter().zip(reread_files) {
+    for (input, files) in given_inputs.iter().zip(extra_files) {
         if let Ok(opened) = input.opened
-            && let Some(db_file) = &reread.damaged_db
+            && let Some(db_file) = &files.damaged_db
         {
             db_file
                 .require_readable_and_unchanged()
@@ -324,7 +333,7 @@ fn ensure_damaged_dbs_unchanged(
 ///
 /// Data that was joined from several damaged inputs may have the replay of any input that ends at
 /// the same revision.
-fn may_depend_on_replay_of(
+fn may_be_result_of_replaying_wal_of(
     recovered: &RecoveredData<'_>,
     recovered_db: &IntactDb<'_>,
     input_index: InputIndex,
@@ -356,7 +365,7 @@ fn check_intact_dbs(
     let mut db_reports = BTreeMap::new();
     for InputWithDb { input, db } in intact_dbs {
         let mut recovered_wal_prefix = evidence.recovered_wal_prefix_of(input.input_index);
-        let covers_entries_of_db = |recovered_wal_prefix: Option<RecoveredWalPrefix>| {
+        let covers_entries_of_db = |recovered_wal_prefix: Option<WalPrefixInRecoveredData>| {
             recovered_wal_prefix
                 .is_some_and(|recovered_prefix| recovered_prefix.last_index >= db.applied_index)
         };
@@ -370,16 +379,16 @@ fn check_intact_dbs(
         let report = if is_base && are_replayed_entries_kept {
             LedgerLine::new(LossCheckOutcome::BaseOfRecoveredData)
         } else {
-            evidence.check_db(input, db, &mut recovered_wal_prefix)?
+            evidence.check_db_for_lost_writes(input, db, &mut recovered_wal_prefix)?
         };
 
         if let Some(recovered_prefix) = recovered_wal_prefix {
             evidence.record_recovered_wal_prefix(input.input_index, recovered_prefix);
         }
-        let lacks_uncommitted_entries = input.position_before_uncommitted.is_some()
-            && !covers_entries_of_db(recovered_wal_prefix);
-        if !report.is_possible_loss() && !lacks_uncommitted_entries {
-            evidence.inputs_with_fully_recovered_db.push(input);
+        let has_unrecovered_uncommitted_entries =
+            input.has_replayed_uncommitted_entries() && !covers_entries_of_db(recovered_wal_prefix);
+        if !report.is_possible_loss() && !has_unrecovered_uncommitted_entries {
+            evidence.inputs_with_db_in_recovered_data.push(input);
         }
         db_reports.insert(input.input_index, report);
     }

@@ -10,10 +10,10 @@ use super::{
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, decode_request},
     parts::{DbAndWal, LedgerError, RecoveryInput},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::{LossCheckOutcome, WalEvidence},
     requests::{
-        RevisionCondition, highest_revision_seen_by_clients, may_put_key, revision_conditions,
+        RevisionCondition, highest_revision_named_in_requests, may_put_key, revision_conditions,
     },
     wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
 };
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A bump that is no multiple of this suggests that the backup is the wrong one.
-const HUMAN_CHOSEN_BUMP_MULTIPLE: i64 = 1000;
+const ROUND_REVISION_BUMP_UNIT: i64 = 1000;
 
 /// The claim that the log of an input was applied to another db than its own. The ledger checks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,11 @@ impl AppliedWal {
         })
     }
 
+    /// What a restore must have added to a backup at `backup_revision` before this replay began.
+    fn revision_bump_from(self, backup_revision: i64) -> i64 {
+        self.revision_before - backup_revision
+    }
+
     fn starts_at_snapshot_restore_in(self, wal: &WalEntries<'_>) -> bool {
         wal.restore_index == Some(self.consistent_index_before)
     }
@@ -71,33 +76,36 @@ impl DataLossLedger {
         given_inputs: &[RecoveryInput<'_>],
     ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
         let inputs = evidence.inputs;
-        let base = inputs.for_input(recovered.base_input);
+        let starting_db_input = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
-        if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
-            if let Some(last_index) = applied_index_in_merged_wal_unless_contradicted(
+        if let Some(merged_entries) = recovered.entries_merged_from_damaged_inputs {
+            if let Some(last_index) = index_up_to_which_merged_entries_are_applied(
                 evidence.recovered_db,
-                joined_entries,
-                base,
+                merged_entries,
+                starting_db_input,
             )? {
-                let virtual_input_of_merged_wal = InputIndex::new(given_inputs.len());
-                evidence.record_applied_wal(virtual_input_of_merged_wal, last_index);
+                let index_of_appended_merged_wal = InputIndex::new(given_inputs.len());
+                evidence.record_applied_wal(index_of_appended_merged_wal, last_index);
             }
             return Ok(warnings);
         }
 
         // The db before any other input's WAL was applied to it is not available if it was opened
         // with such a WAL.
-        let replay_done_when_opening = replay_on_standalone_db_file(recovered, given_inputs);
+        let replay_of_separately_given_wal = replay_on_standalone_db_file(recovered, given_inputs);
         let mut db_before_replay = None;
-        if replay_done_when_opening.is_none()
-            && let Some(base) = base
+        if replay_of_separately_given_wal.is_none()
+            && let Some(starting_db_input) = starting_db_input
         {
-            db_before_replay = base.db.as_ref();
-            evidence.record_wal_of_base_input_as_recovered(base, recovered.applied_wals.first());
+            db_before_replay = starting_db_input.db.as_ref();
+            evidence.add_wal_of_starting_db_to_recovered_log(
+                starting_db_input,
+                recovered.applied_wals.first(),
+            );
         }
 
-        for &replay in replay_done_when_opening.iter().chain(recovered.applied_wals) {
+        for &replay in replay_of_separately_given_wal.iter().chain(recovered.applied_wals) {
             let Some(input) = inputs.for_input(replay.input_index) else { continue };
             let Some(wal) = &input.wal else { continue };
 
@@ -121,7 +129,7 @@ impl DataLossLedger {
             self.is_highest_revision_unknown |= wal_match != WalMatch::Confirmed;
             let began_with_restore = wal.restore_index.is_some();
             if wal_match != WalMatch::Confirmed || began_with_restore {
-                self.raise_highest_revision(highest_revision_seen_by_clients(wal));
+                self.raise_highest_revision(highest_revision_named_in_requests(wal));
             }
             evidence.record_applied_wal(replay.input_index, replay.last_index);
         }
@@ -129,41 +137,45 @@ impl DataLossLedger {
     }
 }
 
-/// The raft index up to which `recovered_db` counts as having applied `entries`. Both were joined
-/// from the intact parts of several damaged inputs, of which `base` has the newest db. Returns
-/// `None` if the recovered data's revisions contradict the entries.
+/// The raft index up to which `recovered_db` counts as having applied `merged_entries`. Both were
+/// joined from the intact parts of several damaged inputs, of which `input_with_newest_db` has the
+/// newest db. Returns `None` if the recovered data's revisions contradict the entries.
 ///
 /// If the log ends before the recovered data does, the recovered data has normally applied all of
 /// it, unless there was a forced start, or the db belongs to another cluster.
-fn applied_index_in_merged_wal_unless_contradicted(
+fn index_up_to_which_merged_entries_are_applied(
     recovered_db: &IntactDb<'_>,
-    entries: &[EntryRef<'_>],
-    base: Option<&DbAndWal<'_>>,
+    merged_entries: &[EntryRef<'_>],
+    input_with_newest_db: Option<&DbAndWal<'_>>,
 ) -> Result<Option<u64>, LedgerError> {
     let applied_index = recovered_db.applied_index;
-    let ends_at_applied_index = entries.last().is_some_and(|entry| entry.index == applied_index);
+    let ends_at_applied_index =
+        merged_entries.last().is_some_and(|entry| entry.index == applied_index);
     if ends_at_applied_index {
-        let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, entries)?;
+        let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, merged_entries)?;
         return Ok((wal_match != WalMatch::Contradicted).then_some(applied_index));
     }
 
     // A forced start in the lost end of the WAL drops uncommitted entries. So an entry counts only
     // if it was committed, or if its writes are found in the recovered data.
     if recovered_db.may_have_forced_new_cluster() {
-        let commit_index =
-            base.and_then(|base| base.wal.as_ref()).map_or(0, |wal| wal.commit_index);
-        let last_found_index =
-            find_last_applied_write(recovered_db, entries)?.map_or(0, |write| write.raft_index);
+        let commit_index = input_with_newest_db
+            .and_then(|input| input.wal.as_ref())
+            .map_or(0, |wal| wal.commit_index);
+        let last_found_index = find_last_applied_write(recovered_db, merged_entries)?
+            .map_or(0, |write| write.raft_index);
         let last_surely_kept_index = last_found_index.max(commit_index);
         return Ok(Some(last_surely_kept_index.min(applied_index)));
     }
 
     // Someone may have copied an old db into a cluster that had just started. Then the WAL begins
     // at index 1, and the db has none of its puts, although the db's index is higher.
-    let starts_at_bootstrap = entries.first().is_some_and(|entry| entry.index == 1);
-    let has_put = entries.iter().filter_map(decode_request).any(|request| may_put_key(&request));
-    let is_db_from_other_cluster =
-        starts_at_bootstrap && has_put && find_last_applied_write(recovered_db, entries)?.is_none();
+    let starts_at_bootstrap = merged_entries.first().is_some_and(|entry| entry.index == 1);
+    let has_put =
+        merged_entries.iter().filter_map(decode_request).any(|request| may_put_key(&request));
+    let is_db_from_other_cluster = starts_at_bootstrap
+        && has_put
+        && find_last_applied_write(recovered_db, merged_entries)?.is_none();
     Ok((!is_db_from_other_cluster).then_some(applied_index))
 }
 
@@ -206,27 +218,27 @@ fn warning_about_replay(
 impl<'a> RecoveryEvidence<'_, 'a> {
     fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
         let recovered_prefix =
-            RecoveredWalPrefix::in_same_raft_log(last_index, WalEvidence::Applied);
+            WalPrefixInRecoveredData::in_same_raft_log(last_index, WalEvidence::Applied);
         self.record_recovered_wal_prefix(input_index, recovered_prefix);
     }
 
     /// The WAL of the db that the recovery began with is a part of the recovered raft log, unless a
     /// restore has begun a new log after it.
-    fn record_wal_of_base_input_as_recovered(
+    fn add_wal_of_starting_db_to_recovered_log(
         &mut self,
-        base: &DbAndWal<'_>,
-        next_replay: Option<&AppliedWal>,
+        starting_db_input: &DbAndWal<'_>,
+        first_replay_of_other_wal: Option<&AppliedWal>,
     ) {
-        let has_restore_begun_new_raft_log = next_replay.is_some_and(|replay| {
+        let is_own_wal_from_before_restore = first_replay_of_other_wal.is_some_and(|replay| {
             let next_wal =
                 self.inputs.for_input(replay.input_index).and_then(|input| input.wal.as_ref());
             next_wal.is_some_and(|wal| replay.starts_at_snapshot_restore_in(wal))
         });
 
-        if base.is_wal_replayed && !has_restore_begun_new_raft_log {
-            let last_index = next_replay
+        if starting_db_input.is_wal_replayed && !is_own_wal_from_before_restore {
+            let last_index = first_replay_of_other_wal
                 .map_or(self.recovered_db.applied_index, |replay| replay.consistent_index_before);
-            self.record_applied_wal(base.input_index, last_index);
+            self.record_applied_wal(starting_db_input.input_index, last_index);
         }
     }
 
@@ -240,7 +252,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         wal: &WalEntries<'_>,
         replay: AppliedWal,
         db_before_replay: Option<&IntactDb<'_>>,
-        is_restore_confirmed: bool,
+        has_user_confirmed_restore: bool,
     ) -> Result<WalMatch, mvcc::Error> {
         if self.first_conflicting_recovered_entry(wal).is_some() {
             return Ok(WalMatch::Contradicted);
@@ -264,14 +276,13 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         if replay.starts_at_snapshot_restore_in(wal) {
             // A restore keeps the revision, or people add a round number to it. Any other distance
             // suggests the wrong backup.
-            let is_round_bump_from = |revision: i64| {
-                (replay.revision_before - revision) % HUMAN_CHOSEN_BUMP_MULTIPLE == 0
-            };
+            let is_round_bump_from =
+                |revision: i64| replay.revision_bump_from(revision) % ROUND_REVISION_BUMP_UNIT == 0;
             let is_bump_plausible = db_before_replay.is_none_or(|db| {
                 is_round_bump_from(db.revision)
                     || is_round_bump_from(db.key_space.revision_of_last_record())
             });
-            let is_proven = is_restore_confirmed
+            let is_proven = has_user_confirmed_restore
                 || (is_bump_plausible
                     && self.txn_compares_confirm_replayed_revisions(wal, replay)?);
             return Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown });
@@ -344,13 +355,13 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         db_before_replay: Option<&IntactDb<'_>>,
     ) -> Result<bool, mvcc::Error> {
         let Some(damaged_db) = input.damaged_db else { return Ok(false) };
-        let is_replayed_without_bump =
+        let starts_at_unbumped_backup_revision =
             db_before_replay.is_some_and(|db| db.revision == replay.revision_before);
-        if !is_replayed_without_bump {
+        if !starts_at_unbumped_backup_revision {
             return Ok(false);
         }
 
         let page_scan = DamagedDbScan::read(self, damaged_db)?;
-        Ok(page_scan.confirms_records_after(replay.revision_before))
+        Ok(page_scan.agrees_with_recovered_db_after(replay.revision_before))
     }
 }

@@ -44,14 +44,14 @@ pub struct DamagedDbScan<'a> {
     /// The keys of those revisions.
     keys_written_after_recovered_data: BTreeSet<&'a [u8]>,
     /// The newest revision at which the recovered data has an equal record.
-    newest_matching_revision: i64,
+    last_revision_shared_with_recovered_db: i64,
     /// The revisions at which the recovered data has another key.
     revisions_with_conflicting_key: BTreeSet<i64>,
     /// The first records that the recovered data has with other content, by their keys in the
     /// bucket.
-    disputed_records: BTreeMap<&'a [u8], DisputedRecord<'a>>,
+    differing_records: BTreeMap<&'a [u8], DifferingRecord<'a>>,
     /// What the tree says, if its ends and its small buckets can be read.
-    readable_db: Option<IntactDb<'a>>,
+    db_read_via_btree: Option<IntactDb<'a>>,
     /// The consistent index and the term in its tree, if they can be read.
     consistent_index: Option<u64>,
     term: Option<u64>,
@@ -65,7 +65,7 @@ pub struct DamagedDbScan<'a> {
 }
 
 /// A record of which the damaged file and the recovered data have different copies.
-struct DisputedRecord<'a> {
+struct DifferingRecord<'a> {
     damaged_db_value: &'a [u8],
     recovered_kv: KeyValueRef<'a>,
 }
@@ -122,8 +122,8 @@ impl<'a> DamagedDbScan<'a> {
     /// consistent index, the term, and the compacted revision, which the db must have reached. What
     /// cannot be read stays unset.
     ///
-    /// The revision, members and leases go into `readable_db` only if both meta pages are intact,
-    /// because a lost one may hide a later commit.
+    /// The revision, members and leases go into `db_read_via_btree` only if both meta pages are
+    /// intact, because a lost one may hide a later commit.
     fn from_readable_metadata(db_file: &'a [u8]) -> Self {
         let mut page_scan = Self::default();
         let Ok(db) = Image::split(db_file).db(Limits::default()) else { return page_scan };
@@ -137,7 +137,7 @@ impl<'a> DamagedDbScan<'a> {
 
         page_scan.has_both_meta_pages = db.metas().slots.iter().all(Result::is_ok);
         if page_scan.has_both_meta_pages {
-            page_scan.readable_db = IntactDb::read(db).ok();
+            page_scan.db_read_via_btree = IntactDb::read(db).ok();
         }
         page_scan
     }
@@ -176,10 +176,11 @@ impl<'a> DamagedDbScan<'a> {
             && recovered_kv.lease == kv.lease
             && recovered_db.value_equals(&recovered_kv, kv.value);
         if are_equal {
-            self.newest_matching_revision = self.newest_matching_revision.max(revision);
-        } else if self.disputed_records.len() < MAX_LISTED && !record.key.tombstone {
-            self.disputed_records
-                .insert(item.key, DisputedRecord { damaged_db_value: item.value, recovered_kv });
+            self.last_revision_shared_with_recovered_db =
+                self.last_revision_shared_with_recovered_db.max(revision);
+        } else if self.differing_records.len() < MAX_LISTED && !record.key.tombstone {
+            self.differing_records
+                .insert(item.key, DifferingRecord { damaged_db_value: item.value, recovered_kv });
         }
         Ok(())
     }
@@ -232,7 +233,7 @@ impl<'a> DamagedDbScan<'a> {
     }
 
     /// The keys whose value in the recovered data may be corrupt, because this damaged db has
-    /// another record at the same revision. `disputed_records` has both versions of such records.
+    /// another record at the same revision. `differing_records` has both versions of such records.
     ///
     /// `evidence` gives access to all dbs and WALs of the recovery. The recovered data's version is
     /// trusted if at least two members have it and fewer have the other one, or if a WAL, which has
@@ -248,8 +249,8 @@ impl<'a> DamagedDbScan<'a> {
             return Ok(unverified_keys);
         }
 
-        for (encoded_revision, DisputedRecord { damaged_db_value, recovered_kv }) in
-            &self.disputed_records
+        for (encoded_revision, DifferingRecord { damaged_db_value, recovered_kv }) in
+            &self.differing_records
         {
             let record_id = RecordId::for_revision(encoded_revision.to_vec());
             let is_verified = evidence
@@ -266,26 +267,26 @@ impl<'a> DamagedDbScan<'a> {
     /// have no other keys, leases or users. Then it has no write of its own.
     fn ends_with_same_entry(&self, recovered_db: &IntactDb<'_>) -> bool {
         // etcd 3.4, which stores no term, changes its leases without a new index.
-        let index_covers_lease_changes = recovered_db.is_from_etcd_3_5_or_later();
-        let has_same_leases_and_auth = match &self.readable_db {
-            Some(readable_db) => {
-                readable_db.revision == recovered_db.revision
-                    && readable_db
+        let does_same_index_imply_same_leases = recovered_db.is_from_etcd_3_5_or_later();
+        let has_same_leases_and_auth = match &self.db_read_via_btree {
+            Some(db_read_via_btree) => {
+                db_read_via_btree.revision == recovered_db.revision
+                    && db_read_via_btree
                         .leases_and_auth
                         .differences_from(&recovered_db.leases_and_auth)
                         .is_empty()
             }
-            None => index_covers_lease_changes,
+            None => does_same_index_imply_same_leases,
         };
 
         // A free root page with a higher index shows that the active root is stale, unless a
         // restore has reset the index.
-        let freed_page_shows_later_commit = self.highest_index_in_live_or_freed_pages
-            > Some(recovered_db.applied_index)
-            && !recovered_db.is_known_to_be_restored();
+        let may_freed_pages_predate_index_reset = recovered_db.is_known_to_be_restored();
+        let freed_page_shows_later_commit = !may_freed_pages_predate_index_reset
+            && self.highest_index_in_live_or_freed_pages > Some(recovered_db.applied_index);
         let is_last_commit_visible = self.has_both_meta_pages && !freed_page_shows_later_commit;
 
-        let shares_any_record = self.newest_matching_revision > 0;
+        let shares_any_record = self.last_revision_shared_with_recovered_db > 0;
         let is_same_timeline = shares_any_record && self.revisions_with_conflicting_key.is_empty();
         let has_same_last_entry = self.consistent_index == Some(recovered_db.applied_index)
             && self.term == recovered_db.term;
@@ -302,26 +303,25 @@ impl<'a> DamagedDbScan<'a> {
     /// one, and the recovered data must have an equal record at that revision. One raft log must
     /// also be able to lead from there to the recovered data, without `--force-new-cluster`.
     fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {
-        let Some(readable_db) = &self.readable_db else { return false };
-        self.highest_revision == Some(readable_db.revision)
-            && self.newest_matching_revision == readable_db.revision
-            && readable_db.revision < recovered_db.revision
-            && readable_db
-                .may_precede_without_force_new_cluster(readable_db.position(), recovered_db)
+        let Some(db_read_via_btree) = &self.db_read_via_btree else { return false };
+        self.highest_revision == Some(db_read_via_btree.revision)
+            && self.last_revision_shared_with_recovered_db == db_read_via_btree.revision
+            && db_read_via_btree.revision < recovered_db.revision
+            && db_read_via_btree.may_be_earlier_state_of(recovered_db)
     }
 
     /// Whether this damaged file has records that equal those of the recovered data after
     /// `revision`, and no other keys or later revisions. Then its member numbered its writes as the
     /// recovered data does. A few records with other values are put down to the damage.
-    pub fn confirms_records_after(&self, revision: i64) -> bool {
-        self.newest_matching_revision > revision
+    pub fn agrees_with_recovered_db_after(&self, revision: i64) -> bool {
+        self.last_revision_shared_with_recovered_db > revision
             && self.revisions_with_conflicting_key.is_empty()
-            && self.disputed_records.len() <= MAX_RECORDS_CHANGED_BY_DAMAGE
+            && self.differing_records.len() <= MAX_RECORDS_CHANGED_BY_DAMAGE
             && self.revisions_after_recovered_data.is_none()
     }
 
     /// Whether this damaged file has records with a higher revision than the recovered data has.
-    pub fn has_later_records(&self) -> bool {
+    pub fn has_records_newer_than_recovered_db(&self) -> bool {
         self.revisions_after_recovered_data.is_some()
     }
 

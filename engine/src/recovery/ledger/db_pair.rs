@@ -2,14 +2,14 @@
 //! them, and by their leases and users.
 
 use super::{
-    db_pair_auth::OrderShownByKeys,
-    db_pair_entries::EntryEvidence,
+    db_pair_auth::OldToNewRelation,
+    db_pair_entries::WalSimulationVerdict,
     intact_db::{DbPosition, EMPTY_DB_REVISION, IntactDb, is_revision_bump_marker, revision_of},
     line::{LedgerLine, RelationToRecoveredData},
     parts::DbAndWal,
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
-    records::{RecordComparison, restored_revision_assuming_round_bump},
+    records::{RecordComparison, estimate_revision_before_bump},
     wal_match::WalMatch,
 };
 use crate::keyspace::mvcc::Error;
@@ -23,24 +23,24 @@ pub(super) struct OldAndNewDb<'p> {
     /// What is known about `new_db`.
     pub new_db_evidence: &'p RecoveryEvidence<'p, 'p>,
     pub old_input: &'p DbAndWal<'p>,
-    /// The db of `old_input`. It counts up to `old_db_compared_up_to`.
+    /// The db of `old_input`. It counts up to `old_db_position`.
     pub old_db: &'p IntactDb<'p>,
-    pub old_db_compared_up_to: DbPosition,
+    pub old_db_position: DbPosition,
     pub new_db: &'p IntactDb<'p>,
     /// How far `new_db` has the log of `old_input`.
-    pub recovered_wal_prefix: Option<RecoveredWalPrefix>,
+    pub old_wal_prefix_in_new_db: Option<WalPrefixInRecoveredData>,
 }
 
 impl OldAndNewDb<'_> {
     /// Whether the new db is known to have applied every WAL entry that made the old db, apart from
     /// entries that change nothing. Then only damage can make the two differ.
     pub fn new_has_all_entries_of_old(&self) -> bool {
-        let Some(recovered_prefix) = self.recovered_wal_prefix else { return false };
+        let Some(shared_prefix) = self.old_wal_prefix_in_new_db else { return false };
         self.old_input.is_wal_replayed
             && self.new_db_evidence.lacks_only_no_op_entries(
                 self.old_input,
-                recovered_prefix,
-                self.old_db_compared_up_to.applied_index,
+                shared_prefix,
+                self.old_db_position.applied_index,
             )
     }
 
@@ -50,20 +50,22 @@ impl OldAndNewDb<'_> {
     /// is no write. If the new db has that record too, it continues this restore, and the bumped
     /// revision can be compared. Otherwise the revision that the backup had before the bump counts.
     fn revision_of_last_old_write(&self) -> Result<i64, Error> {
-        let revision = self.old_db_compared_up_to.revision;
+        let revision = self.old_db_position.revision;
         let Some(key_bucket) = self.old_db.key_space.bucket() else { return Ok(revision) };
         let newest_first = key_bucket.last_items(2)?;
         let [last_item, previous_item] = newest_first.as_slice() else { return Ok(revision) };
 
         let ends_with_bump = is_revision_bump_marker(last_item)
             && self.old_db.key_space.revision_of_last_record() == revision;
-        if ends_with_bump && self.new_db.raw_record(last_item.key)?.is_none() {
-            return Ok(restored_revision_assuming_round_bump(
-                revision_of(previous_item)?,
-                revision,
-            ));
+        if !ends_with_bump {
+            return Ok(revision);
         }
-        Ok(revision)
+
+        let new_db_continues_same_restore = self.new_db.raw_record(last_item.key)?.is_some();
+        if new_db_continues_same_restore {
+            return Ok(revision);
+        }
+        Ok(estimate_revision_before_bump(revision_of(previous_item)?, revision))
     }
 
     /// Decides whether the new db has all writes of the old one.
@@ -72,7 +74,7 @@ impl OldAndNewDb<'_> {
     /// between both dbs. Without one, it still needs evidence that the old db's last write is in
     /// the new one. At the end it compares the leases, users and roles.
     pub fn check_for_unrecovered_writes(&self) -> Result<LedgerLine, Error> {
-        let Self { new_db_evidence, old_db, new_db, old_db_compared_up_to, .. } = *self;
+        let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
         let last_old_write_revision = self.revision_of_last_old_write()?;
         let comparison = RecordComparison::between(
             old_db,
@@ -80,74 +82,80 @@ impl OldAndNewDb<'_> {
             new_db,
             new_db_evidence.progress,
         )?;
-        let new_wal_made_old_db = if self.new_has_all_entries_of_old() {
+        let old_db_match_with_new_log = if self.new_has_all_entries_of_old() {
             WalMatch::Confirmed
         } else {
-            new_db_evidence.match_db_with_recovered_log(old_db, old_db_compared_up_to)?
+            new_db_evidence.match_db_with_recovered_log(old_db, old_db_position)?
         };
 
         let has_revision_bump = comparison.new_db_restored_from_revision.is_some()
-            || last_old_write_revision != old_db_compared_up_to.revision;
-        let may_share_log = !has_revision_bump && self.may_share_raft_log();
-        if let Some(report) =
-            self.find_loss_in_records(&comparison, last_old_write_revision, may_share_log)?
-        {
+            || last_old_write_revision != old_db_position.revision;
+        let metadata_allows_same_raft_log =
+            !has_revision_bump && self.does_metadata_allow_same_raft_log();
+        if let Some(report) = self.find_loss_in_records(
+            &comparison,
+            last_old_write_revision,
+            metadata_allows_same_raft_log,
+        )? {
             return Ok(report);
         }
 
         // A difference that remains here is damage in the old db, which other copies have outvoted.
-        let has_outvoted_records_in_old_db = comparison.first_differing_revision.is_some();
-        let has_conflict = self.has_conflicting_entry();
-        let seems_same_raft_log = match self.recovered_wal_prefix {
-            Some(recovered_prefix) if self.new_has_all_entries_of_old() => {
-                recovered_prefix.is_same_raft_log
+        let has_corrupt_records_in_old_db = comparison.first_differing_revision.is_some();
+        let has_conflict = self.has_old_db_applied_entry_conflicting_with_new_log();
+        let is_same_raft_log_unless_restored = match self.old_wal_prefix_in_new_db {
+            Some(shared_prefix) if self.new_has_all_entries_of_old() => {
+                shared_prefix.is_same_raft_log
             }
             _ => {
-                may_share_log
-                    && (new_wal_made_old_db != WalMatch::Contradicted
-                        || has_outvoted_records_in_old_db)
+                metadata_allows_same_raft_log
+                    && (old_db_match_with_new_log != WalMatch::Contradicted
+                        || has_corrupt_records_in_old_db)
                     && !has_conflict
             }
         };
 
-        let entry_evidence = if has_outvoted_records_in_old_db {
-            EntryEvidence::Inconclusive
+        let simulation_verdict = if has_corrupt_records_in_old_db {
+            WalSimulationVerdict::Inconclusive
         } else {
-            let can_new_log_continue_old_db = seems_same_raft_log && !has_conflict;
-            let new_wal_made_old_db = if can_new_log_continue_old_db {
-                new_wal_made_old_db
+            let can_new_log_continue_old_db = is_same_raft_log_unless_restored && !has_conflict;
+            let old_db_match_with_new_log = if can_new_log_continue_old_db {
+                old_db_match_with_new_log
             } else {
                 WalMatch::Contradicted
             };
             self.check_entries_between_dbs(
                 &comparison,
                 last_old_write_revision,
-                new_wal_made_old_db,
+                old_db_match_with_new_log,
             )?
         };
 
         // If the new db was restored from the old one, it has begun a new raft log after all.
-        let is_restored_from_old = matches!(entry_evidence, EntryEvidence::NewRestoredFromOld);
-        let shares_log_entries = seems_same_raft_log && !is_restored_from_old;
-        let has_last_write = match entry_evidence {
-            EntryEvidence::Contradiction(report) => return Ok(*report),
-            EntryEvidence::NewContinuesOld | EntryEvidence::NewRestoredFromOld => true,
-            EntryEvidence::Inconclusive => {
-                let is_same_cluster = new_wal_made_old_db == WalMatch::Confirmed
+        let is_restored_from_old =
+            matches!(simulation_verdict, WalSimulationVerdict::NewRestoredFromOld);
+        let is_same_raft_log = is_same_raft_log_unless_restored && !is_restored_from_old;
+        let has_last_write = match simulation_verdict {
+            WalSimulationVerdict::NewDbHasWrongKeys(report) => return Ok(*report),
+            WalSimulationVerdict::NewContinuesOld | WalSimulationVerdict::NewRestoredFromOld => {
+                true
+            }
+            WalSimulationVerdict::Inconclusive => {
+                let is_same_cluster = old_db_match_with_new_log == WalMatch::Confirmed
                     || self.shares_record_written_by_old_cluster(&comparison);
                 self.new_has_all_entries_of_old()
                     || self.records_show_new_db_has_last_old_write(
                         &comparison,
                         last_old_write_revision,
                     )
-                    || (shares_log_entries && is_same_cluster)
+                    || (is_same_raft_log && is_same_cluster)
             }
         };
         if !has_last_write
             && let Some(reason) = self.reason_for_unconfirmed_last_write(
                 &comparison,
                 last_old_write_revision,
-                shares_log_entries,
+                is_same_raft_log,
             )
         {
             return Ok(LedgerLine::new(reason));
@@ -157,9 +165,9 @@ impl OldAndNewDb<'_> {
         // about the order of both dbs.
         let has_writes_after_bump =
             comparison.new_db_bumped_to_revision.is_none_or(|bumped| bumped < new_db.revision);
-        let order = OrderShownByKeys {
-            shares_log_entries: shares_log_entries && has_last_write,
-            is_old_earlier: has_last_write
+        let relation = OldToNewRelation {
+            is_same_raft_log: is_same_raft_log && has_last_write,
+            is_old_proven_earlier: has_last_write
                 && (self.old_db_predates_backup_restored_into_new_db(
                     &comparison,
                     last_old_write_revision,
@@ -168,15 +176,16 @@ impl OldAndNewDb<'_> {
                 == Some(last_old_write_revision)
                 && has_writes_after_bump,
         };
-        let report = match self.find_loss_in_leases_and_auth(order)? {
+        let report = match self.find_loss_in_leases_and_auth(relation)? {
             Some(report) => report,
             None => LedgerLine::new(reason_why_old_db_is_fully_recovered(
                 &comparison,
+                has_corrupt_records_in_old_db,
                 is_restored_from_old,
             )),
         };
 
-        let timeline = if order.shares_log_entries {
+        let timeline = if relation.is_same_raft_log {
             RelationToRecoveredData::SameRaftLog
         } else {
             RelationToRecoveredData::Unknown
@@ -188,12 +197,11 @@ impl OldAndNewDb<'_> {
     /// one to the new one, without a start with `--force-new-cluster`, which can drop entries. Such
     /// a start removes all voters but one. So if nearly all old voters are gone, they must be known
     /// to have left by normal removals.
-    fn may_share_raft_log(&self) -> bool {
-        self.old_db.may_precede_without_force_new_cluster(self.old_db_compared_up_to, self.new_db)
-            || (self.old_db.may_precede_in_same_raft_log(self.old_db_compared_up_to, self.new_db)
-                && self
-                    .new_db_evidence
-                    .were_voters_removed_without_force_new_cluster(&self.old_db.voters))
+    fn does_metadata_allow_same_raft_log(&self) -> bool {
+        let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
+        old_db.may_precede_in_same_raft_log(old_db_position, new_db)
+            && (!old_db.do_removed_voters_suggest_force_new_cluster(new_db)
+                || new_db_evidence.were_voters_removed_without_force_new_cluster(&old_db.voters))
     }
 
     /// Whether the old db has applied a WAL entry at whose raft index the new db's own log has a
@@ -201,18 +209,15 @@ impl OldAndNewDb<'_> {
     ///
     /// The two then have diverged. It is `false` if no WAL was replayed onto the old db, because
     /// its entries are then unknown.
-    fn has_conflicting_entry(&self) -> bool {
-        let Some(old_wal) = &self.old_input.wal else { return false };
-        if !self.old_input.is_wal_replayed {
-            return false;
-        }
+    fn has_old_db_applied_entry_conflicting_with_new_log(&self) -> bool {
+        let Some(old_wal) = self.old_input.wal_applied_to_db() else { return false };
 
         let last_shared_index =
-            self.recovered_wal_prefix.map_or(0, |recovered_prefix| recovered_prefix.last_index);
+            self.old_wal_prefix_in_new_db.map_or(0, |shared_prefix| shared_prefix.last_index);
         let conflict = self
             .new_db_evidence
             .first_conflicting_recovered_entry_after(old_wal, last_shared_index);
-        conflict.is_some_and(|entry| entry.index <= self.old_db_compared_up_to.applied_index)
+        conflict.is_some_and(|entry| entry.index <= self.old_db_position.applied_index)
     }
 
     /// Whether the compared records alone show that the new db has the old one's
@@ -226,10 +231,11 @@ impl OldAndNewDb<'_> {
         let new_has_its_record = comparison.newest_matching_revision >= last_old_write_revision;
         let new_was_restored_right_after_it =
             comparison.new_db_restored_from_revision == Some(last_old_write_revision);
-        let both_end_with_it =
-            last_old_write_revision == self.new_db.revision && comparison.equal_records > 0;
-
-        new_has_its_record || new_was_restored_right_after_it || both_end_with_it
+        let has_common_history = comparison.equal_records > 0;
+        let both_end_at_its_revision = last_old_write_revision == self.new_db.revision;
+        new_has_its_record
+            || new_was_restored_right_after_it
+            || (has_common_history && both_end_at_its_revision)
     }
 
     /// Whether the compared records include an equal one that the old db's own cluster wrote, after
@@ -246,7 +252,7 @@ impl OldAndNewDb<'_> {
 
     /// The compared records neither show nor contradict that the new db has the old db's
     /// `last_old_write_revision`. Returns the reason to report for that, or `None` if the old db
-    /// never had a key. `shares_log_entries` says whether both have one raft log.
+    /// never had a key. `is_same_raft_log` says whether both have one raft log.
     ///
     /// The reason is harmless if the new db was restored from a later backup of what is clearly the
     /// same cluster: enough records are equal, and the leases, users and roles fit that order. The
@@ -255,22 +261,11 @@ impl OldAndNewDb<'_> {
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        shares_log_entries: bool,
+        is_same_raft_log: bool,
     ) -> Option<LossCheckOutcome> {
-        // A bump's record gives this revision, if the bump was large and round. Otherwise the
-        // distance between revision and raft index does.
-        let min_restored_revision = match (
-            comparison.new_db_restored_from_revision,
-            comparison.new_db_bumped_to_revision,
-        ) {
-            // A small bump cannot be told from writes.
-            (Some(restored), Some(bumped)) => {
-                let can_tell_bump_from_writes = restored < bumped;
-                can_tell_bump_from_writes.then_some(restored)
-            }
-            (None, _) | (_, None) => Some(self.new_db.min_revision_at_raft_log_start()),
-        };
-        let is_restored_from_later_backup = min_restored_revision > Some(last_old_write_revision)
+        let is_restored_from_later_backup = self
+            .min_revision_of_backup_restored_into_new_db(comparison)
+            > Some(last_old_write_revision)
             && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
             && self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth);
         if is_restored_from_later_backup {
@@ -283,12 +278,28 @@ impl OldAndNewDb<'_> {
         }
 
         let has_common_records = comparison.newest_matching_revision != 0;
-        let suggests_restore = has_common_records && !shares_log_entries;
+        let suggests_restore = has_common_records && !is_same_raft_log;
         Some(if suggests_restore {
             LossCheckOutcome::EvidenceCompactedAcrossRestore
         } else {
             LossCheckOutcome::EvidenceCompactedAway
         })
+    }
+
+    /// The record of a revision bump gives this revision, if the bump was large and round. A small
+    /// one cannot be told from writes. Without a bump, the distance between revision and raft index
+    /// gives it.
+    fn min_revision_of_backup_restored_into_new_db(
+        &self,
+        comparison: &RecordComparison<'_>,
+    ) -> Option<i64> {
+        if let Some(estimated_revision) = comparison.new_db_restored_from_revision
+            && let Some(bumped_revision) = comparison.new_db_bumped_to_revision
+        {
+            let is_bump_large_enough_to_estimate = estimated_revision < bumped_revision;
+            return is_bump_large_enough_to_estimate.then_some(estimated_revision);
+        }
+        Some(self.new_db.min_revision_at_raft_log_start())
     }
 
     /// Whether the old db is an earlier state of the very cluster whose backup was restored to give
@@ -305,27 +316,27 @@ impl OldAndNewDb<'_> {
         let is_written_after_old_db_was_restored = comparison
             .old_db_bumped_to_revision
             .is_some_and(|bumped| bumped < last_old_write_revision);
-        let is_not_inherited_from_a_backup =
+        let was_last_write_made_by_old_cluster =
             is_written_after_old_db_was_restored || !self.old_db.is_known_to_be_restored();
 
         let restored_revision = comparison
             .new_db_restored_from_revision
             .unwrap_or(self.new_db.min_revision_at_raft_log_start());
-        is_not_inherited_from_a_backup && restored_revision > last_old_write_revision
+        was_last_write_made_by_old_cluster && restored_revision > last_old_write_revision
     }
 }
 
 /// Names the evidence that the new db has all writes of the old one, after the caller has
-/// established that. Records that differ are, at this point, known to be damage in the old db.
+/// established that.
 fn reason_why_old_db_is_fully_recovered(
     comparison: &RecordComparison<'_>,
+    has_corrupt_records_in_old_db: bool,
     is_source_of_restore: bool,
 ) -> LossCheckOutcome {
-    let has_outvoted_records_in_old_db = comparison.first_differing_revision.is_some();
     let is_wal_the_only_evidence =
         comparison.equal_records == 0 && comparison.keys_with_equal_create_revision == 0;
 
-    if has_outvoted_records_in_old_db {
+    if has_corrupt_records_in_old_db {
         LossCheckOutcome::DiffersOnlyByDamage
     } else if is_source_of_restore {
         LossCheckOutcome::SourceOfRestore

@@ -12,63 +12,61 @@ use crate::keyspace::mvcc::Error;
 
 /// What is known about the order of two dbs whose records agree.
 #[derive(Clone, Copy)]
-pub(super) struct OrderShownByKeys {
+pub(super) struct OldToNewRelation {
     /// Whether both have one raft log.
-    pub shares_log_entries: bool,
+    pub is_same_raft_log: bool,
     /// Whether the old db is shown to be the earlier one.
-    pub is_old_earlier: bool,
+    pub is_old_proven_earlier: bool,
     /// Whether the new db was restored from the old one's revision, and has taken writes since.
     pub is_new_restored_from_old_and_written_to: bool,
 }
 
 impl OldAndNewDb<'_> {
     /// Reports the leases, users and roles of the old db that the new db lacks or may lack. Returns
-    /// `None` if there are none. These have no revisions, so only WAL entries, or the `order` that
-    /// the keys of both dbs have shown, tell which of two differing versions is the newer.
+    /// `None` if there are none. These have no revisions, so only WAL entries, or the `relation`
+    /// that the keys of both dbs have shown, tell which of two differing versions is the newer.
     pub fn find_loss_in_leases_and_auth(
         &self,
-        order: OrderShownByKeys,
+        relation: OldToNewRelation,
     ) -> Result<Option<LedgerLine>, Error> {
-        let differences = self.unexplained_lease_and_auth_differences(order);
+        let differences = self.unexplained_lease_and_auth_differences(relation);
         if differences.is_empty() {
             return Ok(None);
         }
 
         // If the new db has every entry of the old one, only damage explains a difference, and
         // other copies can show whose it is.
-        let is_old_damaged =
-            self.new_has_all_entries_of_old() && self.are_new_records_correct(&differences)?;
+        let is_old_damaged = self.new_has_all_entries_of_old()
+            && self.do_other_sources_confirm_new_records(&differences)?;
         if is_old_damaged {
             return Ok(None);
         }
 
         let is_proven_loss = !self.may_new_leases_and_auth_derive_from_old()
-            || self.rules_out_later_changes_in_new_db();
+            || self.must_new_db_have_all_old_leases_and_auth();
         let reason = if is_proven_loss {
-            LossCheckOutcome::LeasesOrUsersAreNewer
+            LossCheckOutcome::LeaseOrAuthChangesLost
         } else {
             LossCheckOutcome::LeasesOrUsersDiffer
         };
         let report = LedgerLine::new(reason).with_affected_leases_and_auth(&differences);
-        Ok(Some(LedgerLine { keys_written: Some(0), ..report }))
+        let no_keys_affected = Some(0);
+        Ok(Some(LedgerLine { keys_written: no_keys_affected, ..report }))
     }
 
     /// The leases, users and roles in which the old and the new db differ, without those that later
-    /// changes explain or may explain. `order` is what their keys have shown about the two dbs.
+    /// changes explain or may explain. `relation` is what their keys have shown about the two dbs.
     fn unexplained_lease_and_auth_differences(
         &self,
-        order: OrderShownByKeys,
+        relation: OldToNewRelation,
     ) -> BTreeSet<RecordId> {
         let old_db = self.old_db;
         let mut differences = old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
 
         // The old db may have applied uncommitted entries. They are judged with its WAL, and not
         // here.
-        let replayed_uncommitted_entries = self
-            .old_input
-            .wal
-            .iter()
-            .flat_map(|wal| wal.after(self.old_db_compared_up_to.applied_index));
+        let replayed_uncommitted_entries =
+            self.old_input.wal.iter().flat_map(|wal| wal.after(self.old_db_position.applied_index));
         for entry in
             replayed_uncommitted_entries.take_while(|entry| entry.index <= old_db.applied_index)
         {
@@ -81,29 +79,30 @@ impl OldAndNewDb<'_> {
             return differences;
         }
 
-        let index_before_changes_unknown_to_old_db =
-            self.index_before_changes_unknown_to_old_db(order);
         let has_all_later_entries = self.new_db_evidence.remove_differences_explained_after(
             &mut differences,
-            index_before_changes_unknown_to_old_db,
+            self.end_of_old_db_in_new_raft_log(relation),
         );
         let unknown_entries_may_have_added_records =
-            order.is_new_restored_from_old_and_written_to && !has_all_later_entries;
+            relation.is_new_restored_from_old_and_written_to && !has_all_later_entries;
         if unknown_entries_may_have_added_records {
             // The writes since the restore may have added anything, so only what the old db has
             // counts. Leases do not: one with keys would have shown as a difference in the keys,
             // and one without holds no data.
             differences.retain(|record_id| {
-                let holds_client_data = !record_id.is_lease();
-                holds_client_data && old_db.leases_and_auth.contains(record_id)
+                let is_auth_record = !record_id.is_lease();
+                is_auth_record && old_db.leases_and_auth.contains(record_id)
             });
         }
 
         // If both dbs are on one raft log, the unknown entries are the gaps in it. If they are not,
         // and the old db is the earlier one, a restore lies between them, and the entries up to
         // that restore are unknown.
-        let unknown_entries_may_explain_all =
-            if order.shares_log_entries { !has_all_later_entries } else { order.is_old_earlier };
+        let unknown_entries_may_explain_all = if relation.is_same_raft_log {
+            !has_all_later_entries
+        } else {
+            relation.is_old_proven_earlier
+        };
         if unknown_entries_may_explain_all { BTreeSet::new() } else { differences }
     }
 
@@ -113,7 +112,7 @@ impl OldAndNewDb<'_> {
     /// entries of the old one anyway.
     fn may_new_leases_and_auth_derive_from_old(&self) -> bool {
         let old_has_uncommitted_entries =
-            self.old_db_compared_up_to.applied_index < self.old_db.applied_index;
+            self.old_db_position.applied_index < self.old_db.applied_index;
         old_has_uncommitted_entries
             || self.new_has_all_entries_of_old()
             || self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth)
@@ -126,31 +125,31 @@ impl OldAndNewDb<'_> {
     /// That is so if the new db has applied exactly the entries of the old one. It is also so if it
     /// has the same keys, and stopped at an earlier entry of the same raft log. etcd 3.4, which
     /// stores no term, does not record that entry reliably.
-    fn rules_out_later_changes_in_new_db(&self) -> bool {
+    fn must_new_db_have_all_old_leases_and_auth(&self) -> bool {
         let Self { old_db, new_db, .. } = *self;
         let is_new_index_reliable = new_db.is_from_etcd_3_5_or_later();
         let has_new_stopped_earlier = old_db.revision == new_db.revision
             && new_db.applied_index < old_db.applied_index
             && is_new_index_reliable
-            && new_db.may_precede_without_force_new_cluster(new_db.position(), old_db);
+            && new_db.may_be_earlier_state_of(old_db);
         has_new_stopped_earlier || self.new_has_all_entries_of_old()
     }
 
     /// The raft index in the new db's own log after which its entries may have changed the leases
     /// and users of the old db.
     ///
-    /// If both have one raft log, which `order` tells, that is the end of the old db, or the last
-    /// entry that the new one is known to have of it. If a restore began the new log, all of its
-    /// entries are later, so the index is 0. Otherwise a forced start of a new cluster may have
+    /// If both have one raft log, which `relation` tells, that is the end of the old db, or the
+    /// last entry that the new one is known to have of it. If a restore began the new log, all of
+    /// its entries are later, so the index is 0. Otherwise a forced start of a new cluster may have
     /// replaced the old db's last entries, and the index is not after that start.
-    fn index_before_changes_unknown_to_old_db(&self, order: OrderShownByKeys) -> u64 {
-        let mut last_old_index = self.old_db_compared_up_to.applied_index;
-        if let Some(recovered_prefix) = self.recovered_wal_prefix
+    fn end_of_old_db_in_new_raft_log(&self, relation: OldToNewRelation) -> u64 {
+        let mut last_old_index = self.old_db_position.applied_index;
+        if let Some(shared_prefix) = self.old_wal_prefix_in_new_db
             && self.new_has_all_entries_of_old()
         {
-            last_old_index = last_old_index.min(recovered_prefix.last_index);
+            last_old_index = last_old_index.min(shared_prefix.last_index);
         }
-        if order.shares_log_entries {
+        if relation.is_same_raft_log {
             return last_old_index;
         }
 

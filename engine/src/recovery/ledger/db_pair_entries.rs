@@ -12,42 +12,42 @@ use super::{
 use crate::keyspace::mvcc::Error;
 
 /// What the entries between the old db and the new one show.
-pub(super) enum EntryEvidence {
+pub(super) enum WalSimulationVerdict {
     /// Those after the old db's index lead to the new one.
     NewContinuesOld,
     /// Those after a restore of the old db do.
     NewRestoredFromOld,
     /// They lead to other keys than the new db has.
-    Contradiction(Box<LedgerLine>),
+    NewDbHasWrongKeys(Box<LedgerLine>),
     Inconclusive,
 }
 
 /// A raft index from which the new db's entries may continue the old db.
 struct WalSimulationStart {
     raft_index: u64,
-    evidence_if_keys_match: EntryEvidence,
+    conclusion_if_keys_match: WalSimulationVerdict,
 }
 
 impl OldAndNewDb<'_> {
     /// Applies the new db's WAL entries to the keys of the old db, and checks that they lead to the
-    /// keys of the new db. `new_wal_made_old_db` says whether the entries before the old db's index
-    /// have made the old db.
+    /// keys of the new db. `old_db_match_with_new_log` says whether the entries before the old db's
+    /// index have made the old db.
     pub fn check_entries_between_dbs(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        new_wal_made_old_db: WalMatch,
-    ) -> Result<EntryEvidence, Error> {
-        let Self { new_db_evidence, old_db, new_db, old_db_compared_up_to, .. } = *self;
+        old_db_match_with_new_log: WalMatch,
+    ) -> Result<WalSimulationVerdict, Error> {
+        let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
         let is_last_old_write_compacted = old_db.compact_revision > last_old_write_revision;
         if is_last_old_write_compacted {
-            return Ok(EntryEvidence::Inconclusive);
+            return Ok(WalSimulationVerdict::Inconclusive);
         }
 
         for start in self.indexes_where_new_wal_may_continue_old_db(
             comparison,
             last_old_write_revision,
-            new_wal_made_old_db,
+            old_db_match_with_new_log,
         ) {
             let later = new_db_evidence.entries_after(start.raft_index);
             if !later.is_complete {
@@ -56,11 +56,11 @@ impl OldAndNewDb<'_> {
             let is_nothing_to_simulate =
                 later.entries.is_empty() && last_old_write_revision == new_db.revision;
             if is_nothing_to_simulate {
-                return Ok(EntryEvidence::Inconclusive);
+                return Ok(WalSimulationVerdict::Inconclusive);
             }
 
             let start_revision =
-                comparison.new_db_bumped_to_revision.unwrap_or(old_db_compared_up_to.revision);
+                comparison.new_db_bumped_to_revision.unwrap_or(old_db_position.revision);
             let simulation = simulate_and_compare(
                 old_db,
                 last_old_write_revision,
@@ -72,26 +72,26 @@ impl OldAndNewDb<'_> {
             let matches_except_for_missing_keys = simulation.final_revision == new_db.revision
                 && simulation.differing_keys.is_empty();
             if matches_except_for_missing_keys && simulation.missing_keys.is_empty() {
-                return Ok(start.evidence_if_keys_match);
+                return Ok(start.conclusion_if_keys_match);
             }
 
             // No write can prove that the restore itself created the old db, but its raft index
             // then lies before the first write in the restored cluster's WAL.
-            let is_old_freshly_restored = start.raft_index == old_db_compared_up_to.applied_index
-                && new_wal_made_old_db == WalMatch::Unknown
+            let is_old_freshly_restored = start.raft_index == old_db_position.applied_index
+                && old_db_match_with_new_log == WalMatch::Unknown
                 && new_db_evidence.is_before_first_write_since_restore(start.raft_index);
             let has_new_db_lost_revisions = simulation.final_revision > new_db.revision;
-            let do_entries_belong_after_old_db = new_wal_made_old_db == WalMatch::Confirmed
+            let is_start_index_trustworthy = old_db_match_with_new_log == WalMatch::Confirmed
                 || matches_except_for_missing_keys
                 || (is_old_freshly_restored && has_new_db_lost_revisions);
-            if simulation.is_certain && do_entries_belong_after_old_db {
-                return Ok(EntryEvidence::Contradiction(Box::new(
+            if simulation.is_sure_to_match_etcd && is_start_index_trustworthy {
+                return Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(
                     self.describe_mismatch(&simulation),
                 )));
             }
         }
 
-        self.check_for_vanished_keys(last_old_write_revision, new_wal_made_old_db)
+        self.check_for_vanished_keys(last_old_write_revision, old_db_match_with_new_log)
     }
 
     /// The beginning of a restored raft log, in case the old db is the restored backup, and the old
@@ -100,7 +100,7 @@ impl OldAndNewDb<'_> {
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        new_wal_made_old_db: WalMatch,
+        old_db_match_with_new_log: WalMatch,
     ) -> Vec<WalSimulationStart> {
         // A restore with `--bump-revision` shows the backup's revision. Without it, only a lower
         // bound is known.
@@ -109,21 +109,21 @@ impl OldAndNewDb<'_> {
             None => last_old_write_revision >= self.new_db.min_revision_at_raft_log_start(),
         };
         let old_may_be_restored_backup =
-            new_wal_made_old_db != WalMatch::Confirmed && may_end_at_restored_revision;
+            old_db_match_with_new_log != WalMatch::Confirmed && may_end_at_restored_revision;
 
         let mut starts = Vec::new();
         if old_may_be_restored_backup && let Some(raft_index) = self.new_db_evidence.restore_index()
         {
             starts.push(WalSimulationStart {
                 raft_index,
-                evidence_if_keys_match: EntryEvidence::NewRestoredFromOld,
+                conclusion_if_keys_match: WalSimulationVerdict::NewRestoredFromOld,
             });
         }
-        let may_share_raft_log = new_wal_made_old_db != WalMatch::Contradicted;
+        let may_share_raft_log = old_db_match_with_new_log != WalMatch::Contradicted;
         if may_share_raft_log {
             starts.push(WalSimulationStart {
-                raft_index: self.old_db_compared_up_to.applied_index,
-                evidence_if_keys_match: EntryEvidence::NewContinuesOld,
+                raft_index: self.old_db_position.applied_index,
+                conclusion_if_keys_match: WalSimulationVerdict::NewContinuesOld,
             });
         }
         starts
@@ -144,23 +144,23 @@ impl OldAndNewDb<'_> {
     }
 
     /// Looks for keys that the old db had at `last_old_write_revision`, and that the new db lacks
-    /// although no WAL entry deletes them. They are a `Contradiction`: the new db has lost data.
-    /// This is only checked if the new db has compacted past that revision, so that the tombstones
-    /// may be gone.
+    /// although no WAL entry deletes them. They show that the new db has lost
+    /// data. This is only checked if the new db has compacted past that revision, so that the
+    /// tombstones may be gone.
     fn check_for_vanished_keys(
         &self,
         last_old_write_revision: i64,
-        new_wal_made_old_db: WalMatch,
-    ) -> Result<EntryEvidence, Error> {
-        let Self { new_db_evidence, old_db, new_db, old_db_compared_up_to, .. } = *self;
-        let new_still_has_all_later_tombstones = new_db.compact_revision <= last_old_write_revision;
-        if new_still_has_all_later_tombstones {
-            return Ok(EntryEvidence::Inconclusive);
+        old_db_match_with_new_log: WalMatch,
+    ) -> Result<WalSimulationVerdict, Error> {
+        let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
+        let is_covered_by_record_comparison = new_db.compact_revision <= last_old_write_revision;
+        if is_covered_by_record_comparison {
+            return Ok(WalSimulationVerdict::Inconclusive);
         }
 
         // All entries between both dbs can only be known if they are proven to have one raft log.
-        let is_same_raft_log = new_wal_made_old_db == WalMatch::Confirmed;
-        let start_index = if is_same_raft_log { old_db_compared_up_to.applied_index } else { 0 };
+        let is_same_raft_log = old_db_match_with_new_log == WalMatch::Confirmed;
+        let start_index = if is_same_raft_log { old_db_position.applied_index } else { 0 };
         let later = new_db_evidence.entries_after(start_index);
         let has_all_entries = later.is_complete && is_same_raft_log;
 
@@ -173,11 +173,11 @@ impl OldAndNewDb<'_> {
             new_db_evidence.progress,
         )?;
         if vanished_keys.is_empty() {
-            return Ok(EntryEvidence::Inconclusive);
+            return Ok(WalSimulationVerdict::Inconclusive);
         }
 
         let report =
             LedgerLine::new(LossCheckOutcome::KeysVanished).with_affected_keys(&vanished_keys);
-        Ok(EntryEvidence::Contradiction(Box::new(report)))
+        Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(report)))
     }
 }

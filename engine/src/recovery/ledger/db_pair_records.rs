@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{
     db_pair::OldAndNewDb,
-    intact_db::EMPTY_DB_REVISION,
+    intact_db::{EMPTY_DB_REVISION, is_key_of_revision_bump_marker},
     leases_and_auth::RecordId,
     leaves::is_difference_from_disk_damage,
     line::{LedgerLine, RelationToRecoveredData},
@@ -15,7 +15,7 @@ use super::{
 use crate::{
     formats::{bolt::salvage::Pages, pb::wire::KeyValueRef},
     keyspace::{
-        mvcc::{Error, Record, is_readable_by_clients},
+        mvcc::{Error, Record},
         schema::bucket,
     },
 };
@@ -27,9 +27,9 @@ impl OldAndNewDb<'_> {
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        may_share_log: bool,
+        may_dbs_share_raft_log: bool,
     ) -> Result<Option<LedgerLine>, Error> {
-        if let Some(report) = self.explain_differing_records(comparison, may_share_log)? {
+        if let Some(report) = self.explain_differing_records(comparison, may_dbs_share_raft_log)? {
             return Ok(Some(report));
         }
 
@@ -57,21 +57,24 @@ impl OldAndNewDb<'_> {
     fn explain_differing_records(
         &self,
         comparison: &RecordComparison<'_>,
-        may_share_log: bool,
+        may_dbs_share_raft_log: bool,
     ) -> Result<Option<LedgerLine>, Error> {
         let Some(differing_revision) = comparison.first_differing_revision else { return Ok(None) };
 
         // On diverged timelines everything differs. One other value, with equal records after it,
         // is damage.
-        let differs_in_one_value = !comparison.has_diverged && comparison.differing_keys.len() == 1;
+        let differs_in_one_value =
+            !comparison.differs_in_more_than_values && comparison.differing_keys.len() == 1;
         let has_equal_records_after_difference =
             differing_revision < comparison.newest_matching_revision;
         let has_same_index = self.old_db.applied_index == self.new_db.applied_index;
         let is_same_raft_log = self.new_has_all_entries_of_old()
-            || (may_share_log
+            || (may_dbs_share_raft_log
                 && differs_in_one_value
                 && (has_equal_records_after_difference || has_same_index));
-        if is_same_raft_log && self.are_new_records_correct(&comparison.disputed_records)? {
+        if is_same_raft_log
+            && self.do_other_sources_confirm_new_records(&comparison.differing_records)?
+        {
             return Ok(None);
         }
 
@@ -100,9 +103,9 @@ impl OldAndNewDb<'_> {
     /// Whether the new db has the right copy of every disputed record, in which it differs from the
     /// old db. For each record, the first evidence decides: the old db's page is visibly
     /// overwritten, a WAL has the put of only one of the two values, or the members vote.
-    pub fn are_new_records_correct(
+    pub fn do_other_sources_confirm_new_records(
         &self,
-        disputed_records: &BTreeSet<RecordId>,
+        differing_records: &BTreeSet<RecordId>,
     ) -> Result<bool, Error> {
         let is_covered_by_wal_checksums =
             self.new_db_evidence.is_rebuilt_from_wal && self.new_has_all_entries_of_old();
@@ -110,7 +113,7 @@ impl OldAndNewDb<'_> {
             return Ok(true);
         }
 
-        for record_id in disputed_records {
+        for record_id in differing_records {
             if !self.is_new_record_correct(record_id)? {
                 return Ok(false);
             }
@@ -119,14 +122,14 @@ impl OldAndNewDb<'_> {
     }
 
     fn is_new_record_correct(&self, record_id: &RecordId) -> Result<bool, Error> {
-        let old_value = self.old_db.comparable_value(record_id)?;
-        let new_value = self.new_db.comparable_value(record_id)?;
+        let old_value = self.old_db.normalized_value(record_id)?;
+        let new_value = self.new_db.normalized_value(record_id)?;
 
         if record_id.bucket == bucket::KEY
             && let Some(old_value) = old_value
             && let Some(new_value) = new_value
         {
-            let old_pages = self.old_input.db_bytes_for_corruption_check.map(Pages::open);
+            let old_pages = self.old_input.db_bytes_for_page_damage_check.map(Pages::open);
             if old_pages
                 .is_some_and(|pages| is_difference_from_disk_damage(&pages, old_value, new_value))
             {
@@ -158,17 +161,19 @@ impl OldAndNewDb<'_> {
         revision: i64,
         is_same_raft_log: bool,
     ) -> Result<LedgerLine, Error> {
-        let is_earlier_backup = self.old_input.is_backup()
-            && self.old_db_compared_up_to.revision <= self.new_db.revision;
+        let is_earlier_backup =
+            self.old_input.is_backup() && self.old_db_position.revision <= self.new_db.revision;
 
-        let mut is_old_outnumbered = is_same_raft_log && is_earlier_backup;
-        for record_id in &comparison.disputed_records {
-            let old_value = self.old_db.comparable_value(record_id)?;
-            is_old_outnumbered &=
+        let is_old_superseded = is_same_raft_log && is_earlier_backup;
+
+        let mut most_dbs_agree_with_new = true;
+        for record_id in &comparison.differing_records {
+            let old_value = self.old_db.normalized_value(record_id)?;
+            most_dbs_agree_with_new &=
                 self.new_db_evidence.recovered_value_is_in_more_dbs_than(record_id, old_value)?;
         }
 
-        let reason = if is_old_outnumbered {
+        let reason = if is_old_superseded && most_dbs_agree_with_new {
             LossCheckOutcome::RecordDiffersFromMostFiles { revision }
         } else {
             LossCheckOutcome::RecordDiffers { revision }
@@ -190,7 +195,7 @@ impl OldAndNewDb<'_> {
         for item in self.old_db.raw_records() {
             let record = Record::decode(&item?)?;
             let record_revision = record.key.revision.main;
-            if record_revision <= revision || !is_readable_by_clients(record.kv.key) {
+            if record_revision <= revision || is_key_of_revision_bump_marker(record.kv.key) {
                 continue;
             }
 
@@ -205,9 +210,9 @@ impl OldAndNewDb<'_> {
 
         let mut lost_lease_and_auth_changes =
             self.old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
-        let new_has_later_writes = revision != self.new_db.revision;
-        if new_has_later_writes {
-            // These may have added leases or users, which are no loss.
+        let new_may_have_added_leases_or_auth = revision != self.new_db.revision;
+        if new_may_have_added_leases_or_auth {
+            // What only the new db has is no loss.
             lost_lease_and_auth_changes
                 .retain(|record_id| self.old_db.leases_and_auth.contains(record_id));
         }

@@ -5,7 +5,7 @@ use super::{
     intact_db::{DbPosition, IntactDb},
     line::LedgerLine,
     parts::{DbAndWal, InputWithDb},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
@@ -14,22 +14,31 @@ impl RecoveryEvidence<'_, '_> {
     /// Checks whether the recovered data has the writes of `db`, the intact db of `input`. If it
     /// has, it also has the WAL entries that this db applied, so `recovered_wal_prefix`, which says
     /// how far the recovered data has that WAL, is extended to them.
-    pub fn check_db(
+    pub fn check_db_for_lost_writes(
         &self,
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
-        recovered_wal_prefix: &mut Option<RecoveredWalPrefix>,
+        recovered_wal_prefix: &mut Option<WalPrefixInRecoveredData>,
     ) -> Result<LedgerLine, Error> {
         let mut checked_position = db.position();
-        let mut report = self.check_db_up_to(input, db, checked_position, *recovered_wal_prefix)?;
+        let mut report = self.check_db_for_lost_writes_up_to(
+            input,
+            db,
+            checked_position,
+            *recovered_wal_prefix,
+        )?;
 
         // We have replayed the whole WAL onto `db`, also last entries that may not be committed.
         // Those are reported with the WAL, so try again without them.
         if report.is_possible_loss()
-            && let Some(committed_position) = input.position_before_uncommitted
+            && let Some(committed_position) = input.position_before_uncommitted_entries
         {
-            let mut committed_report =
-                self.check_db_up_to(input, db, committed_position, *recovered_wal_prefix)?;
+            let mut committed_report = self.check_db_for_lost_writes_up_to(
+                input,
+                db,
+                committed_position,
+                *recovered_wal_prefix,
+            )?;
             if !committed_report.is_possible_loss() {
                 // The check of the WAL needs to know that these last entries made other revisions
                 // than the recovered data has.
@@ -49,13 +58,13 @@ impl RecoveryEvidence<'_, '_> {
             recovered_prefix.last_index < checked_index
                 && !self.lacks_only_no_op_entries(input, recovered_prefix, checked_index)
         });
-        let is_db_evidence_for_wal =
+        let are_replayed_entries_in_recovered_data =
             input.is_wal_replayed && !report.is_possible_loss() && !db.is_blank();
-        if is_db_evidence_for_wal && db_covers_more_entries {
-            *recovered_wal_prefix = Some(RecoveredWalPrefix {
+        if are_replayed_entries_in_recovered_data && db_covers_more_entries {
+            *recovered_wal_prefix = Some(WalPrefixInRecoveredData {
                 last_index: checked_index,
                 is_same_raft_log: report.shares_raft_log_with_recovered_data(),
-                evidence: WalEvidence::AppliedToFullyRecoveredDb,
+                evidence: WalEvidence::AppliedToDbInRecoveredData,
             });
         }
         Ok(report)
@@ -66,12 +75,12 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// The recovered data may have compacted the revisions that would decide this. Then `db` is
     /// also compared with the next newer db that the recovered data is known to contain.
-    fn check_db_up_to(
+    fn check_db_for_lost_writes_up_to(
         &self,
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
         position: DbPosition,
-        recovered_wal_prefix: Option<RecoveredWalPrefix>,
+        recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
             return Ok(LedgerLine::new(LossCheckOutcome::HasNoWrites));
@@ -80,9 +89,9 @@ impl RecoveryEvidence<'_, '_> {
             new_db_evidence: self,
             old_input: input,
             old_db: db,
-            old_db_compared_up_to: position,
+            old_db_position: position,
             new_db: self.recovered_db,
-            recovered_wal_prefix,
+            old_wal_prefix_in_new_db: recovered_wal_prefix,
         };
 
         // A db that was rebuilt from a WAL in which a forced start discarded entries may differ
@@ -90,9 +99,8 @@ impl RecoveryEvidence<'_, '_> {
         // so it is enough that the recovered data has applied the same entries.
         let has_forced_new_cluster =
             input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_force_new_cluster.is_empty());
-        let rebuilt_db_may_differ_from_real_one =
-            input.is_rebuilt_from_wal && has_forced_new_cluster;
-        if rebuilt_db_may_differ_from_real_one && pair.new_has_all_entries_of_old() {
+        let may_comparison_raise_false_alarm = input.is_rebuilt_from_wal && has_forced_new_cluster;
+        if may_comparison_raise_false_alarm && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(LossCheckOutcome::ProducedByRecoveredEntries));
         }
 
@@ -107,7 +115,7 @@ impl RecoveryEvidence<'_, '_> {
         if !is_inconclusive {
             return Ok(report);
         }
-        let Some(later) = self.oldest_fully_recovered_db_from(position.revision) else {
+        let Some(later) = self.oldest_intermediate_db_in_recovered_data(position.revision) else {
             return Ok(report);
         };
 
@@ -117,19 +125,26 @@ impl RecoveryEvidence<'_, '_> {
         let pair_with_later_db = OldAndNewDb {
             new_db_evidence: &later_db_evidence,
             new_db: later.db,
-            recovered_wal_prefix: None,
+            old_wal_prefix_in_new_db: None,
             ..pair
         };
         let against_later_db = pair_with_later_db.check_for_unrecovered_writes()?;
-        Ok(combine_comparisons(report, against_later_db, later.input.path.display().to_string()))
+        Ok(combine_direct_and_indirect_loss_reports(
+            report,
+            against_later_db,
+            later.input.path.display().to_string(),
+        ))
     }
 
     /// A copy of the recovered db itself does not count.
-    fn oldest_fully_recovered_db_from(&self, min_revision: i64) -> Option<InputWithDb<'_, '_>> {
+    fn oldest_intermediate_db_in_recovered_data(
+        &self,
+        min_revision: i64,
+    ) -> Option<InputWithDb<'_, '_>> {
         let is_copy_of_recovered_db =
             |db: &IntactDb<'_>| db.position() == self.recovered_db.position();
 
-        self.inputs_with_fully_recovered_db
+        self.inputs_with_db_in_recovered_data
             .iter()
             .filter_map(|input| input.with_intact_db())
             .filter(|candidate| candidate.db.revision >= min_revision)
@@ -145,7 +160,7 @@ impl RecoveryEvidence<'_, '_> {
 /// If that newer db has the old one's writes, the recovered data has them too. If it shows a fork
 /// that the recovered data's compaction has hidden, that is a possible loss. A proven result
 /// replaces one that is only assumed.
-fn combine_comparisons(
+fn combine_direct_and_indirect_loss_reports(
     against_recovered_db: LedgerLine,
     against_later_db: LedgerLine,
     later_db: String,
@@ -153,7 +168,7 @@ fn combine_comparisons(
     let seems_recovered = !against_recovered_db.is_possible_loss();
     if against_later_db.is_possible_loss() {
         if seems_recovered && against_later_db.has_diverged() {
-            return LedgerLine::new(LossCheckOutcome::DivergesFrom { later_db });
+            return LedgerLine::new(LossCheckOutcome::DivergesFromLaterDb { later_db });
         }
         return against_recovered_db;
     }
@@ -168,6 +183,6 @@ fn combine_comparisons(
     if is_proven_directly {
         against_recovered_db
     } else {
-        LedgerLine::new(LossCheckOutcome::RecoveredThrough { later_db })
+        LedgerLine::new(LossCheckOutcome::RecoveredViaLaterDb { later_db })
     }
 }

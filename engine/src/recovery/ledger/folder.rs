@@ -35,7 +35,7 @@ pub enum WhyNotChosen {
 impl WhyNotChosen {
     /// The revision, time and ids of a backup that merely seems older than the next one, whether
     /// their file times are trusted or not. Such backups can show past restores.
-    pub fn facts_if_older_backup(&self) -> Option<&BackupFacts> {
+    pub fn facts_if_presumed_older(&self) -> Option<&BackupFacts> {
         match self {
             Self::LowerRevisionOfUnknownAge(facts) | Self::Earlier { facts, .. } => Some(facts),
             Self::Skipped(_)

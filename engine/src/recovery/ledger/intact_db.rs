@@ -60,11 +60,11 @@ impl<'a> IntactDb<'a> {
 
         // If a WAL was replayed on it, the index in the name is outdated.
         let was_wal_replayed = opened.wal_replay().is_some();
-        if let Some(archive) = opened.archived()
+        if let Some(continuous_archive) = opened.archived()
             && !was_wal_replayed
         {
-            let index_in_file_name = archive.index;
-            db.applied_index = index_in_file_name;
+            let exact_index_from_file_name = continuous_archive.index;
+            db.applied_index = exact_index_from_file_name;
         }
         Ok(db)
     }
@@ -150,18 +150,18 @@ impl<'a> IntactDb<'a> {
             .any(|member| later.members.contains(member) || later.removed_members.contains(member))
     }
 
-    /// Whether one raft log may have led from this db, at `position`, to the db `later` without a
-    /// start with `--force-new-cluster`, which can drop entries. Such a start removes all voters
-    /// but one, so at least two of this db's voters must not have been removed. A single voter
-    /// passes, because its membership would not show such a start.
-    pub fn may_precede_without_force_new_cluster(
-        &self,
-        position: DbPosition,
-        later: &Self,
-    ) -> bool {
+    /// Whether one raft log may have led from this db to the `later` one without a start with
+    /// `--force-new-cluster`, which can drop entries.
+    pub fn may_be_earlier_state_of(&self, later: &Self) -> bool {
+        self.may_precede_in_same_raft_log(self.position(), later)
+            && !self.do_removed_voters_suggest_force_new_cluster(later)
+    }
+
+    /// A start with `--force-new-cluster` removes all voters but one. The membership of a single
+    /// voter would not show such a start.
+    pub fn do_removed_voters_suggest_force_new_cluster(&self, later: &Self) -> bool {
         let remaining_voters = self.voters.difference(&later.removed_members).count();
-        let removals_suggest_force_new_cluster = self.voters.len() > 1 && remaining_voters <= 1;
-        self.may_precede_in_same_raft_log(position, later) && !removals_suggest_force_new_cluster
+        self.voters.len() > 1 && remaining_voters <= 1
     }
 
     /// The records of the key space, in the order of their revisions.
@@ -249,7 +249,7 @@ impl<'a> IntactDb<'a> {
         let mut puts = BTreeMap::new();
         for item in &newest_first {
             let Record { key: record_key, kv } = Record::decode(item)?;
-            if !is_readable_by_clients(kv.key) {
+            if is_key_of_revision_bump_marker(kv.key) {
                 continue;
             }
 
@@ -266,7 +266,7 @@ impl<'a> IntactDb<'a> {
 
     /// The bytes by which a record is compared with that of another db, or `None` if this db lacks
     /// it.
-    pub fn comparable_value(&self, record_id: &RecordId) -> Result<Option<&[u8]>, bolt::Error> {
+    pub fn normalized_value(&self, record_id: &RecordId) -> Result<Option<&[u8]>, bolt::Error> {
         if record_id.bucket == bucket::KEY {
             return Ok(self.raw_record(&record_id.key)?.map(|item| item.value));
         }
@@ -277,6 +277,11 @@ impl<'a> IntactDb<'a> {
 /// A restore with a revision bump leaves an empty record, and marks its revision as compacted.
 pub fn is_revision_bump_marker(item: &Item<'_>) -> bool {
     item.value.is_empty()
+}
+
+/// Clients cannot write the empty key, so only the record of a revision bump has it.
+pub fn is_key_of_revision_bump_marker(key: &[u8]) -> bool {
+    !is_readable_by_clients(key)
 }
 
 pub fn revision_of(item: &Item<'_>) -> Result<i64, Error> {

@@ -179,7 +179,7 @@ impl LeasesAndAuth {
                 let item = item?;
                 let record_id = RecordId { bucket: bucket_name, key: item.key.to_vec() };
 
-                let comparable_value = if bucket_name == bucket::AUTH_USERS
+                let normalized_value = if bucket_name == bucket::AUTH_USERS
                     && let Ok(mut user) = User::decode(item.value)
                 {
                     password_hashes.insert(record_id.clone(), std::mem::take(&mut user.password));
@@ -192,7 +192,7 @@ impl LeasesAndAuth {
                 } else {
                     item.value.to_vec()
                 };
-                records.insert(record_id, comparable_value);
+                records.insert(record_id, normalized_value);
             }
         }
 
@@ -269,8 +269,9 @@ impl LeasesAndAuth {
         }
 
         let changes_without_new_auth_revision = |record_id: &RecordId| {
-            record_id.is_lease()
-                || (*record_id == RecordId::for_auth_enabled() && later.contains(record_id))
+            let was_auth_turned_on =
+                *record_id == RecordId::for_auth_enabled() && later.contains(record_id);
+            record_id.is_lease() || was_auth_turned_on
         };
         self.differences_from(later).iter().all(changes_without_new_auth_revision)
     }

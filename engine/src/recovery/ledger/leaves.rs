@@ -24,7 +24,7 @@ const LEADING_ZERO_BYTES_OF_REVISION: usize = 2;
 /// The values that the damaged db `db_file` has for `key`, an encoded revision in the bucket `key`.
 /// If a normal lookup finds one, that is the only result. Otherwise all leaf pages are scanned,
 /// also free ones, which can give several copies.
-pub fn find_copies_of_record<'a>(
+pub fn find_values_on_live_or_freed_pages<'a>(
     db_file: &'a [u8],
     key: &[u8],
     progress: &dyn Progress,
@@ -94,10 +94,16 @@ pub fn is_difference_from_disk_damage(pages: &Pages<'_>, value: &[u8], expected:
     let is_page_reused = is_overflow_page
         && pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
 
-    let expected_zeros_end =
-        value_end.next_multiple_of(SECTOR_SIZE).min(value_end + LEADING_ZERO_BYTES_OF_REVISION);
-    let expected_zeros = file.get(value_end..expected_zeros_end).unwrap_or_default();
-    let is_next_key_damaged = expected_zeros.iter().any(|byte| *byte != 0);
+    is_sector_zeroed
+        || is_page_reused
+        || is_next_revision_key_garbled_in_same_sector(file, value_end)
+}
 
-    is_sector_zeroed || is_page_reused || is_next_key_damaged
+/// A value is followed by padding or by the next key, a big-endian revision. Both begin with zeros.
+/// Damage in the next sector says nothing about the value.
+fn is_next_revision_key_garbled_in_same_sector(file: &[u8], next_key_offset: usize) -> bool {
+    let sector_end = next_key_offset.next_multiple_of(SECTOR_SIZE);
+    let high_bytes_end = sector_end.min(next_key_offset + LEADING_ZERO_BYTES_OF_REVISION);
+    let high_bytes_of_revision = file.get(next_key_offset..high_bytes_end).unwrap_or_default();
+    high_bytes_of_revision.iter().any(|byte| *byte != 0)
 }

@@ -47,7 +47,7 @@ pub(crate) enum ReportedFileOrigin {
     #[default]
     InputItself,
     /// It is a delta that was applied to the input.
-    Delta,
+    AppliedToInput,
     /// In an archive or a chain, outside its state.
     UnappliedDeltaOrArchiverRun,
     /// In a data dir, where no server reads it.
@@ -218,6 +218,12 @@ impl LedgerLine {
         )
     }
 
+    /// A db that has diverged without a loss differs from the recovered data only by the
+    /// uncommitted entries that were replayed onto it.
+    pub(super) fn has_diverged_only_in_uncommitted_entries(&self) -> bool {
+        self.has_diverged() && !self.is_possible_loss()
+    }
+
     pub(super) fn mark_as_diverged(&mut self) {
         let has_diverged = true;
         self.timeline =
@@ -228,7 +234,7 @@ impl LedgerLine {
     /// members have diverged. Its status, which says whether the recovered data has those writes,
     /// stays, because it follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
-        self.set_cause(LossCheckOutcome::Diverged(Box::new(self.cause.clone())));
+        self.set_cause(LossCheckOutcome::CausedByDivergedMembers(Box::new(self.cause.clone())));
     }
 
     /// This report says whether a recovery kept the writes of some file. If the cluster which that

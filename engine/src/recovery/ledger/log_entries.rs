@@ -81,9 +81,11 @@ impl<'a> WalEntries<'a> {
                 // has nobody to remove, but neither has it another leader that could replace its
                 // entries. So any replacement since it became the only voter is a forced start.
                 let is_after_last_conf_change = Some(position) > last_conf_change_position;
-                let was_only_voter = is_only_voter && is_after_last_conf_change;
-                let is_force_new_cluster = is_force_new_cluster_entry(&entry) || was_only_voter;
-                if is_force_new_cluster && replaced_entries.first() != Some(&entry) {
+                let rules_out_other_leader = is_only_voter && is_after_last_conf_change;
+                let is_force_new_cluster =
+                    is_force_new_cluster_entry(&entry) || rules_out_other_leader;
+                let is_same_entry_written_again = replaced_entries.first() == Some(&entry);
+                if is_force_new_cluster && !is_same_entry_written_again {
                     wal.discarded_by_force_new_cluster.push(replaced_entries);
                 }
             }
@@ -95,7 +97,7 @@ impl<'a> WalEntries<'a> {
     /// Moves the entries that were still uncommitted where the damage in `raw_wal` begins from
     /// `entries` to `discarded_by_force_new_cluster`. The caller suspects a start with
     /// `--force-new-cluster` in the damaged range, and such a start discards uncommitted entries.
-    pub fn assume_force_new_cluster_in_damaged_range(&mut self, raw_wal: &Log<'_>) {
+    pub fn mark_uncommitted_entries_as_discarded(&mut self, raw_wal: &Log<'_>) {
         let last_index_before_damage = raw_wal.last_index().unwrap_or_default();
         let commit_index = raw_wal.hard_state.commit().min(last_index_before_damage);
 
@@ -124,9 +126,9 @@ impl<'a> WalEntries<'a> {
 
         let is_client_write = |entry: &EntryRef<'_>| {
             let Some(request) = decode_request(entry) else { return false };
-            let is_lease_expiry_that_etcd_skipped =
-                request.lease_revoke.is_some() && entry.index <= db_consistent_index;
-            is_write(&request) && !is_lease_expiry_that_etcd_skipped
+            let is_before_server_served_clients = entry.index <= db_consistent_index;
+            let is_lease_expiry = request.lease_revoke.is_some() && is_before_server_served_clients;
+            is_write(&request) && !is_lease_expiry
         };
         is_complete
             && !shows_restore_or_force_new_cluster
@@ -227,7 +229,8 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
     let Some(after_damage) = raw_wal.detached_records_after_gap() else {
         let damaged_record_may_be_entry =
             raw_wal.last_damaged.is_none_or(|kind| kind == Kind::ENTRY);
-        return !raw_wal.has_reattached_records_after_gap() && damaged_record_may_be_entry;
+        let is_damage_at_end_of_wal = !raw_wal.has_reattached_records_after_gap();
+        return is_damage_at_end_of_wal && damaged_record_may_be_entry;
     };
 
     let mut gaps_after_last_entry =

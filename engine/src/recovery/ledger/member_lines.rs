@@ -7,19 +7,19 @@ use super::{
     line::{LedgerLine, RelationToRecoveredData, ReportedFileKind},
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
-    requests::highest_revision_seen_by_clients,
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    requests::highest_revision_named_in_requests,
 };
 use crate::input::member::{ArchivedWal, Options};
 
 /// What is known about a db and its log before their reports are written.
 #[derive(Default)]
-pub(super) struct EarlierResults {
+pub(super) struct DbAndReplayChecks {
     /// The report on the db, if that is intact.
-    pub db_report: Option<LedgerLine>,
+    pub intact_db_report: Option<LedgerLine>,
     /// The doubt whether the log continues the db that it was applied to.
     pub replay_warning: Option<LedgerLine>,
-    pub recovered_wal_prefix: Option<RecoveredWalPrefix>,
+    pub recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
 }
 
 impl DataLossLedger {
@@ -30,21 +30,21 @@ impl DataLossLedger {
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
-        mut earlier_results: EarlierResults,
+        mut finished_checks: DbAndReplayChecks,
     ) -> Result<bool, LedgerError> {
-        let mut wal_reports = Vec::from_iter(earlier_results.replay_warning.take());
+        let mut wal_reports = Vec::from_iter(finished_checks.replay_warning.take());
         let is_whole_wal_recovered = match &input.wal {
             Some(wal) => self.collect_wal_reports(
                 evidence,
                 input,
                 wal,
-                &mut earlier_results,
+                &mut finished_checks,
                 &mut wal_reports,
             )?,
             None => false,
         };
 
-        self.report_db(evidence, input, earlier_results, is_whole_wal_recovered)?;
+        self.report_db(evidence, input, finished_checks, is_whole_wal_recovered)?;
         for report in wal_reports {
             self.add_report(&input.path, ReportedFileKind::Wal, report);
         }
@@ -55,21 +55,21 @@ impl DataLossLedger {
     /// whether that is proven for all of them. Appends the results to `wal_reports`.
     ///
     /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It
-    /// then goes into the db's report in `earlier_results`.
+    /// then goes into the db's report in `finished_checks`.
     fn collect_wal_reports(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
-        earlier_results: &mut EarlierResults,
+        finished_checks: &mut DbAndReplayChecks,
         wal_reports: &mut Vec<LedgerLine>,
     ) -> Result<bool, LedgerError> {
-        let EarlierResults { db_report, recovered_wal_prefix, .. } = earlier_results;
+        let DbAndReplayChecks { intact_db_report, recovered_wal_prefix, .. } = finished_checks;
         let wal_report =
-            evidence.check_wal(input, wal, db_report.as_ref(), recovered_wal_prefix)?;
+            evidence.check_wal(input, wal, intact_db_report.as_ref(), recovered_wal_prefix)?;
         let is_any_entry_recovered = recovered_wal_prefix.is_some();
         let is_whole_wal_recovered = is_any_entry_recovered && !wal_report.is_possible_loss();
-        self.note_highest_revision_served(
+        self.raise_upper_bound_of_served_revisions(
             evidence,
             input,
             wal,
@@ -81,14 +81,15 @@ impl DataLossLedger {
             .replayed_db()
             .is_some_and(|db| wal.last_index_including_lost_entries <= db.applied_index);
         // After a warning about this WAL, a second report must not call it contained.
-        let has_earlier_warning = !wal_reports.is_empty();
-        if let Some(db_report) = db_report
+        let would_contradict_earlier_warning =
+            !wal_reports.is_empty() && !wal_report.is_possible_loss();
+        if let Some(intact_db_report) = intact_db_report
             && has_db_applied_whole_wal
-            && db_report.is_possible_loss()
+            && intact_db_report.is_possible_loss()
             && wal_report.is_possible_loss()
         {
-            merge_into_db_report(db_report, wal_report, is_any_entry_recovered);
-        } else if wal_report.is_possible_loss() || !has_earlier_warning {
+            merge_reports_of_same_loss(intact_db_report, wal_report, is_any_entry_recovered);
+        } else if !would_contradict_earlier_warning {
             wal_reports.push(wal_report);
         }
 
@@ -99,24 +100,24 @@ impl DataLossLedger {
     }
 
     /// Reports whether the recovered data has the writes in the db of `input`. The report on an
-    /// intact db is in `earlier_results`. A damaged db file is scanned here;
+    /// intact db is in `finished_checks`. A damaged db file is scanned here;
     /// `is_whole_wal_recovered` says whether the recovered data has the whole WAL of the same
     /// member.
     fn report_db(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
-        earlier_results: EarlierResults,
+        finished_checks: DbAndReplayChecks,
         is_whole_wal_recovered: bool,
     ) -> Result<(), LedgerError> {
         self.raise_highest_revision(input.db.as_ref().map_or(0, |db| db.revision));
 
-        let mut db_report = earlier_results.db_report;
+        let mut db_report = finished_checks.intact_db_report;
         if let Some(damaged_db) = input.damaged_db {
             let report = self.check_damaged_db(
                 evidence,
                 damaged_db,
-                earlier_results.recovered_wal_prefix,
+                finished_checks.recovered_wal_prefix,
                 is_whole_wal_recovered,
             )?;
             // The input may also have data that was rebuilt from its WAL. A possible loss in that
@@ -176,10 +177,14 @@ impl DataLossLedger {
             .wal
             .as_ref()
             .and_then(|wal| evidence.recovered_prefix_by_shared_entries(wal));
-        let mut results = EarlierResults { recovered_wal_prefix, ..EarlierResults::default() };
+        let mut results =
+            DbAndReplayChecks { recovered_wal_prefix, ..DbAndReplayChecks::default() };
         if let Some(db) = &db_and_wal.db {
-            results.db_report =
-                Some(evidence.check_db(&db_and_wal, db, &mut results.recovered_wal_prefix)?);
+            results.intact_db_report = Some(evidence.check_db_for_lost_writes(
+                &db_and_wal,
+                db,
+                &mut results.recovered_wal_prefix,
+            )?);
         }
 
         if let Ok(opened) = input.opened {
@@ -193,7 +198,7 @@ impl DataLossLedger {
     /// cluster can begin above it. `wal_report` is the result of comparing its `wal` with the
     /// recovered data, and `is_any_entry_recovered` says whether the recovered data has some of
     /// those entries.
-    fn note_highest_revision_served(
+    fn raise_upper_bound_of_served_revisions(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
@@ -204,7 +209,7 @@ impl DataLossLedger {
         if wal_report.is_possible_loss() {
             let (first_missing_index, last_missing_index) =
                 wal_report.unrecovered_entry_range().unwrap_or_default();
-            let known_position = match input.replayed_db() {
+            let position_to_count_from = match input.replayed_db() {
                 Some(db) => db.position(),
                 None => DbPosition {
                     applied_index: first_missing_index.saturating_sub(1),
@@ -214,15 +219,16 @@ impl DataLossLedger {
 
             // Each entry has made at most one revision.
             let max_later_revisions =
-                last_missing_index.saturating_sub(known_position.applied_index);
+                last_missing_index.saturating_sub(position_to_count_from.applied_index);
             self.raise_highest_revision(
-                known_position.revision.saturating_add_unsigned(max_later_revisions),
+                position_to_count_from.revision.saturating_add_unsigned(max_later_revisions),
             );
-            self.raise_highest_revision(highest_revision_seen_by_clients(wal));
+            self.raise_highest_revision(highest_revision_named_in_requests(wal));
         }
 
-        let is_start_revision_unknown = input.replayed_db().is_none() && !is_any_entry_recovered;
-        if is_start_revision_unknown {
+        let are_revisions_of_wal_entries_unknown =
+            input.replayed_db().is_none() && !is_any_entry_recovered;
+        if are_revisions_of_wal_entries_unknown {
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
             self.is_highest_revision_unknown |=
                 wal_report.is_possible_loss() || restore_may_have_bumped_revision;
@@ -241,7 +247,7 @@ impl DataLossLedger {
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         damaged_db: &[u8],
-        recovered_wal_prefix: Option<RecoveredWalPrefix>,
+        recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
         is_whole_wal_recovered: bool,
     ) -> Result<LedgerLine, LedgerError> {
         let page_scan = DamagedDbScan::read(evidence, damaged_db)?;
@@ -270,9 +276,9 @@ impl DataLossLedger {
 /// That is one loss, so this makes one report of them, in `db_report`.
 ///
 /// `wal_report` can count the lost writes, so it wins if it proves the loss and its entries are
-/// comparable with the recovered data's: they are in the same raft log, or the WAL
-/// `is_any_entry_recovered` with the recovered data while the db's report proves nothing.
-fn merge_into_db_report(
+/// comparable with the recovered data's: they are in the same raft log, or the recovered data has
+/// some of them while the db's report proves nothing.
+fn merge_reports_of_same_loss(
     db_report: &mut LedgerLine,
     wal_report: LedgerLine,
     is_any_entry_recovered: bool,
@@ -281,9 +287,9 @@ fn merge_into_db_report(
         db_report.mark_as_diverged();
     }
 
-    let are_entries_comparable = wal_report.shares_raft_log_with_recovered_data()
-        || (db_report.is_inconclusive() && is_any_entry_recovered);
-    let is_wal_report_more_precise = wal_report.is_proven_loss() && are_entries_comparable;
+    let is_wal_the_only_evidence = db_report.is_inconclusive() && is_any_entry_recovered;
+    let is_wal_report_more_precise = wal_report.is_proven_loss()
+        && (wal_report.shares_raft_log_with_recovered_data() || is_wal_the_only_evidence);
     if is_wal_report_more_precise {
         let timeline = RelationToRecoveredData::new(
             wal_report.shares_raft_log_with_recovered_data(),

@@ -11,7 +11,7 @@ use super::{
     proof::RecoveryEvidence,
     records::for_each_live_key,
     requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
-    simulation::simulate_and_compare,
+    simulation::{SimulationResult, simulate_and_compare},
     wal_match::find_last_applied_write,
 };
 use crate::{
@@ -23,42 +23,45 @@ use crate::{
 };
 
 impl RecoveryEvidence<'_, '_> {
-    /// Whether the recovered data can have applied the WAL `entries` right after `revision`,
-    /// although a search has found none of their puts in it.
+    /// Whether the recovered data can have applied the WAL `entries` right after
+    /// `revision_before_entries`, although a search has found none of their puts in it.
     ///
     /// If it has not compacted the later revisions, each revision that a simulation of the entries
     /// gives must be a tombstone. Otherwise the compaction must cover all their puts, and the live
     /// keys must not contradict them.
-    pub fn may_have_applied_without_visible_puts(
+    pub fn may_have_applied_without_leaving_put_records(
         &self,
         entries: &[EntryRef<'_>],
-        revision: i64,
+        revision_before_entries: i64,
     ) -> Result<bool, Error> {
-        let are_later_revisions_uncompacted = revision >= self.recovered_db.compact_revision;
+        let are_later_revisions_uncompacted =
+            revision_before_entries >= self.recovered_db.compact_revision;
         if are_later_revisions_uncompacted {
-            return self.are_simulated_revisions_all_tombstones(entries, revision);
+            return self.has_only_tombstones_at_revisions_of(entries, revision_before_entries);
         }
 
         let requests = Vec::from_iter(entries.iter().filter_map(decode_request));
         let put_count = requests.iter().filter(|request| may_put_key(request)).count() as u64;
-        let last_put_revision = revision.saturating_add_unsigned(put_count);
-        let put_revisions = revision + 1..=last_put_revision;
+        let last_put_revision = revision_before_entries.saturating_add_unsigned(put_count);
+        let put_revisions = revision_before_entries + 1..=last_put_revision;
 
         let are_all_puts_compacted = last_put_revision <= self.recovered_db.compact_revision;
-        let is_contradicted = self.do_live_keys_contradict(&requests, put_revisions)?;
+        let is_contradicted =
+            self.has_missing_or_unexpected_keys_after(&requests, put_revisions)?;
         Ok(are_all_puts_compacted
             && !is_contradicted
-            && !self.recovered_db_misses_write_of(entries, revision)?)
+            && !self.has_stale_value_despite(entries, revision_before_entries)?)
     }
 
-    fn are_simulated_revisions_all_tombstones(
+    fn has_only_tombstones_at_revisions_of(
         &self,
         entries: &[EntryRef<'_>],
         start_revision: i64,
     ) -> Result<bool, Error> {
         let db = self.recovered_db;
         let revision_of_initial_keys = start_revision;
-        let simulation = simulate_and_compare(
+        // Only the number of revisions matters here, not how the keys compare.
+        let SimulationResult { final_revision, .. } = simulate_and_compare(
             db,
             revision_of_initial_keys,
             start_revision,
@@ -67,7 +70,7 @@ impl RecoveryEvidence<'_, '_> {
             self.progress,
         )?;
 
-        for previous_revision in start_revision..simulation.final_revision {
+        for previous_revision in start_revision..final_revision {
             let record = db.first_record_at(previous_revision + 1)?;
             let is_tombstone = record.is_some_and(|record| record.key.tombstone);
             if !is_tombstone {
@@ -79,7 +82,7 @@ impl RecoveryEvidence<'_, '_> {
 
     /// No key that the `requests` did not put may have one of the revisions that they would have
     /// made.
-    fn do_live_keys_contradict(
+    fn has_missing_or_unexpected_keys_after(
         &self,
         requests: &[InternalRaftRequest],
         put_revisions: RangeInclusive<i64>,
@@ -106,12 +109,15 @@ impl RecoveryEvidence<'_, '_> {
 
     /// Whether the recovered data has the last writes of `wal`, but has missed an earlier one, so
     /// that a key still has an outdated value. Returns `false` if the last writes are not found.
-    pub fn lacks_earlier_write_of(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
+    pub fn has_stale_value_despite_last_writes_of(
+        &self,
+        wal: &WalEntries<'_>,
+    ) -> Result<bool, Error> {
         let entries = wal.up_to(self.recovered_db.applied_index);
         let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
             return Ok(false);
         };
-        self.recovered_db_misses_write_of(wal.up_to(last_applied.raft_index), last_applied.revision)
+        self.has_stale_value_despite(wal.up_to(last_applied.raft_index), last_applied.revision)
     }
 
     /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
@@ -122,7 +128,7 @@ impl RecoveryEvidence<'_, '_> {
     /// present value is found. If another write to it is found first, and cannot have failed, the
     /// recovered data has missed that write. The search ends where authentication or an alarm may
     /// have made etcd refuse requests.
-    fn recovered_db_misses_write_of(
+    fn has_stale_value_despite(
         &self,
         entries: &[EntryRef<'_>],
         revision_after_entries: i64,

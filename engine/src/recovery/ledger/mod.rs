@@ -15,11 +15,11 @@
 //! | the entries lead from the keys of one db to those of the other | that nothing was lost between them | `simulation`, `vanished` |
 //! | the recovered data lists its member as removed, or a bump follows its last revision | that an old log has nothing more | `old_wals` |
 //!
-//! Start at [`DataLossLedger::check_inputs`]. `parts` reads the inputs, `applied_wals` checks the logs that
-//! were applied, and `proof` collects what the recovered data is known to have. `dbs`,
+//! Start at [`DataLossLedger::check_inputs`]. `parts` reads the inputs, `applied_wals` checks the
+//! logs that were applied, and `proof` collects what the recovered data is known to have. `dbs`,
 //! `damaged_db`, `wals`, `unused_parts`, `nearby_files` and `siblings` give each part a
-//! `LedgerReason`, from which its status follows. `abandoned` finds the histories that a restore
-//! has left on purpose. Only `sentences` has text for users.
+//! `LossCheckOutcome`, from which its status follows. `abandoned` finds the histories that a
+//! restore has left on purpose. Only `sentences` has text for users.
 
 mod abandoned;
 mod account;

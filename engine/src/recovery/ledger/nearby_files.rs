@@ -23,20 +23,20 @@ use crate::{
 /// How many archives may lie in each other. One can contain itself.
 const MAX_NESTING_DEPTH: usize = 2;
 
-/// Judges the files that lie in or beside one input, its main input.
+/// Checks the unused files that lie in or beside one input, the enclosing input.
 #[derive(Clone, Copy)]
 pub(super) struct UnusedFileChecker<'s> {
     pub evidence: &'s RecoveryEvidence<'s, 's>,
-    pub main_input: &'s Opened,
-    /// If the main input was taken from a folder: the other files there.
+    pub enclosing_input: &'s Opened,
+    /// If the enclosing input was taken from a folder: the other files there.
     pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
-    /// Whether the recovered data has all that the member of `main_input` ever applied.
-    pub is_whole_wal_of_main_input_recovered: bool,
+    /// Whether the recovered data has all that the member of `enclosing_input` ever applied.
+    pub is_whole_wal_of_enclosing_input_recovered: bool,
     /// The inputs that the caller gave.
     pub given_inputs: &'s [RecoveryInput<'s>],
     pub options: &'s Options,
-    /// In how many archives the main input lies.
-    nesting_depth: usize,
+    /// In how many archives the enclosing input lies.
+    tar_or_zip_nesting_depth: usize,
     /// Set while it judges a backup beside a fall of the revision.
     pub cause_of_revision_drop_between_backups: Option<RevisionDropCause>,
 }
@@ -44,20 +44,20 @@ pub(super) struct UnusedFileChecker<'s> {
 impl<'s> UnusedFileChecker<'s> {
     pub fn new(
         evidence: &'s RecoveryEvidence<'s, 's>,
-        input: &RecoveryInput<'s>,
-        main_input: &'s Opened,
-        is_whole_wal_of_main_input_recovered: bool,
+        enclosing_input: &'s Opened,
+        unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
+        is_whole_wal_of_enclosing_input_recovered: bool,
         given_inputs: &'s [RecoveryInput<'s>],
         options: &'s Options,
     ) -> Self {
         Self {
             evidence,
-            main_input,
-            unchosen_files_in_backup_folder: input.unchosen_files_in_backup_folder,
-            is_whole_wal_of_main_input_recovered,
+            enclosing_input,
+            unchosen_files_in_backup_folder,
+            is_whole_wal_of_enclosing_input_recovered,
             given_inputs,
             options,
-            nesting_depth: 0,
+            tar_or_zip_nesting_depth: 0,
             cause_of_revision_drop_between_backups: None,
         }
     }
@@ -65,7 +65,7 @@ impl<'s> UnusedFileChecker<'s> {
     /// A copy of this context for checking one of two consecutive backups between which the
     /// revision goes backwards. `cause` is the likely reason, which decides whether the backup's
     /// writes count as given up by a deliberate restore.
-    pub fn assuming_revision_drop_between_backups(&self, cause: RevisionDropCause) -> Self {
+    pub fn with_revision_drop_cause(&self, cause: RevisionDropCause) -> Self {
         Self { cause_of_revision_drop_between_backups: Some(cause), ..*self }
     }
 
@@ -77,12 +77,12 @@ impl<'s> UnusedFileChecker<'s> {
         ledger: &mut DataLossLedger,
     ) -> Result<(), LedgerError> {
         let unused_files = self
-            .main_input
+            .enclosing_input
             .list_extra_files_in_data_dir(self.evidence.progress)
             .map_err(mvcc::Error::from)?;
         for file in &unused_files {
             let is_checked_elsewhere = self.is_in_other_input(&file.path)
-                || self.is_in_backup_folder_of_nested_input(&file.path);
+                || self.is_reported_with_backup_inside_data_dir(&file.path);
             if !is_checked_elsewhere {
                 self.report_unused_file(ledger, file)?;
             }
@@ -128,8 +128,10 @@ impl<'s> UnusedFileChecker<'s> {
     /// The inputs that the user gave, except the one whose nearby files are being checked, and any
     /// directory that contains it.
     fn other_inputs(&self) -> impl Iterator<Item = &RecoveryInput<'_>> {
-        let main_path = real_path(&self.main_input.located().path);
-        self.given_inputs.iter().filter(move |input| !main_path.starts_with(real_path(input.path)))
+        let enclosing_path = real_path(&self.enclosing_input.located().path);
+        self.given_inputs
+            .iter()
+            .filter(move |input| !enclosing_path.starts_with(real_path(input.path)))
     }
 
     /// Whether `path` is, or lies below, another path that the user gave. The caller then skips it,
@@ -139,14 +141,13 @@ impl<'s> UnusedFileChecker<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether the file at `path`, in the data dir `main_input`, is checked elsewhere and must not
-    /// be reported twice. That is so if the data dir contains a folder of backups, one of them is
-    /// an input of the recovery too, and `path` is among its `siblings`, the other files in that
-    /// folder.
-    fn is_in_backup_folder_of_nested_input(&self, path: &Path) -> bool {
-        let main_path = real_path(&self.main_input.located().path);
+    /// Whether the file at `path`, in the data dir `enclosing_input`, is checked elsewhere and must
+    /// not be reported twice. That is so if the data dir contains a folder of backups, one of them
+    /// is an input of the recovery too, and `path` is among the other files in that folder.
+    fn is_reported_with_backup_inside_data_dir(&self, path: &Path) -> bool {
+        let enclosing_path = real_path(&self.enclosing_input.located().path);
         let nested_inputs =
-            self.other_inputs().filter(|input| real_path(input.path).starts_with(&main_path));
+            self.other_inputs().filter(|input| real_path(input.path).starts_with(&enclosing_path));
         nested_inputs.flat_map(|input| input.unchosen_files_in_backup_folder).any(
             |UnchosenBackupFile { entry, .. }| {
                 entry.path.file_name() == path.file_name()
@@ -158,9 +159,9 @@ impl<'s> UnusedFileChecker<'s> {
     /// Checks whether the recovered data has the writes in the file or folder `entry`, and reports
     /// the result in `ledger`.
     ///
-    /// A member's data dir is opened and compared as a whole. So is a `Run`, a folder of snapshots
+    /// A member's data dir is opened and compared as a whole. So is a folder of snapshots
     /// and WAL entries from a continuous backup. What this tool moved away at the user's request
-    /// (`SetAside`) and special files such as devices are only listed. Something unreadable counts
+    /// and special files such as devices are only listed. Something unreadable counts
     /// as a possible loss if it may hold etcd data.
     pub fn report_file_or_dir(
         &self,
@@ -209,19 +210,19 @@ impl<'s> UnusedFileChecker<'s> {
         // A file without records is suspicious if it looks like etcd data, unless it is one of
         // etcd's temporary copies of a db.
         let is_etcd_temp_db = is_named_like_etcd_temporary_db(path);
-        let mut should_have_data =
+        let mut is_lack_of_records_suspicious =
             file.may_hold_data() && !is_etcd_temp_db && !is_from_other_program;
 
         if file.may_be_backup() && !is_unfinished_defrag && !is_from_other_program {
             match self.open_path(path)? {
                 Ok(opened) => {
                     let is_intact = self.is_intact(&opened);
-                    let is_from_packed_file = opened.unpacked().is_some();
-                    if is_intact || is_from_packed_file {
+                    let can_scan_raw_bytes = opened.unpacked().is_none();
+                    if is_intact || !can_scan_raw_bytes {
                         return self.report_opened_input(ledger, &opened, is_intact);
                     }
                 }
-                Err(member::Error::NotEtcd { .. }) => should_have_data = false,
+                Err(member::Error::NotEtcd { .. }) => is_lack_of_records_suspicious = false,
                 Err(member::Error::Archive { source, .. }) => {
                     ledger.report_unreadable(path, &source.to_string());
                     return Ok(());
@@ -233,7 +234,7 @@ impl<'s> UnusedFileChecker<'s> {
             }
         }
 
-        self.scan_raw_file(ledger, file, should_have_data)
+        self.scan_raw_file(ledger, file, is_lack_of_records_suspicious)
     }
 
     /// Opens the member or the backup at `path`. The inner error says why that failed, and the
@@ -254,7 +255,7 @@ impl<'s> UnusedFileChecker<'s> {
     ///
     /// If it is from before a deliberate restore, its writes are no loss. One note then replaces
     /// the result, and it no longer casts doubt on the highest revision that clients may have seen
-    /// (`is_highest_revision_unknown`).
+    /// (`is_highest_served_revision_unknown`).
     fn report_opened_input(
         &self,
         ledger: &mut DataLossLedger,
@@ -300,7 +301,7 @@ impl<'s> UnusedFileChecker<'s> {
         if !may_contain_more_files {
             return Ok(());
         }
-        if self.nesting_depth >= MAX_NESTING_DEPTH {
+        if self.tar_or_zip_nesting_depth >= MAX_NESTING_DEPTH {
             ledger.is_highest_revision_unknown = true;
             ledger.add_report_with_reason(
                 path,
@@ -312,14 +313,14 @@ impl<'s> UnusedFileChecker<'s> {
 
         let nested_file_checker = UnusedFileChecker::new(
             self.evidence,
-            &input,
             opened,
+            input.unchosen_files_in_backup_folder,
             is_whole_wal_recovered,
             self.given_inputs,
             self.options,
         );
         ledger.report_data_unused_by_recovery(&UnusedFileChecker {
-            nesting_depth: self.nesting_depth + 1,
+            tar_or_zip_nesting_depth: self.tar_or_zip_nesting_depth + 1,
             ..nested_file_checker
         })
     }

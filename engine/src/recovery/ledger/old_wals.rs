@@ -10,11 +10,11 @@ use super::{
     intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump_marker, revision_of},
     leases_and_auth::changes_auth,
     log_entries::{WalEntries, are_consecutive, decode_request},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::WalEvidence,
-    records::{HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE, restored_revision_assuming_round_bump},
+    records::{TYPICAL_REVISION_BUMP_UNIT, estimate_revision_before_bump},
     requests::{
-        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_seen_by_clients,
+        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_named_in_requests,
         may_write_keys, revision_conditions,
     },
     wal_match::{WalMatch, find_raft_index_of_revision, match_wal_with_db},
@@ -35,13 +35,13 @@ impl RecoveryEvidence<'_, '_> {
     pub fn recovered_prefix_by_member_removal(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Option<RecoveredWalPrefix> {
+    ) -> Option<WalPrefixInRecoveredData> {
         let recovered_db = self.recovered_db;
         let last_entry = wal.entries.last()?;
         let is_member_removed = recovered_db.removed_members.contains(&wal.owner?);
 
         // A restore forgets the removed members, but one with the old token gives their ids again.
-        let highest_seen_revision = highest_revision_seen_by_clients(wal);
+        let highest_seen_revision = highest_revision_named_in_requests(wal);
         let may_predate_restore = highest_seen_revision.max(EMPTY_DB_REVISION)
             < recovered_db.min_revision_at_raft_log_start();
         let is_same_raft_log = !may_predate_restore
@@ -53,8 +53,9 @@ impl RecoveryEvidence<'_, '_> {
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
         // voters rule that out, and so do ordinary removals.
-        let common_voters = wal.voters.intersection(&recovered_db.voters).count();
-        let rules_out_force_new_cluster = common_voters > 1
+        let have_several_voters_survived =
+            wal.voters.intersection(&recovered_db.voters).count() > 1;
+        let rules_out_force_new_cluster = have_several_voters_survived
             || (!wal.voters.is_empty()
                 && self.were_voters_removed_without_force_new_cluster(&wal.voters));
 
@@ -63,7 +64,7 @@ impl RecoveryEvidence<'_, '_> {
             && has_cluster_continued
             && rules_out_force_new_cluster;
         has_raft_kept_all_acknowledged_entries.then(|| {
-            RecoveredWalPrefix::in_same_raft_log(
+            WalPrefixInRecoveredData::in_same_raft_log(
                 wal.last_index_including_lost_entries,
                 WalEvidence::MemberRemoved,
             )
@@ -76,9 +77,9 @@ impl RecoveryEvidence<'_, '_> {
     pub fn recovered_prefix_by_later_restore(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<RecoveredWalPrefix>, Error> {
+    ) -> Result<Option<WalPrefixInRecoveredData>, Error> {
         let Some(last_entry) = wal.entries.last() else { return Ok(None) };
-        let whole_wal_recovered = |evidence| RecoveredWalPrefix {
+        let whole_wal_was_in_restored_backup = |evidence| WalPrefixInRecoveredData {
             last_index: last_entry.index,
             is_same_raft_log: false,
             evidence,
@@ -102,23 +103,27 @@ impl RecoveryEvidence<'_, '_> {
             if is_revision_bump_marker(&item)
                 && self.was_restored_from_end_of(wal, previous_revision..revision)?
             {
-                return Ok(Some(whole_wal_recovered(WalEvidence::RestoredFromItsEnd)));
+                return Ok(Some(whole_wal_was_in_restored_backup(WalEvidence::RestoredFromItsEnd)));
             }
 
             // The next restore compacts the record of a bump away, so only the jump remains.
-            let is_compacted_bump = revision - previous_revision > HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE
-                && revision <= self.recovered_db.compact_revision;
-            if is_compacted_bump
+            let is_gap_as_large_as_a_bump =
+                revision - previous_revision > TYPICAL_REVISION_BUMP_UNIT;
+            let may_bump_marker_be_compacted = revision <= self.recovered_db.compact_revision;
+            if is_gap_as_large_as_a_bump
+                && may_bump_marker_be_compacted
                 && self.has_overwritten_last_writes_of(wal, previous_revision..revision)?
             {
-                return Ok(Some(whole_wal_recovered(WalEvidence::RestoredAndOverwritten)));
+                return Ok(Some(whole_wal_was_in_restored_backup(
+                    WalEvidence::RestoredAndOverwritten,
+                )));
             }
             previous_revision = revision;
         }
         Ok(None)
     }
 
-    /// Whether `wal` made the recovered data's revisions before the `revisions_skipped_by_bump` of
+    /// Whether `wal` made the recovered data's revisions before the gap of
     /// a revision bump, and the recovered data would be the same with and without its remaining
     /// writes.
     fn has_overwritten_last_writes_of(
@@ -141,21 +146,21 @@ impl RecoveryEvidence<'_, '_> {
         }
 
         // With a round bump, the gap shows how many more revisions the restored db can have had.
-        let revisions_not_explained_by_bump = (revisions_skipped_by_bump.end
-            - revisions_skipped_by_bump.start)
-            % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE;
+        let Range { start: last_revision_before_bump, end: first_revision_after_bump } =
+            revisions_skipped_by_bump;
+        let first_revision_beyond_backup =
+            estimate_revision_before_bump(last_revision_before_bump, first_revision_after_bump);
         let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
-        let has_more_puts_than_restored_db_had =
-            plain_puts as i64 >= revisions_not_explained_by_bump;
-        if has_more_puts_than_restored_db_had {
+        let do_all_puts_fit_in_backup =
+            (plain_puts as i64) < first_revision_beyond_backup - last_revision_before_bump;
+        if !do_all_puts_fit_in_backup {
             return Ok(false);
         }
 
         let mut unexplained_changes = KeyChanges::from_requests(&remaining_requests);
         for item in self.recovered_db.raw_records() {
             let record = Record::decode(&item?)?;
-            let is_written_after_restore =
-                record.key.revision.main >= revisions_skipped_by_bump.end;
+            let is_written_after_restore = record.key.revision.main >= first_revision_after_bump;
             if is_written_after_restore {
                 unexplained_changes.put_keys.remove(record.kv.key);
             } else if unexplained_changes.would_replace(&record.kv) {
@@ -166,7 +171,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // The compaction has also removed the tombstones of keys that the restored cluster deleted.
         if let Some(restored_wal) =
-            self.find_restored_wal_with_revision(revisions_skipped_by_bump.end)?
+            self.find_restored_wal_with_revision(first_revision_after_bump)?
         {
             for request in restored_wal.entries.iter().filter_map(decode_request) {
                 if let Some(delete) = &request.delete_range {
@@ -201,7 +206,7 @@ impl RecoveryEvidence<'_, '_> {
         }))
     }
 
-    /// A restore with a revision bump has left a `revisions_skipped_by_bump` in the recovered
+    /// A restore with a revision bump has left a gap in the recovered
     /// data's revisions, from the last older record to the bumped revision. Returns whether the
     /// restored backup had exactly the writes of `wal`.
     ///
@@ -218,10 +223,8 @@ impl RecoveryEvidence<'_, '_> {
         let possible_final_revisions = estimate_final_revision(wal);
         let lowest_final_revision =
             possible_final_revisions.map_or(revisions_skipped_by_bump.start, |range| range.first);
-        let restored_revision = restored_revision_assuming_round_bump(
-            lowest_final_revision,
-            revisions_skipped_by_bump.end,
-        );
+        let restored_revision =
+            estimate_revision_before_bump(lowest_final_revision, revisions_skipped_by_bump.end);
 
         // Without a write after the bump, nothing shows that the restored cluster was ever used.
         let was_restored_cluster_used = revisions_skipped_by_bump.end < self.recovered_db.revision;
@@ -231,9 +234,9 @@ impl RecoveryEvidence<'_, '_> {
 
         let wal_match = match_wal_with_db(self.recovered_db, restored_revision, &wal.entries)?;
         // The revision of a later WAL of the same cluster may end in the same digits by chance.
-        let may_match_by_coincidence =
+        let may_be_later_wal_of_recovered_cluster =
             wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
-        if wal_match == WalMatch::Contradicted || may_match_by_coincidence {
+        if wal_match == WalMatch::Contradicted || may_be_later_wal_of_recovered_cluster {
             return Ok(false);
         }
 

@@ -52,9 +52,9 @@ pub struct DbAndWal<'a> {
     pub db: Option<IntactDb<'a>>,
     pub is_wal_replayed: bool,
     /// The file of `db`, if it has no checksum and its records have pages of their own.
-    pub db_bytes_for_corruption_check: Option<&'a [u8]>,
+    pub db_bytes_for_page_damage_check: Option<&'a [u8]>,
     /// If `db` has entries that may not be committed, the point before them.
-    pub position_before_uncommitted: Option<DbPosition>,
+    pub position_before_uncommitted_entries: Option<DbPosition>,
     /// A db file that may have more than `db`, or takes its place.
     pub damaged_db: Option<&'a [u8]>,
     /// Whether `db` comes from the log alone, whose checksums cover every value.
@@ -103,13 +103,14 @@ impl<'a> DbAndWal<'a> {
     }
 
     fn read_replay_report(&mut self, opened: &Opened) {
+        // The entries of a continuous archive count as a WAL, but leave no replay report.
         self.is_wal_replayed = opened.applied_entry_count().is_some();
         let Some(replay) = opened.wal_replay() else { return };
 
         self.is_rebuilt_from_wal = replay.base == Base::Empty;
         if replay.entries_uncommitted() > 0 {
             let last_committed_index = replay.target.known;
-            self.position_before_uncommitted = Some(DbPosition {
+            self.position_before_uncommitted_entries = Some(DbPosition {
                 applied_index: last_committed_index,
                 revision: replay.revision_committed,
             });
@@ -128,12 +129,12 @@ impl<'a> DbAndWal<'a> {
             // and impossible if the keys are inline in the root page, or if a compressed snapshot
             // was opened without unpacking all of it.
             let key_bucket_root = db.key_space.bucket().map(|key_bucket| key_bucket.root());
-            let are_keys_on_separate_pages =
-                matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
+            let is_key_bucket_inline_or_missing =
+                !matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
             let is_fully_unpacked = opened.still_compressed_db().is_none();
             let has_file_checksum = || opened.is_snapshot();
-            if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum() {
-                self.db_bytes_for_corruption_check = Some(opened.bytes());
+            if !is_key_bucket_inline_or_missing && is_fully_unpacked && !has_file_checksum() {
+                self.db_bytes_for_page_damage_check = Some(opened.bytes());
             }
             self.db = Some(db);
 
@@ -172,7 +173,7 @@ impl<'a> DbAndWal<'a> {
         let mut wal = WalEntries::from_wal(raw_wal, is_only_voter);
         let may_have_uncommitted_entries = !is_only_voter;
         if may_have_uncommitted_entries && self.may_have_forced_new_cluster_after_end_of(raw_wal) {
-            wal.assume_force_new_cluster_in_damaged_range(raw_wal);
+            wal.mark_uncommitted_entries_as_discarded(raw_wal);
         }
 
         let conf_state = raft_snapshots.iter().find_map(|snapshot| {
@@ -234,6 +235,10 @@ impl<'a> DbAndWal<'a> {
             || (!self.is_wal_replayed && wal.is_new_without_client_writes(db.applied_index))
     }
 
+    pub fn has_replayed_uncommitted_entries(&self) -> bool {
+        self.position_before_uncommitted_entries.is_some()
+    }
+
     pub fn with_intact_db(&self) -> Option<InputWithDb<'_, 'a>> {
         Some(InputWithDb { input: self, db: self.db.as_ref()? })
     }
@@ -242,6 +247,10 @@ impl<'a> DbAndWal<'a> {
     /// was not replayed onto it, so that the db says nothing about those entries.
     pub fn replayed_db(&self) -> Option<&IntactDb<'a>> {
         if self.is_wal_replayed { self.db.as_ref() } else { None }
+    }
+
+    pub fn wal_applied_to_db(&self) -> Option<&WalEntries<'a>> {
+        if self.is_wal_replayed { self.wal.as_ref() } else { None }
     }
 
     /// Unlike a data dir, a backup has no WAL that names a member.

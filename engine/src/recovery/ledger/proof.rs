@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{
     intact_db::{DbPosition, IntactDb},
     leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
-    leaves::find_copies_of_record,
+    leaves::find_values_on_live_or_freed_pages,
     log_entries::{
         WalEntries, are_consecutive, decode_member_removal, decode_request, entries_after,
         entries_up_to, entry_at, is_force_new_cluster_entry,
@@ -31,7 +31,7 @@ use crate::{
 
 /// How far the recovered data has the entries of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RecoveredWalPrefix {
+pub struct WalPrefixInRecoveredData {
     /// The raft index of the last recovered entry.
     pub last_index: u64,
     /// Whether the recovered data numbers its entries as that log does: no restore or forced start
@@ -40,19 +40,19 @@ pub struct RecoveredWalPrefix {
     pub evidence: WalEvidence,
 }
 
-impl RecoveredWalPrefix {
+impl WalPrefixInRecoveredData {
     pub fn in_same_raft_log(last_index: u64, evidence: WalEvidence) -> Self {
         Self { last_index, is_same_raft_log: true, evidence }
     }
 }
 
 /// The WAL of an input, of which the recovered data is known to have entries.
-struct RecoveredWal<'p, 'a> {
+struct WalInRecoveredData<'p, 'a> {
     wal: &'p WalEntries<'a>,
-    recovered_prefix: RecoveredWalPrefix,
+    recovered_prefix: WalPrefixInRecoveredData,
 }
 
-impl<'p, 'a> RecoveredWal<'p, 'a> {
+impl<'p, 'a> WalInRecoveredData<'p, 'a> {
     fn recovered_entries(&self) -> &'p [EntryRef<'a>] {
         self.wal.up_to(self.recovered_prefix.last_index)
     }
@@ -72,9 +72,9 @@ pub struct RecoveryEvidence<'p, 'a> {
     pub is_rebuilt_from_wal: bool,
     pub inputs: &'p [DbAndWal<'a>],
     /// For each input, how far the recovered data has its log.
-    recovered_wal_prefixes: Vec<Option<RecoveredWalPrefix>>,
+    proven_prefix_by_input: Vec<Option<WalPrefixInRecoveredData>>,
     /// The inputs whose dbs the recovered data contains, the newest first.
-    pub inputs_with_fully_recovered_db: Vec<&'p DbAndWal<'a>>,
+    pub inputs_with_db_in_recovered_data: Vec<&'p DbAndWal<'a>>,
     pub progress: &'p dyn Progress,
 }
 
@@ -87,19 +87,22 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         inputs: &'p [DbAndWal<'a>],
         progress: &'p dyn Progress,
     ) -> Self {
-        let recovered_wal_prefixes = vec![None; inputs.len()];
+        let proven_prefix_by_input = vec![None; inputs.len()];
         Self {
             recovered_db,
             is_rebuilt_from_wal,
             inputs,
-            recovered_wal_prefixes,
-            inputs_with_fully_recovered_db: Vec::new(),
+            proven_prefix_by_input,
+            inputs_with_db_in_recovered_data: Vec::new(),
             progress,
         }
     }
 
-    pub fn recovered_wal_prefix_of(&self, input_index: InputIndex) -> Option<RecoveredWalPrefix> {
-        self.recovered_wal_prefixes.for_input(input_index).copied().flatten()
+    pub fn recovered_wal_prefix_of(
+        &self,
+        input_index: InputIndex,
+    ) -> Option<WalPrefixInRecoveredData> {
+        self.proven_prefix_by_input.for_input(input_index).copied().flatten()
     }
 
     /// Records that the recovered data has the WAL of the input at `input_index`, as far as
@@ -108,11 +111,11 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     pub fn record_recovered_wal_prefix(
         &mut self,
         input_index: InputIndex,
-        recovered_prefix: RecoveredWalPrefix,
+        recovered_prefix: WalPrefixInRecoveredData,
     ) {
         let mut pending = vec![(input_index, recovered_prefix)];
         while let Some((input_index, recovered_prefix)) = pending.pop() {
-            let Some(recorded) = self.recovered_wal_prefixes.for_input_mut(input_index) else {
+            let Some(recorded) = self.proven_prefix_by_input.for_input_mut(input_index) else {
                 continue;
             };
             if recorded.is_some_and(|recorded| recorded.last_index >= recovered_prefix.last_index) {
@@ -130,10 +133,10 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         }
     }
 
-    fn recovered_wals(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
-        self.inputs.iter().zip(&self.recovered_wal_prefixes).filter_map(
+    fn wals_in_recovered_data(&self) -> impl Iterator<Item = WalInRecoveredData<'p, 'a>> {
+        self.inputs.iter().zip(&self.proven_prefix_by_input).filter_map(
             |(input, recovered_prefix)| {
-                Some(RecoveredWal {
+                Some(WalInRecoveredData {
                     wal: input.wal.as_ref()?,
                     recovered_prefix: (*recovered_prefix)?,
                 })
@@ -143,8 +146,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
     /// The WALs that are copies of the recovered data's own raft log, with no restore or forced
     /// start in between, and up to which entry the recovered data has each.
-    fn copies_of_recovered_log(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
-        self.recovered_wals()
+    fn copies_of_recovered_log(&self) -> impl Iterator<Item = WalInRecoveredData<'p, 'a>> {
+        self.wals_in_recovered_data()
             .filter(|recovered_wal| recovered_wal.recovered_prefix.is_same_raft_log)
     }
 
@@ -195,7 +198,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         }
 
         // The db may have applied entries that a forced start then discarded.
-        let mut discarded_entries = self.recovered_wals().flat_map(|recovered_wal| {
+        let mut discarded_entries = self.wals_in_recovered_data().flat_map(|recovered_wal| {
             recovered_wal.wal.discarded_by_force_new_cluster.iter().flatten()
         });
         let has_forced_new_cluster = discarded_entries.any(|entry| entry.index > raft_index)
@@ -210,16 +213,18 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     pub fn recovered_prefix_by_shared_entries(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Option<RecoveredWalPrefix> {
-        let prefix_shared_with = |recovered_wal: RecoveredWal<'_, '_>| {
+    ) -> Option<WalPrefixInRecoveredData> {
+        let prefix_shared_with = |recovered_wal: WalInRecoveredData<'_, '_>| {
             let last_index = wal.last_shared_index(recovered_wal.recovered_entries())?;
-            Some(RecoveredWalPrefix {
+            Some(WalPrefixInRecoveredData {
                 last_index,
                 evidence: WalEvidence::SameEntries,
-                ..recovered_wal.recovered_prefix
+                is_same_raft_log: recovered_wal.recovered_prefix.is_same_raft_log,
             })
         };
-        self.recovered_wals().filter_map(prefix_shared_with).max()
+        self.wals_in_recovered_data()
+            .filter_map(prefix_shared_with)
+            .max_by_key(|prefix| (prefix.last_index, prefix.is_same_raft_log))
     }
 
     pub fn first_conflicting_recovered_entry(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
@@ -262,23 +267,23 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether no election can replace the recovered data's entry at the raft `index`. That is so
     /// if a WAL or a db shows that it is committed, or if the inputs have whole WALs of at least
     /// half of the voters, because every majority then includes one of them.
-    pub fn is_recovered_entry_safe_from_elections(&self, index: u64) -> bool {
+    pub fn is_recovered_entry_final(&self, index: u64) -> bool {
         let is_committed_in_wal = self
             .copies_of_recovered_log()
             .any(|copy| copy.wal.commit_index.min(copy.recovered_prefix.last_index) >= index);
         let is_committed_in_db = self.commit_index_of_newest_recovered_input() >= Some(index);
 
         let voters_to_overlap_every_quorum = self.recovered_db.voters.len().div_ceil(2);
-        let is_every_quorum_represented =
+        let rules_out_quorum_of_unseen_voters =
             self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum;
 
-        is_committed_in_wal || is_committed_in_db || is_every_quorum_represented
+        is_committed_in_wal || is_committed_in_db || rules_out_quorum_of_unseen_voters
     }
 
     /// All that a db has applied is committed, unless a WAL replay went beyond the commit index.
     fn commit_index_of_newest_recovered_input(&self) -> Option<u64> {
-        let newest_input = self.inputs_with_fully_recovered_db.first()?;
-        match newest_input.position_before_uncommitted {
+        let newest_input = self.inputs_with_db_in_recovered_data.first()?;
+        match newest_input.position_before_uncommitted_entries {
             Some(position) => Some(position.applied_index),
             None => newest_input.db.as_ref().map(|db| db.applied_index),
         }
@@ -291,27 +296,30 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         2 * self.count_voters_with_complete_wal() >= self.recovered_db.voters.len().max(1)
     }
 
-    /// Whether the recovered data's cluster left its earlier membership, `voters`, by ordinary
-    /// removals, which lose no write.
+    /// Whether the recovered data's cluster left its earlier membership, `former_voters`, by
+    /// ordinary removals, which lose no write.
     ///
     /// A forced start of a new cluster removes all voters but one at once, and that one may have
     /// lagged. It is ruled out if the recovered data's log shows none, and either every old voter
     /// was removed, or one of them was removed by an ordinary request.
     pub fn were_voters_removed_without_force_new_cluster(
         &self,
-        voters: &BTreeSet<MemberId>,
+        former_voters: &BTreeSet<MemberId>,
     ) -> bool {
         if self.force_new_cluster_index().is_some() {
             return false;
         }
         let is_no_voter_left_to_have_forced_new_cluster =
-            voters.is_subset(&self.recovered_db.removed_members);
+            former_voters.is_subset(&self.recovered_db.removed_members);
         if is_no_voter_left_to_have_forced_new_cluster {
             return true;
         }
 
+        // A forced start removes all other voters at once, and leaves none for an ordinary removal.
         let mut removals = self.recovered_log_slices().flatten().filter_map(decode_member_removal);
-        removals.any(|removal| !removal.is_by_force_new_cluster && voters.contains(&removal.member))
+        removals.any(|removal| {
+            !removal.is_by_force_new_cluster && former_voters.contains(&removal.member)
+        })
     }
 
     /// Whether the recovered data's own raft log made the revisions that `db` has at `position`. It
@@ -376,8 +384,9 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
         // Searching the bytes is much faster than decoding each entry.
         let key_finder = memchr::memmem::Finder::new(kv.key);
-        let entries =
-            self.recovered_wals().flat_map(|recovered_wal| recovered_wal.recovered_entries());
+        let entries = self
+            .wals_in_recovered_data()
+            .flat_map(|recovered_wal| recovered_wal.recovered_entries());
         let entries_with_key = entries.filter(|entry| key_finder.find(entry.data).is_some());
         entries_with_key
             .filter_map(decode_request)
@@ -391,7 +400,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let recovered_value = self.recovered_db.comparable_value(record_id)?;
+        let recovered_value = self.recovered_db.normalized_value(record_id)?;
         let mut members_with_recovered_value = BTreeSet::new();
         let mut members_with_other_value = BTreeSet::new();
 
@@ -419,7 +428,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     ) -> Result<Vec<Option<&'i [u8]>>, Error> {
         let mut values = Vec::new();
         if let Some(db) = &input.db {
-            let value = db.comparable_value(record_id)?;
+            let value = db.normalized_value(record_id)?;
             // An earlier db may lack a record for a good reason.
             let is_absence_meaningful = db.applied_index == self.recovered_db.applied_index;
             if value.is_some() || is_absence_meaningful {
@@ -430,7 +439,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         if let Some(db_file) = input.damaged_db
             && record_id.bucket == bucket::KEY
         {
-            let copies = find_copies_of_record(db_file, &record_id.key, self.progress)?;
+            let copies =
+                find_values_on_live_or_freed_pages(db_file, &record_id.key, self.progress)?;
             values.extend(copies.into_iter().map(Some));
         }
         Ok(values)
@@ -443,12 +453,12 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let recovered_value = self.recovered_db.comparable_value(record_id)?;
+        let recovered_value = self.recovered_db.normalized_value(record_id)?;
         let mut dbs_with_recovered_value = 0;
         let mut dbs_with_other_value = 0;
 
         for db in self.inputs.iter().filter_map(|input| input.db.as_ref()) {
-            let value = db.comparable_value(record_id)?;
+            let value = db.normalized_value(record_id)?;
             dbs_with_recovered_value += usize::from(value == recovered_value);
             dbs_with_other_value += usize::from(value == other_db_value);
         }

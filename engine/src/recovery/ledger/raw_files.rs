@@ -7,10 +7,10 @@ use super::{
     damaged_db::DamagedDbScan,
     line::ReportedFileKind,
     log_entries::WalEntries,
-    member_lines::EarlierResults,
+    member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError},
-    proof::RecoveredWalPrefix,
+    proof::WalPrefixInRecoveredData,
     reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::{
@@ -32,13 +32,13 @@ impl UnusedFileChecker<'_> {
         &self,
         ledger: &mut DataLossLedger,
         file: &Entry,
-        should_have_data: bool,
+        is_lack_of_records_suspicious: bool,
     ) -> Result<(), LedgerError> {
         let path = &file.path;
         let access = self.options.access;
-        // A main input that was rebuilt in memory has no files beside it.
+        // An input that was rebuilt in memory has no files beside it.
         let open_result = self
-            .main_input
+            .enclosing_input
             .open_member_file(path, access)
             .or_else(|_| self.options.unpacking.source(path, access));
         let content = match open_result {
@@ -55,15 +55,15 @@ impl UnusedFileChecker<'_> {
             self.report_wal_segment(ledger, path, content.bytes())?;
         } else {
             let page_scan = DamagedDbScan::read(self.evidence, content.bytes())?;
-            let is_copy_of_fully_recovered_db =
-                self.is_whole_wal_of_main_input_recovered && self.is_copy_of_main_db(file);
+            let are_its_wal_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
+                && self.is_leftover_copy_of_member_db(file);
 
             // A truncated backup may have lost all its later records, and still have the root page
             // that names its last compaction.
             if let Some(compact_revision) = page_scan.compact_revision
                 && file.kind == EntryKind::Backup
                 && compact_revision > self.evidence.recovered_db.revision
-                && !page_scan.has_later_records()
+                && !page_scan.has_records_newer_than_recovered_db()
             {
                 ledger.raise_highest_revision(compact_revision);
                 ledger.is_highest_revision_unknown = true;
@@ -74,11 +74,11 @@ impl UnusedFileChecker<'_> {
                 );
             } else if let Some(highest_revision) = page_scan.highest_revision {
                 let report = page_scan
-                    .check_for_unrecovered_writes(self.evidence, is_copy_of_fully_recovered_db)?;
+                    .check_for_unrecovered_writes(self.evidence, are_its_wal_entries_recovered)?;
                 ledger.raise_highest_revision(highest_revision);
                 ledger.is_highest_revision_unknown |= report.is_possible_loss();
                 ledger.add_report(path, ReportedFileKind::File, report);
-            } else if should_have_data && !is_copy_of_fully_recovered_db {
+            } else if is_lack_of_records_suspicious && !are_its_wal_entries_recovered {
                 ledger.is_highest_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
@@ -103,17 +103,18 @@ impl UnusedFileChecker<'_> {
         Ok(())
     }
 
-    /// Whether the extra file `entry` in the data dir `main_input` can only be a copy of that
+    /// Whether the extra file `entry` in the data dir `enclosing_input` can only be a copy of that
     /// member's db, and so has no writes of its own.
     ///
     /// etcd leaves temporary copies beside the db, the repair instructions that this tool prints
-    /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an `Unfinished`
+    /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an unfinished
     /// file.
-    fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
-        let Some(files) = self.main_input.member_files() else { return false };
+    fn is_leftover_copy_of_member_db(&self, entry: &Entry) -> bool {
+        let Some(files) = self.enclosing_input.member_files() else { return false };
         let path = &entry.path;
+        let is_db_moved_aside_for_repair = path.ends_with("snap/db.aside");
         let has_name_of_copy =
-            is_named_like_etcd_temporary_db(path) || path.ends_with("snap/db.aside");
+            is_named_like_etcd_temporary_db(path) || is_db_moved_aside_for_repair;
         let is_interrupted_snapshot_save = entry.kind == EntryKind::UnfinishedBackup;
         is_interrupted_snapshot_save || (has_name_of_copy && path.parent() == files.db.parent())
     }
@@ -145,19 +146,25 @@ impl UnusedFileChecker<'_> {
 
         let input = DbAndWal { path: path.to_owned(), wal: Some(wal), ..DbAndWal::default() };
         let first_report_index = ledger.reports.len();
-        let earlier_results = EarlierResults { recovered_wal_prefix, ..EarlierResults::default() };
-        let seems_recovered = ledger.report_db_and_wal(self.evidence, &input, earlier_results)?;
+        let finished_checks =
+            DbAndReplayChecks { recovered_wal_prefix, ..DbAndReplayChecks::default() };
+        let seems_recovered = ledger.report_db_and_wal(self.evidence, &input, finished_checks)?;
 
-        let has_matched_only_last_writes = seems_recovered && recovered_wal_prefix.is_none();
-        if has_matched_only_last_writes && let Some(wal) = &input.wal {
-            // Check the earlier writes too: first as `verify` compares a db with its WAL, and then
-            // for a db that has gone on since the segment ended.
+        let are_earlier_entries_proven = recovered_wal_prefix.is_some();
+        if seems_recovered
+            && !are_earlier_entries_proven
+            && let Some(wal) = &input.wal
+        {
+            // Only the last writes were matched. Check the earlier ones too: first as `verify`
+            // compares a db with its WAL, and then for a db that has gone on since the segment
+            // ended.
             let recovered_db = self.evidence.recovered_db;
-            let lacks_earlier_write = member::db_lacks_writes_of_wal(
-                recovered_db.bolt_db,
-                recovered_db.applied_index,
-                &segment_read_past_damage,
-            )? || self.evidence.lacks_earlier_write_of(wal)?;
+            let lacks_earlier_write =
+                member::db_lacks_writes_of_wal(
+                    recovered_db.bolt_db,
+                    recovered_db.applied_index,
+                    &segment_read_past_damage,
+                )? || self.evidence.has_stale_value_despite_last_writes_of(wal)?;
             if lacks_earlier_write {
                 ledger.replace_reports_from(
                     first_report_index,
@@ -172,7 +179,7 @@ impl UnusedFileChecker<'_> {
 
     /// Recognises a harmless `*.broken` WAL segment, and returns up to which entry the recovered
     /// data has it. `segment` is the content of the file at `path`, which was found in the data dir
-    /// `main_input`. `None` means that nothing is proven.
+    /// `enclosing_input`. `None` means that nothing is proven.
     ///
     /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original
     /// there, and goes on. It purges the original later, but never the copy. So if this member made
@@ -182,9 +189,9 @@ impl UnusedFileChecker<'_> {
         &self,
         path: &Path,
         segment: &Log<'_>,
-    ) -> Option<RecoveredWalPrefix> {
-        let member_files = self.main_input.member_files()?;
-        let member_wal = self.main_input.wal()?;
+    ) -> Option<WalPrefixInRecoveredData> {
+        let member_files = self.enclosing_input.member_files()?;
+        let member_wal = self.enclosing_input.wal()?;
         let original_name =
             SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
         let last_entry = segment.entries.last()?.entry;
@@ -198,12 +205,15 @@ impl UnusedFileChecker<'_> {
             && last_entry.index < oldest_segment.index
             && Some(last_entry.term) <= member_wal.term;
 
-        let are_entries_recovered = self.is_whole_wal_of_main_input_recovered
+        let are_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
             && is_from_this_member
             && needed_repair
             && has_member_run_past_segment;
         are_entries_recovered.then(|| {
-            RecoveredWalPrefix::in_same_raft_log(last_entry.index, WalEvidence::SegmentRepaired)
+            WalPrefixInRecoveredData::in_same_raft_log(
+                last_entry.index,
+                WalEvidence::SegmentRepaired,
+            )
         })
     }
 }

@@ -40,7 +40,7 @@ pub enum WalEvidence {
     /// The member has repaired this segment, and kept its entries.
     SegmentRepaired,
     /// The recovered data contains the db that applied the entries.
-    AppliedToFullyRecoveredDb,
+    AppliedToDbInRecoveredData,
     /// The recovered data itself has applied them.
     Applied,
     /// The recovered data was restored from the revision at which the log ends.
@@ -64,14 +64,14 @@ pub enum LossCheckOutcome {
     /// A restore has left its history, and the cluster has been backed up since.
     SupersededByDeliberateRestore,
     /// The members have diverged, which explains the inner reason.
-    Diverged(Box<LossCheckOutcome>),
+    CausedByDivergedMembers(Box<LossCheckOutcome>),
     /// It is open for the inner reason, but an earlier recovery has gone on without it.
     DroppedByEarlierRecovery(Box<LossCheckOutcome>),
 
     // An intact db.
     BaseOfRecoveredData,
     ProducedByRecoveredEntries,
-    RecoveredThrough {
+    RecoveredViaLaterDb {
         later_db: String,
     },
     SharesRecords {
@@ -86,7 +86,7 @@ pub enum LossCheckOutcome {
     AfterRestoredRevision {
         revision: i64,
     },
-    DivergesFrom {
+    DivergesFromLaterDb {
         later_db: String,
     },
     EvidenceCompactedAway,
@@ -97,7 +97,7 @@ pub enum LossCheckOutcome {
         found: i64,
     },
     KeysVanished,
-    LeasesOrUsersAreNewer,
+    LeaseOrAuthChangesLost,
     LeasesOrUsersDiffer,
     RecordDiffersFromMostFiles {
         revision: i64,
@@ -137,7 +137,7 @@ pub enum LossCheckOutcome {
     SegmentContradictsDb,
 
     // A part of an archive or of a chain of deltas.
-    DeltaOfFullyRecoveredDb,
+    DeltaSnapshotInRecoveredData,
     /// It has later revisions, and was not applied for the cause that the reader of the input gave.
     LaterButNotApplied {
         cause: String,
@@ -205,7 +205,7 @@ impl LossCheckOutcome {
             HasNoWrites
             | BaseOfRecoveredData
             | ProducedByRecoveredEntries
-            | RecoveredThrough { .. }
+            | RecoveredViaLaterDb { .. }
             | SharesRecords { .. }
             | SourceOfRestore
             | DiffersOnlyByDamage
@@ -214,7 +214,7 @@ impl LossCheckOutcome {
             | DamagedButEarlier
             | EntriesRecovered(_)
             | DiscardedButRecovered
-            | DeltaOfFullyRecoveredDb
+            | DeltaSnapshotInRecoveredData
             | EmptyDirectory => LedgerStatus::Contained,
 
             HasNoRecordsOrEntries => LedgerStatus::Companion,
@@ -238,7 +238,7 @@ impl LossCheckOutcome {
             DivergedTimeline
             | NewerThanRecoveredData
             | AfterRestoredRevision { .. }
-            | LeasesOrUsersAreNewer
+            | LeaseOrAuthChangesLost
             | RecordDiffers { .. }
             | DamagedAndNewer
             | EntriesBeyondRecoveredData
@@ -250,7 +250,7 @@ impl LossCheckOutcome {
 
             NoEvidence
             | Unreadable { .. }
-            | DivergesFrom { .. }
+            | DivergesFromLaterDb { .. }
             | EvidenceCompactedAway
             | EvidenceCompactedAcrossRestore
             | EntriesGiveOtherKeys
@@ -285,7 +285,7 @@ impl LossCheckOutcome {
             | BackupMayFollowLaterRestore
             | RevisionDropsInDirectory { .. } => LedgerStatus::Unknown,
 
-            Diverged(inner) => inner.status(),
+            CausedByDivergedMembers(inner) => inner.status(),
         }
     }
 

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    intact_db::{EMPTY_DB_REVISION, IntactDb, is_revision_bump_marker, revision_of},
+    intact_db::{
+        EMPTY_DB_REVISION, IntactDb, is_key_of_revision_bump_marker, is_revision_bump_marker,
+        revision_of,
+    },
     leases_and_auth::RecordId,
     line::MAX_LISTED,
 };
@@ -13,11 +16,11 @@ use crate::{
         bolt::{self, Item},
         pb::wire::KeyValueRef,
     },
-    keyspace::mvcc::{Error, KeyIndex, Record, is_readable_by_clients},
+    keyspace::mvcc::{Error, KeyIndex, Record},
 };
 
 /// People choose a multiple of this as a large bump, and no accident gives one.
-pub const HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE: i64 = 1_000_000;
+pub const TYPICAL_REVISION_BUMP_UNIT: i64 = 1_000_000;
 
 /// What two key spaces share, and where they contradict each other.
 #[derive(Default)]
@@ -37,23 +40,23 @@ pub struct RecordComparison<'a> {
     /// The keys that contradict.
     pub differing_keys: BTreeSet<&'a [u8]>,
     /// The first records that contradict.
-    pub disputed_records: BTreeSet<RecordId>,
+    pub differing_records: BTreeSet<RecordId>,
     /// The lowest revision that contradicts.
     pub first_differing_revision: Option<i64>,
     /// Whether more differs than the value of a record.
-    pub has_diverged: bool,
+    pub differs_in_more_than_values: bool,
 }
 
 /// Estimates the revision of the backup that a restore has bumped to the revision `bumped`. People
 /// choose round bumps, so it is the first revision from `lowest_possible` on whose distance to
 /// `bumped` is a multiple of a million.
-pub fn restored_revision_assuming_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
-    let revisions_not_from_bump = (bumped - lowest_possible) % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE;
+pub fn estimate_revision_before_bump(lowest_possible: i64, bumped: i64) -> i64 {
+    let revisions_not_from_bump = (bumped - lowest_possible) % TYPICAL_REVISION_BUMP_UNIT;
     lowest_possible + revisions_not_from_bump
 }
 
-fn is_round_bump(added_revisions: i64) -> bool {
-    added_revisions % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE == 0
+fn looks_like_revision_bump(added_revisions: i64) -> bool {
+    added_revisions % TYPICAL_REVISION_BUMP_UNIT == 0
 }
 
 impl<'a> RecordComparison<'a> {
@@ -72,8 +75,9 @@ impl<'a> RecordComparison<'a> {
         let has_compared_everything =
             comparison.compare_revisions(old_db, old_revision, new_db, progress)?;
 
-        let is_old_revision_readable =
-            old_db.compact_revision <= old_revision.max(old_db.key_space.revision_of_last_record());
+        let old_end_including_bump_marker =
+            old_revision.max(old_db.key_space.revision_of_last_record());
+        let is_old_revision_readable = old_db.compact_revision <= old_end_including_bump_marker;
         if !has_compared_everything && is_old_revision_readable {
             let is_old_db_ahead = old_revision > new_db.revision;
             if is_old_db_ahead {
@@ -83,7 +87,7 @@ impl<'a> RecordComparison<'a> {
             }
         }
 
-        comparison.differing_keys.retain(|key| is_readable_by_clients(key));
+        comparison.differing_keys.retain(|key| !is_key_of_revision_bump_marker(key));
         Ok(comparison)
     }
 
@@ -103,11 +107,11 @@ impl<'a> RecordComparison<'a> {
 
         let may_be_corrupted_value = counterpart
             .is_some_and(|other| KeyValueRef { value: other.value, ..record.kv } == other);
-        self.has_diverged |= !may_be_corrupted_value;
+        self.differs_in_more_than_values |= !may_be_corrupted_value;
 
         // Keep the first few differing records, to look up later which version the other dbs have.
-        if self.disputed_records.len() < MAX_LISTED {
-            self.disputed_records.insert(RecordId::for_revision(record.key.encode()));
+        if self.differing_records.len() < MAX_LISTED {
+            self.differing_records.insert(RecordId::for_revision(record.key.encode()));
         }
     }
 
@@ -126,7 +130,9 @@ impl<'a> RecordComparison<'a> {
     ) -> Result<bool, Error> {
         // The records after `old_revision` are only searched for a bump, which cannot lie after the
         // last compaction.
-        let last_relevant_revision = old_revision.min(new_db.revision).max(new_db.compact_revision);
+        let last_common_revision = old_revision.min(new_db.revision);
+        let last_possible_bump_revision = new_db.compact_revision;
+        let last_relevant_revision = last_common_revision.max(last_possible_bump_revision);
         let mut has_compared_everything = new_db.compact_revision <= old_revision;
         let mut previous_revision_in_new = EMPTY_DB_REVISION;
 
@@ -163,7 +169,7 @@ impl<'a> RecordComparison<'a> {
                 }
             } else if in_old.is_none() && is_revision_bump_marker(&item) {
                 self.new_db_restored_from_revision =
-                    Some(restored_revision_assuming_round_bump(previous_revision_in_new, revision));
+                    Some(estimate_revision_before_bump(previous_revision_in_new, revision));
                 self.new_db_bumped_to_revision = Some(revision);
                 break;
             }
@@ -239,14 +245,15 @@ impl<'a> RecordComparison<'a> {
             return Ok(false);
         }
 
-        let is_restored_from_old = self.new_db_restored_from_revision == Some(old_revision)
-            && is_round_bump(new_db.compact_revision - old_revision);
-        if !is_restored_from_old {
+        let may_be_compacted_by_restore_of_old = self.new_db_restored_from_revision
+            == Some(old_revision)
+            && looks_like_revision_bump(new_db.compact_revision - old_revision);
+        if !may_be_compacted_by_restore_of_old {
             return Ok(true);
         }
 
-        let key_of_bump_record = b"";
-        let bump_record = new_keys.get(key_of_bump_record)?;
+        let key_of_revision_bump_marker = b"";
+        let bump_record = new_keys.get(key_of_revision_bump_marker)?;
         let is_compacted_only_by_bump =
             bump_record.is_some_and(|bump| bump.key.revision.main == new_db.compact_revision);
         Ok(!is_compacted_only_by_bump)
@@ -311,7 +318,7 @@ pub fn for_each_live_key<'a>(
 ) -> Result<(), Error> {
     let mut result = Ok(());
     key_index.for_each_live(|record| {
-        if result.is_ok() && is_readable_by_clients(record.kv.key) {
+        if result.is_ok() && !is_key_of_revision_bump_marker(record.kv.key) {
             result = visit(record);
         }
     })?;

@@ -32,8 +32,8 @@ impl DataLossLedger {
         // A damaged db, or one without a WAL replay, is scanned elsewhere if it needs it. A db
         // rebuilt from the WAL has lost no commit.
         let was_wal_replayed = opened.wal_replay().is_some();
-        let is_left_to_damaged_db_check = input.damaged_db.is_some() || !was_wal_replayed;
-        if is_left_to_damaged_db_check || input.is_rebuilt_from_wal {
+        let are_pages_scanned_elsewhere = input.damaged_db.is_some() || !was_wal_replayed;
+        if are_pages_scanned_elsewhere || input.is_rebuilt_from_wal {
             return Ok(());
         }
 
@@ -46,12 +46,13 @@ impl DataLossLedger {
 
         let db_file = opened.reopen_db_file(options.access)?;
         let page_scan = DamagedDbScan::read(evidence, db_file.bytes())?;
-        let is_file_ahead_of = |db: &IntactDb<'_>| {
+        let is_lost_commit_ahead_of = |db: &IntactDb<'_>| {
             page_scan.highest_revision > Some(db.revision)
                 || page_scan.last_applied_index() > Some(db.applied_index)
         };
-        if is_file_ahead_of(evidence.recovered_db)
-            && input.db.as_ref().is_some_and(is_file_ahead_of)
+        let db_after_replay = input.db.as_ref();
+        if is_lost_commit_ahead_of(evidence.recovered_db)
+            && db_after_replay.is_some_and(is_lost_commit_ahead_of)
         {
             let does_wal_reach_lost_commit = false;
             let report =
@@ -88,8 +89,9 @@ impl DataLossLedger {
         }
 
         let consistent_index = replay.consistent_index;
-        let db_seems_ahead_of_its_index = evidence
-            .is_before_first_write_since_restore(consistent_index)
+        let has_no_earlier_write_to_verify_index =
+            evidence.is_before_first_write_since_restore(consistent_index);
+        let db_seems_ahead_of_its_index = has_no_earlier_write_to_verify_index
             && db_has_writes_of_entries_after(
                 evidence.recovered_db,
                 replay.revision_before_replay,
@@ -118,8 +120,8 @@ impl DataLossLedger {
             .map_err(|change| opened.file_changed_error(change))?;
 
         // etcd would refuse to start on such a raft snapshot.
-        let is_raft_snapshot_ahead_of_db = replay.raft_snapshot_index_ahead_of_db().is_some();
-        if index_may_have_gone_backwards || is_raft_snapshot_ahead_of_db {
+        let raft_snapshot_shows_stale_index = replay.raft_snapshot_index_ahead_of_db().is_some();
+        if index_may_have_gone_backwards || raft_snapshot_shows_stale_index {
             self.add_report_with_reason(
                 &input.path,
                 ReportedFileKind::Wal,

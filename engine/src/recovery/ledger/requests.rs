@@ -44,8 +44,8 @@ pub struct RevisionCondition<'r> {
 pub fn revision_conditions(
     request: &InternalRaftRequest,
 ) -> impl Iterator<Item = RevisionCondition<'_>> {
-    let nested_txns = request.txn.iter().flat_map(TxnRequest::iter);
-    let compares = nested_txns.flat_map(|(_, _, txn)| &txn.compare);
+    let outer_and_nested_txns = request.txn.iter().flat_map(TxnRequest::iter);
+    let compares = outer_and_nested_txns.flat_map(|(_depth, _id, txn)| &txn.compare);
     compares.filter_map(|compare| match compare.target_union {
         Some(TargetUnion::ModRevision(revision) | TargetUnion::CreateRevision(revision)) => {
             Some(RevisionCondition { revision, key: &compare.key })
@@ -60,7 +60,7 @@ pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 
 /// The highest revision that a client has named in `wal`, in a compare or a compaction. It is 0 if
 /// there is none.
-pub fn highest_revision_seen_by_clients(wal: &WalEntries<'_>) -> i64 {
+pub fn highest_revision_named_in_requests(wal: &WalEntries<'_>) -> i64 {
     let mut highest_revision = None;
     for request in wal.entries.iter().filter_map(decode_request) {
         let compared_revisions = revision_conditions(&request).map(|condition| condition.revision);

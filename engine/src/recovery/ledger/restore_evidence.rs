@@ -23,9 +23,8 @@ impl RecoveryEvidence<'_, '_> {
         }
 
         // Such a WAL would share entries with the recovered raft log if it were a copy of it.
-        let would_share_entries_if_same_log =
-            old_wal.has_entry(1) || old_wal.restore_index.is_some();
-        if would_share_entries_if_same_log {
+        let has_start_of_another_raft_log = old_wal.has_entry(1) || old_wal.restore_index.is_some();
+        if has_start_of_another_raft_log {
             return Ok(true);
         }
 
@@ -73,9 +72,9 @@ impl RecoveryEvidence<'_, '_> {
         for item in self.recovered_db.raw_records() {
             let item = item?;
             if is_revision_bump_marker(&item) {
-                // It is not that of the last restore if the raft log began at a later revision.
-                is_after_last_restore =
-                    revision_of(&item)? >= self.recovered_db.min_revision_at_raft_log_start();
+                let has_later_restore_begun_raft_log =
+                    revision_of(&item)? < self.recovered_db.min_revision_at_raft_log_start();
+                is_after_last_restore = !has_later_restore_begun_raft_log;
                 shares_record_after_bump = false;
                 shares_newest_recovered_record = false;
                 continue;
@@ -97,8 +96,11 @@ impl RecoveryEvidence<'_, '_> {
     /// restored backup. If `old_db` continues that backup, it had each of them too. Records from
     /// before the raft log of `old_db` are not compared, because `old_db` may itself come from a
     /// restore.
-    pub fn has_diverged_before_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
-        let last_inherited_revision =
+    pub fn had_diverged_from_recovered_data_before_last_restore(
+        &self,
+        old_db: &IntactDb<'_>,
+    ) -> Result<bool, LedgerError> {
+        let last_revision_from_restored_backup =
             self.recovered_db.min_revision_at_raft_log_start().min(old_db.revision);
         // Building this index reads the whole db, so it waits until a compacted record needs it.
         let mut cached_old_keys = None;
@@ -107,11 +109,11 @@ impl RecoveryEvidence<'_, '_> {
             self.progress.go_on().map_err(mvcc::Error::from)?;
             let item = item?;
             let revision = revision_of(&item)?;
-            if revision > last_inherited_revision {
+            if revision > last_revision_from_restored_backup {
                 break;
             }
-            let is_inherited_by_old_db = revision <= old_db.min_revision_at_raft_log_start();
-            if is_revision_bump_marker(&item) || is_inherited_by_old_db {
+            let predates_raft_log_of_old_db = revision <= old_db.min_revision_at_raft_log_start();
+            if is_revision_bump_marker(&item) || predates_raft_log_of_old_db {
                 continue;
             }
 
@@ -129,7 +131,10 @@ impl RecoveryEvidence<'_, '_> {
                         }
                     };
                     let latest_version = old_keys.get(Record::decode(&item)?.kv.key)?;
-                    latest_version.is_none_or(|latest| latest.kv.mod_revision > revision)
+                    let was_deleted_later = latest_version.is_none();
+                    let was_overwritten_later =
+                        latest_version.is_some_and(|latest| latest.kv.mod_revision > revision);
+                    was_deleted_later || was_overwritten_later
                 }
             };
             if !old_may_have_had_record {

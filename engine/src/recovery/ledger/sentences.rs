@@ -25,7 +25,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         SupersededByDeliberateRestore => {
             "this data predates a restore, and the cluster has been backed up since then"
         }
-        Diverged(_) => "the members have diverged",
+        CausedByDivergedMembers(_) => "the members have diverged",
         DroppedByEarlierRecovery(inner) => {
             &format!("an earlier recovery already omitted this data ({})", explanation_of(inner))
         }
@@ -34,7 +34,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         ProducedByRecoveredEntries => {
             "the recovered data contains the WAL entries that produced this db"
         }
-        RecoveredThrough { later_db } => &format!(
+        RecoveredViaLaterDb { later_db } => &format!(
             "this db's writes are included in {later_db}, and all writes in {later_db} are included in the recovered data"
         ),
         SharesRecords { records, creations } => &describe_shared_records(*records, *creations),
@@ -51,7 +51,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         AfterRestoredRevision { revision } => &format!(
             "the recovered data comes from a cluster that was restored at revision {revision}"
         ),
-        DivergesFrom { later_db } => &format!(
+        DivergesFromLaterDb { later_db } => &format!(
             "this db has diverged from {later_db}, and the timeline of the recovered data cannot be determined because the relevant revisions were compacted"
         ),
         EvidenceCompactedAway => {
@@ -69,7 +69,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         KeysVanished => {
             "these keys are missing from the recovered data, and no WAL entry deletes them"
         }
-        LeasesOrUsersAreNewer => {
+        LeaseOrAuthChangesLost => {
             "these records differ from the recovered data, and no later write explains the difference"
         }
         LeasesOrUsersDiffer => {
@@ -151,7 +151,7 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
              restore the segment's original name and location in the copy"
         }
 
-        DeltaOfFullyRecoveredDb => {
+        DeltaSnapshotInRecoveredData => {
             "the recovered data contains the db that this delta was applied to"
         }
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
@@ -242,7 +242,7 @@ fn describe_wal_evidence(evidence: WalEvidence) -> &'static str {
         WalEvidence::SegmentRepaired => {
             "the member repaired this segment, kept the entries before the torn write, and continued running"
         }
-        WalEvidence::AppliedToFullyRecoveredDb => {
+        WalEvidence::AppliedToDbInRecoveredData => {
             "the recovered data contains the db that these entries were applied to"
         }
         WalEvidence::Applied => "the entries in this WAL were applied to the recovered data",

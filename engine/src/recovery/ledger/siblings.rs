@@ -29,7 +29,7 @@ impl UnusedFileChecker<'_> {
     ///
     /// Two things then change that result. An unreadable file is no loss if the members' WALs have
     /// every write anyway. And if the revision goes backwards between this backup and its neighbour
-    /// (`RevisionDrop`), that is given as the reason for a possible loss. If one member sent both
+    /// in the folder, that is given as the reason for a possible loss. If one member sent both
     /// backups (`MemberRollback`), it was rolled back, which is reported even without a loss.
     pub fn report_unchosen_file(
         &self,
@@ -66,9 +66,10 @@ impl UnusedFileChecker<'_> {
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
             // data beyond the revision before the rollback rules that out.
             let revision_before_drop = from;
-            let may_be_state_of_rolled_back_member = cause == RevisionDropCause::MemberRollback
+            let may_cluster_have_continued_from_rollback = cause
+                == RevisionDropCause::MemberRollback
                 && self.evidence.recovered_db.revision <= revision_before_drop;
-            if report.is_possible_loss() || may_be_state_of_rolled_back_member {
+            if report.is_possible_loss() || may_cluster_have_continued_from_rollback {
                 report.set_cause(LossCheckOutcome::RevisionDropsInDirectory { from, to });
             }
         }
@@ -76,20 +77,20 @@ impl UnusedFileChecker<'_> {
     }
 
     /// When the user gives a folder of backups, one is chosen for the recovery, and each other file
-    /// is a `unchosen_file`. This reports in `ledger` whether the recovered data has the writes of
+    /// is an `unchosen_file`. This reports in `ledger` whether the recovered data has the writes of
     /// that file.
     ///
-    /// Its role says why it was passed over, and so how much of it is compared with the recovered
+    /// The reason why it was passed over decides how much of it is compared with the recovered
     /// data: nothing if it is irrelevant (`Skipped`), a sample if it is `Earlier`, and all of it if
-    /// the file times give no order (`Unordered`) or it may be `Later`. A damaged one (`Unusable`)
+    /// the file times give no order or it may be newer. A damaged one (`Unusable`)
     /// is searched unless the recovered data is past the revision that it claims.
     fn compare_unchosen_file_as_needed(
         &self,
         ledger: &mut DataLossLedger,
         unchosen_file: &UnchosenBackupFile,
     ) -> Result<(), LedgerError> {
-        let UnchosenBackupFile { entry, why_not_chosen: role } = unchosen_file;
-        let report = match role {
+        let UnchosenBackupFile { entry, why_not_chosen } = unchosen_file;
+        let report = match why_not_chosen {
             WhyNotChosen::Skipped(cause) => {
                 Some(LedgerLine::new(LossCheckOutcome::Skipped(*cause)))
             }
@@ -100,18 +101,16 @@ impl UnusedFileChecker<'_> {
                 ledger.raise_highest_revision(facts.revision.unwrap_or_default());
                 Some(LedgerLine::new(LossCheckOutcome::UnusableAndLater))
             }
-            WhyNotChosen::Earlier { facts, next } => {
-                self.check_earlier_backup(entry, facts, next)?
+            WhyNotChosen::Earlier { facts, next: next_backup } => {
+                self.check_earlier_backup(entry, facts, next_backup)?
             }
             WhyNotChosen::LowerRevisionOfUnknownAge(facts) => {
-                self.check_backup_of_unknown_order(entry, facts)?
+                self.check_lower_revision_backup_of_unknown_age(entry, facts)?
             }
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
             WhyNotChosen::AtRevisionDropBetweenBackups { cause, .. } => {
-                return self
-                    .assuming_revision_drop_between_backups(*cause)
-                    .report_file_or_dir(ledger, entry);
+                return self.with_revision_drop_cause(*cause).report_file_or_dir(ledger, entry);
             }
             WhyNotChosen::Unusable(_) | WhyNotChosen::PossiblyNewerThanChosen => {
                 return self.report_file_or_dir(ledger, entry);
@@ -151,12 +150,9 @@ impl UnusedFileChecker<'_> {
         if is_last_on_other_timeline {
             // Treat it as if the cluster's revision had gone backwards between the two backups, and
             // then caught up.
-            let file_checker =
-                self.assuming_revision_drop_between_backups(RevisionDropCause::Unknown);
-            return file_checker.check_backup_below_recovered_revision(
-                file,
-                LossCheckOutcome::LaterBackupsHaveDiverged,
-            );
+            let file_checker = self.with_revision_drop_cause(RevisionDropCause::Unknown);
+            let reason_if_diverged = LossCheckOutcome::LaterBackupsHaveDiverged;
+            return file_checker.fully_compare_lower_revision_backup(file, reason_if_diverged);
         }
 
         Ok(Some(LedgerLine::new(LossCheckOutcome::EarlierBackup {
@@ -189,20 +185,19 @@ impl UnusedFileChecker<'_> {
     /// revision, and then this backup is the newest. If its raft index suggests that, it is a
     /// possible loss, unless the recovered data has its very last write. Older common records are
     /// not enough, because they can be from before that restore.
-    fn check_backup_of_unknown_order(
+    fn check_lower_revision_backup_of_unknown_age(
         &self,
         entry: &Entry,
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
-        let report = self.check_backup_below_recovered_revision(
-            entry,
-            LossCheckOutcome::DivergedBackupOfUnknownAge,
-        )?;
+        let reason_if_diverged = LossCheckOutcome::DivergedBackupOfUnknownAge;
+        let report = self.fully_compare_lower_revision_backup(entry, reason_if_diverged)?;
 
         let seems_recovered = report.as_ref().is_some_and(LedgerLine::are_all_writes_recovered);
-        let last_record =
-            self.evidence.recovered_db.first_record_at(facts.revision.unwrap_or_default())?;
-        let has_last_write = seems_recovered && last_record.is_some();
+        let backup_revision = facts.revision.unwrap_or_default();
+        let has_record_at_backup_revision =
+            self.evidence.recovered_db.first_record_at(backup_revision)?.is_some();
+        let has_last_write = seems_recovered && has_record_at_backup_revision;
         if !has_last_write && self.may_follow_restore_unknown_to_recovered_data(facts) {
             return Ok(Some(LedgerLine::new(LossCheckOutcome::BackupMayFollowLaterRestore)));
         }
@@ -215,7 +210,7 @@ impl UnusedFileChecker<'_> {
     /// A contradiction is a possible loss, with `reason_if_diverged` if it shows another
     /// history. A mere lack of evidence is none, because compaction leaves little of any old
     /// backup.
-    fn check_backup_below_recovered_revision(
+    fn fully_compare_lower_revision_backup(
         &self,
         file: &Entry,
         reason_if_diverged: LossCheckOutcome,
@@ -260,13 +255,14 @@ impl UnusedFileChecker<'_> {
     fn may_follow_restore_unknown_to_recovered_data(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let no_earlier_backups = &[];
-        let only_backup_shows_restore = backup.shows_restore_since(no_earlier_backups)
-            && !recovered_db.is_known_to_be_restored();
-        let is_backup_revision_compacted = backup.revision <= Some(recovered_db.compact_revision);
+        let was_backup_cluster_ever_restored = backup.shows_restore_since(no_earlier_backups);
+        let only_backup_shows_restore =
+            was_backup_cluster_ever_restored && !recovered_db.is_known_to_be_restored();
 
-        only_backup_shows_restore
-            && is_backup_revision_compacted
-            && !self.evidence.has_wal_of_recovered_db()
+        let is_backup_revision_compacted = backup.revision <= Some(recovered_db.compact_revision);
+        let can_compare_histories =
+            !is_backup_revision_compacted || self.evidence.has_wal_of_recovered_db();
+        only_backup_shows_restore && !can_compare_histories
     }
 
     /// Whether a damaged `backup` can have no write that the recovered data lacks. By its name or
@@ -275,7 +271,7 @@ impl UnusedFileChecker<'_> {
     fn is_within_replayed_wal_range(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let Some(revision) = backup.revision else { return false };
-        let chosen_backup_revision = self.main_input.known_current_revision();
+        let chosen_backup_revision = self.enclosing_input.known_current_revision();
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.
@@ -293,22 +289,23 @@ impl UnusedFileChecker<'_> {
     /// That does not hold if the file suggests that these WALs are old copies, or if a decryption
     /// key or a permission would open it.
     fn do_member_wals_make_file_redundant(&self, unchosen_file: &UnchosenBackupFile) -> bool {
-        let UnchosenBackupFile { entry, why_not_chosen: role } = unchosen_file;
-        let may_matter_despite_wals = match role {
+        let UnchosenBackupFile { entry, why_not_chosen } = unchosen_file;
+        let may_matter_despite_wals = match why_not_chosen {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.
             WhyNotChosen::Unusable(facts) => {
-                facts.revision.is_some()
+                let claims_unrecovered_revision = facts.revision.is_some();
+                claims_unrecovered_revision
                     || (entry.kind == EntryKind::Backup && self.is_later_than_member_wals(facts))
             }
             // Nothing is known about it, so it may be later. A single file or a broken link is
             // taken for debris, but a folder that cannot be listed may have any backup in it.
             WhyNotChosen::PossiblyNewerThanChosen => {
                 let is_file = entry.bytes.is_some();
-                let is_debris = is_file || entry.missing_link_target().is_some();
-                !is_debris
+                let is_broken_link = entry.missing_link_target().is_some();
+                !is_file && !is_broken_link
             }
-            // In any other role, its revision has shown that it matters.
+            // In any other case, its revision has shown that it matters.
             WhyNotChosen::Skipped(_)
             | WhyNotChosen::AtRevisionDropBetweenBackups { .. }
             | WhyNotChosen::LowerRevisionOfUnknownAge(_)
@@ -323,8 +320,8 @@ impl UnusedFileChecker<'_> {
     /// Whether `backup` was written clearly after the last WAL write of all members that the user
     /// gave. Those WALs may then be outdated copies.
     ///
-    /// `main_input` is the backup that was chosen for the recovery. The WALs continue it, so it
-    /// must be older than they are. If it looks later too, copying has reset the file times, and
+    /// `enclosing_input` is the backup that was chosen for the recovery. The WALs continue it, so
+    /// it must be older than they are. If it looks later too, copying has reset the file times, and
     /// the result is `false`.
     fn is_later_than_member_wals(&self, backup: &BackupFacts) -> bool {
         let data_dirs = self
@@ -335,8 +332,12 @@ impl UnusedFileChecker<'_> {
         let last_wal_write_time =
             data_dirs.filter_map(|data_dir| last_write_time(data_dir, self.options)).max();
 
-        let chosen_backup_file =
-            self.options.unpacking.file_metadata(&self.main_input.located().path).ok().flatten();
+        let chosen_backup_file = self
+            .options
+            .unpacking
+            .file_metadata(&self.enclosing_input.located().path)
+            .ok()
+            .flatten();
         let has_copying_reset_file_times =
             is_clearly_later(chosen_backup_file.map(|file| file.modified), last_wal_write_time);
         !has_copying_reset_file_times && is_clearly_later(backup.time, last_wal_write_time)

@@ -44,7 +44,7 @@ pub struct SimulationResult {
     /// The keys that it has, and should not have, or has with another revision or value.
     pub differing_keys: BTreeSet<Vec<u8>>,
     /// Whether every server gets this result.
-    pub is_certain: bool,
+    pub is_sure_to_match_etcd: bool,
 }
 
 impl SimulationResult {
@@ -81,6 +81,7 @@ pub fn simulate_and_compare<'a>(
     new_db: &IntactDb<'a>,
     progress: &dyn Progress,
 ) -> Result<SimulationResult, Error> {
+    let may_etcd_have_refused_writes = old_db.has_auth_or_alarm || new_db.has_auth_or_alarm;
     let mut simulation = SimulatedKeys {
         old_db,
         old_keys: old_db.key_index_at(old_revision, progress)?,
@@ -89,7 +90,7 @@ pub fn simulate_and_compare<'a>(
         keys_by_lease: BTreeMap::new(),
         lease_exists: BTreeMap::new(),
         revision: old_revision_after_bump,
-        is_certain: !old_db.has_auth_or_alarm && !new_db.has_auth_or_alarm,
+        is_sure_to_match_etcd: !may_etcd_have_refused_writes,
     };
     simulation.old_keys.for_each_leased(|record| {
         simulation.keys_by_lease.entry(record.kv.lease).or_default().push(record.kv.key.to_vec());
@@ -157,7 +158,7 @@ struct SimulatedKeys<'k, 'a> {
     /// Whether each lease that an entry names exists.
     lease_exists: BTreeMap<RecordId, bool>,
     revision: i64,
-    is_certain: bool,
+    is_sure_to_match_etcd: bool,
 }
 
 impl SimulatedKeys<'_, '_> {
@@ -169,7 +170,7 @@ impl SimulatedKeys<'_, '_> {
     ) -> Result<SimulationResult, Error> {
         let mut result = SimulationResult {
             final_revision: self.revision,
-            is_certain: self.is_certain,
+            is_sure_to_match_etcd: self.is_sure_to_match_etcd,
             ..SimulationResult::default()
         };
         let new_keys = new_db.latest_key_index(progress)?;
@@ -179,8 +180,8 @@ impl SimulatedKeys<'_, '_> {
 
         // Without a compaction between the dbs, the comparison of their records covers the other
         // keys.
-        let record_comparison_covers_other_keys = new_db.compact_revision <= old_revision;
-        if record_comparison_covers_other_keys {
+        let may_compaction_hide_other_changes = new_db.compact_revision > old_revision;
+        if !may_compaction_hide_other_changes {
             return Ok(result);
         }
 
@@ -263,7 +264,7 @@ impl SimulatedKeys<'_, '_> {
         let next_revision = self.revision.saturating_add(1);
         let toggles_auth = request.auth_enable.is_some() || request.auth_disable.is_some();
         if toggles_auth || changes_alarm(request) {
-            self.is_certain = false;
+            self.is_sure_to_match_etcd = false;
         }
 
         if let Some(grant) = &request.lease_grant
@@ -297,7 +298,8 @@ impl SimulatedKeys<'_, '_> {
             let is_still_attached =
                 self.get(&key)?.is_some_and(|live_key| live_key.metadata.lease == lease_id);
             if is_still_attached {
-                self.is_certain &= self.has_lease(lease_id);
+                let may_etcd_have_kept_orphaned_key = !self.has_lease(lease_id);
+                self.is_sure_to_match_etcd &= !may_etcd_have_kept_orphaned_key;
                 self.delete_key(&key, revision);
             }
         }
@@ -337,7 +339,7 @@ impl SimulatedKeys<'_, '_> {
                 self.get(&compare.key)?
             };
             let compare_outcome = evaluate_compare(compare, live_key);
-            self.is_certain &= compare_outcome.is_some();
+            self.is_sure_to_match_etcd &= compare_outcome.is_some();
             let may_hold = compare_outcome.unwrap_or(true);
             do_all_compares_hold &= may_hold;
         }
@@ -348,7 +350,7 @@ impl SimulatedKeys<'_, '_> {
                 Some(Request::Put(put)) => writes.push(KeyWrite::Put(put)),
                 Some(Request::DeleteRange(delete)) => writes.push(KeyWrite::Delete(delete)),
                 Some(Request::Range(range)) if range.revision == READ_LATEST_REVISION => {}
-                _ => self.is_certain = false,
+                _ => self.is_sure_to_match_etcd = false,
             }
         }
         Ok(writes)

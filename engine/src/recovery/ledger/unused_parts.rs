@@ -27,15 +27,15 @@ impl DataLossLedger {
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, main_input, given_inputs, .. } = *file_checker;
+        let UnusedFileChecker { evidence, enclosing_input, given_inputs, .. } = *file_checker;
         file_checker.report_files_in_data_dir_and_backup_folder(self)?;
 
         let first_report_index = self.reports.len();
         self.report_unused_archiver_runs(file_checker)?;
-        for unapplied_file in &main_input.unapplied_files {
+        for unapplied_file in &enclosing_input.unapplied_files {
             let is_checked_elsewhere = given_inputs
                 .iter()
-                .any(|input| is_read_by_other_input(input, &unapplied_file.path, main_input));
+                .any(|input| is_read_by_other_input(input, &unapplied_file.path, enclosing_input));
             if !is_checked_elsewhere {
                 self.report_unapplied_file(unapplied_file, evidence.recovered_db.revision);
             }
@@ -52,13 +52,13 @@ impl DataLossLedger {
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { main_input, given_inputs, .. } = *file_checker;
-        let Some(archive) = main_input.archived() else { return Ok(()) };
+        let UnusedFileChecker { enclosing_input, given_inputs, .. } = *file_checker;
+        let Some(archive) = enclosing_input.archived() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
         let has_user_chosen_point_in_time = archive.requested_point_in_time.is_some();
-        for run in main_input.other_archiver_runs() {
-            let is_an_input = run.path == main_input.located().db
+        for run in enclosing_input.other_archiver_runs() {
+            let is_an_input = run.path == enclosing_input.located().db
                 || given_inputs.iter().any(|input| input.path == run.path);
             if is_an_input {
                 continue;
@@ -88,10 +88,12 @@ impl DataLossLedger {
         file_checker: &UnusedFileChecker<'_>,
         run: &GaplessArchiveSection,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, main_input: archive, options, .. } = *file_checker;
+        let UnusedFileChecker { evidence, enclosing_input: archive, options, .. } = *file_checker;
         let first_report_index = self.reports.len();
         let (final_data, archived_wal) =
             ArchivedWal::read_with_final_state(run, options, evidence.progress)?;
+        // A run without readable data is reported below, so neither this message nor `is_intact` is
+        // looked at then.
         let no_error_message = "";
         let input = RecoveryInput {
             path: &run.path,
@@ -110,7 +112,8 @@ impl DataLossLedger {
                 .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
             let has_entries = archived_wal.expected_last_index > 0;
             let has_base_snapshot = archived_wal.has_base_snapshot;
-            let may_have_writes = has_base_snapshot || (is_later_timeline && has_entries);
+            let has_entries_newer_than_used_run = is_later_timeline && has_entries;
+            let may_have_writes = has_base_snapshot || has_entries_newer_than_used_run;
             if !is_whole_wal_recovered && may_have_writes {
                 self.add_report_with_reason(
                     &run.path,
@@ -162,7 +165,7 @@ impl DataLossLedger {
     /// but not used for the recovered data, which ends at `recovered_revision`.
     ///
     /// It is a loss if its name shows later revisions. Otherwise it is a possible loss, unless the
-    /// user chose another file instead (`Declined`). Its last revision is noted, or marked as
+    /// user chose another file instead. Its last revision is noted, or marked as
     /// unknown, because a new cluster must begin above all earlier revisions.
     fn report_unapplied_file(&mut self, file: &UnappliedSource, recovered_revision: i64) {
         let cause = file.reason.clone();
@@ -191,11 +194,15 @@ impl DataLossLedger {
     }
 }
 
-/// Whether another `input` of the recovery covers `path`, which was found in `main_input` but not
-/// used there. It then need not be reported as unused.
-fn is_read_by_other_input(input: &RecoveryInput<'_>, path: &Path, main_input: &Opened) -> bool {
+/// Whether another `input` of the recovery covers `path`, which was found in `enclosing_input` but
+/// not used there. It then need not be reported as unused.
+fn is_read_by_other_input(
+    input: &RecoveryInput<'_>,
+    path: &Path,
+    enclosing_input: &Opened,
+) -> bool {
     let Ok(opened) = input.opened else { return false };
-    if std::ptr::eq(opened, main_input) {
+    if std::ptr::eq(opened, enclosing_input) {
         return false;
     }
 

@@ -21,39 +21,40 @@ use crate::{
 };
 
 /// The keys that `old_db` has at `old_revision` and `new_db` lacks, although none of the WAL
-/// `entries` deletes them or revokes a lease that they had.
+/// `entries_between_dbs` deletes them or revokes a lease that they had.
 ///
-/// `has_all_entries` says whether these are all entries between both dbs. If not, an unknown entry
-/// may have deleted any key. Then a key only counts if its record would lie on an empty leaf page
-/// of `new_db`, which is a sign of damage.
+/// `are_all_deletions_known` says whether these are all entries between both dbs. If not, an
+/// unknown entry may have deleted any key. Then a key only counts if its record would lie on an
+/// empty leaf page of `new_db`, which is a sign of damage.
 pub fn find_vanished_keys<'a>(
     old_db: &IntactDb<'a>,
     old_revision: i64,
-    entries: &[EntryRef<'_>],
-    has_all_entries: bool,
+    entries_between_dbs: &[EntryRef<'_>],
+    are_all_deletions_known: bool,
     new_db: &IntactDb<'a>,
     progress: &dyn Progress,
 ) -> Result<BTreeSet<Vec<u8>>, Error> {
-    let suspect_ranges = if has_all_entries {
+    let revisions_to_check = if are_all_deletions_known {
         let all_revisions = RevisionRange { first: 0, last: i64::MAX };
         vec![all_revisions]
     } else {
-        revision_ranges_of_empty_leaves(new_db)?
+        revisions_lost_with_emptied_leaf_pages(new_db)?
     };
-    if suspect_ranges.is_empty() {
+    if revisions_to_check.is_empty() {
         return Ok(BTreeSet::new());
     }
 
     let new_keys = new_db.latest_key_index(progress)?;
     let mut leases_by_missing_key = BTreeMap::new();
     for_each_live_key(&old_db.key_index_at(old_revision, progress)?, |Record { kv, .. }| {
-        if is_in_any_range(&suspect_ranges, kv.mod_revision) && new_keys.get(kv.key)?.is_none() {
+        if is_in_any_range(&revisions_to_check, kv.mod_revision) && new_keys.get(kv.key)?.is_none()
+        {
             leases_by_missing_key.insert(kv.key.to_vec(), vec![kv.lease]);
         }
         Ok(())
     })?;
 
-    remove_possibly_deleted_keys(&mut leases_by_missing_key, entries, progress)?;
+    remove_possibly_deleted_keys(&mut leases_by_missing_key, entries_between_dbs, progress)?;
     Ok(leases_by_missing_key.into_keys().collect_set())
 }
 
@@ -104,7 +105,7 @@ fn remove_possibly_deleted_keys(
 /// For each run of empty leaf pages in the bucket `key` of `db`, the revisions of the records
 /// before and after it. bbolt never keeps an empty leaf beside others, so records in that range may
 /// be lost. A run at the end reaches up to `i64::MAX`.
-fn revision_ranges_of_empty_leaves(db: &IntactDb<'_>) -> Result<Vec<RevisionRange>, Error> {
+fn revisions_lost_with_emptied_leaf_pages(db: &IntactDb<'_>) -> Result<Vec<RevisionRange>, Error> {
     let mut ranges = Vec::new();
     let mut previous_revision = 0;
     let mut follows_empty_leaf = false;

@@ -20,8 +20,10 @@ use crate::{
     keyspace::mvcc::{Error, Record},
 };
 
-/// How many writes are laid beside the db, and from how many places at most.
+/// How many writes are compared with the db at most.
 const MAX_COMPARED_WRITES: usize = 256;
+/// From how many pairs of a write and a revision that comparison is started at most.
+const MAX_CANDIDATE_PAIRS: usize = 256;
 
 /// So many equal puts in their order end the search.
 const CONCLUSIVE_PUTS: usize = 16;
@@ -56,25 +58,25 @@ pub struct AppliedWrite {
     pub revision: i64,
 }
 
-/// How the revision was determined at which the writes are assumed to end.
+/// What it takes to confirm that some writes end at a certain revision.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum EndRevision {
-    /// One equal put is enough, if no record was compacted.
-    KnownFromConsistentIndex,
-    /// A single value may be equal by chance, so more are needed.
-    GuessedFromEqualRecord,
+enum RequiredEvidence {
+    /// For a revision that is known from the consistent index. It holds if no record was compacted.
+    OneEqualPut,
+    /// For a revision that was guessed from one record, whose value may be equal by chance.
+    SeveralEqualPuts,
 }
 
 /// The evidence for one way of assigning writes to revisions. A greater score is stronger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct AlignmentScore {
     equal_puts: usize,
-    rules_out_chance_match: bool,
+    is_one_put_enough: bool,
 }
 
 impl AlignmentScore {
-    fn is_sufficient(self) -> bool {
-        let required_puts = if self.rules_out_chance_match { 1 } else { SUFFICIENT_PUTS };
+    fn has_enough_equal_puts(self) -> bool {
+        let required_puts = if self.is_one_put_enough { 1 } else { SUFFICIENT_PUTS };
         self.equal_puts >= required_puts
     }
 }
@@ -124,7 +126,10 @@ impl WalWrite {
 ///
 /// A put is marked as certain to make a revision if it needs no lease and no existing key, and
 /// neither authentication nor an alarm can have been active.
-fn writes_at_wal_end_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<WalWrite> {
+fn last_contiguous_writes_newest_first(
+    db: &IntactDb<'_>,
+    entries: &[EntryRef<'_>],
+) -> Vec<WalWrite> {
     let last_index = entries.last().map_or(0, |entry| entry.index);
     let expected_indexes = (0..=last_index).rev();
     let mut has_auth_or_alarm = db.has_auth_or_alarm;
@@ -155,15 +160,16 @@ fn writes_at_wal_end_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -
     writes
 }
 
-/// Whether the WAL `entries` made the revisions of `db` that end at `revision`, judged by matching
-/// their last writes with its records. The result is `Unknown` if too few records are left to tell.
+/// Whether the WAL `entries` made the revisions of `db` that end at `revision_after_entries`,
+/// judged by matching their last writes with its records. The result is `Unknown` if too few
+/// records are left to tell.
 pub fn match_wal_with_db(
     db: &IntactDb<'_>,
-    revision: i64,
+    revision_after_entries: i64,
     entries: &[EntryRef<'_>],
 ) -> Result<WalMatch, Error> {
-    let writes = writes_at_wal_end_newest_first(db, entries);
-    match_writes_backwards(db, revision, EndRevision::KnownFromConsistentIndex, &writes)
+    let writes = last_contiguous_writes_newest_first(db, entries);
+    match_writes_backwards(db, revision_after_entries, RequiredEvidence::OneEqualPut, &writes)
 }
 
 /// Whether the WAL's writes made the revisions of `db` from `end_revision` downwards.
@@ -174,17 +180,17 @@ pub fn match_wal_with_db(
 fn match_writes_backwards(
     db: &IntactDb<'_>,
     end_revision: i64,
-    end_source: EndRevision,
+    required_evidence: RequiredEvidence,
     writes_newest_first: &[WalWrite],
 ) -> Result<WalMatch, Error> {
     // An alignment in which more than half of the puts have failed is no evidence.
-    let is_put_success_rate_plausible =
+    let may_half_of_puts_have_succeeded =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
-    let rules_out_chance_match = end_source == EndRevision::KnownFromConsistentIndex;
+    let is_one_put_enough = required_evidence == RequiredEvidence::OneEqualPut;
     // Has each revision that the db may have had before the writes so far.
     let mut scores_by_revision =
-        map_of([(end_revision, AlignmentScore { equal_puts: 0, rules_out_chance_match })]);
+        map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
     let mut records_newest_first = Vec::new();
     let mut put_count = 0;
 
@@ -207,12 +213,12 @@ fn match_writes_backwards(
                 Some(record) if write.may_have_produced(db, &record) => {
                     score.equal_puts += usize::from(!record.key.tombstone);
                 }
-                None if may_be_compacted => score.rules_out_chance_match = false,
+                None if may_be_compacted => score.is_one_put_enough = false,
                 Some(_contradicting_record) => continue,
                 None => continue,
             }
             if score.equal_puts >= CONCLUSIVE_PUTS
-                && is_put_success_rate_plausible(revision_before_write, put_count)
+                && may_half_of_puts_have_succeeded(revision_before_write, put_count)
             {
                 return Ok(WalMatch::Confirmed);
             }
@@ -228,7 +234,7 @@ fn match_writes_backwards(
     }
 
     for (revision, score) in scores_by_revision {
-        if is_put_success_rate_plausible(revision, put_count) && score.is_sufficient() {
+        if may_half_of_puts_have_succeeded(revision, put_count) && score.has_enough_equal_puts() {
             return Ok(WalMatch::Confirmed);
         }
     }
@@ -243,7 +249,7 @@ pub fn find_raft_index_of_revision(
     entries: &[EntryRef<'_>],
 ) -> Result<Option<u64>, Error> {
     let Some(record) = db.first_record_at(revision)? else { return Ok(None) };
-    let writes = writes_at_wal_end_newest_first(db, entries);
+    let writes = last_contiguous_writes_newest_first(db, entries);
 
     for (position, write) in writes.iter().enumerate() {
         if !write.may_have_produced(db, &record) {
@@ -254,7 +260,7 @@ pub fn find_raft_index_of_revision(
         let wal_match = match_writes_backwards(
             db,
             revision,
-            EndRevision::GuessedFromEqualRecord,
+            RequiredEvidence::SeveralEqualPuts,
             this_and_earlier_writes,
         )?;
         if wal_match == WalMatch::Confirmed {
@@ -270,7 +276,7 @@ pub fn find_last_applied_write(
     db: &IntactDb<'_>,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<AppliedWrite>, Error> {
-    let writes = writes_at_wal_end_newest_first(db, entries);
+    let writes = last_contiguous_writes_newest_first(db, entries);
 
     for WriteRevisionPair { write_position, revision } in
         pair_writes_with_possible_revisions(db, &writes)?
@@ -279,7 +285,7 @@ pub fn find_last_applied_write(
         let wal_match = match_writes_backwards(
             db,
             revision,
-            EndRevision::GuessedFromEqualRecord,
+            RequiredEvidence::SeveralEqualPuts,
             this_and_earlier_writes,
         )?;
         if wal_match == WalMatch::Confirmed {
@@ -303,7 +309,7 @@ fn pair_writes_with_possible_revisions(
     };
     let max_applied_index = db.applied_index.saturating_add(max_applied_then_discarded_entries);
 
-    let mut candidates = BTreeSet::new();
+    let mut pairs_newest_write_first = BTreeSet::new();
     for item in db.raw_records() {
         let record = Record::decode(&item?)?;
         let is_first_of_transaction = record.key.revision.sub <= 0;
@@ -316,20 +322,20 @@ fn pair_writes_with_possible_revisions(
         let revision = record.key.revision.main;
         let later_revisions = db.revision.abs_diff(revision);
         // Any deletion explains many tombstones, so only the last write may start from one.
-        let could_come_from_any_deletion = record.key.tombstone;
-        let writes_to_try = if could_come_from_any_deletion { 1 } else { MAX_COMPARED_WRITES };
+        let is_too_ambiguous_for_older_writes = record.key.tombstone;
+        let writes_to_try = if is_too_ambiguous_for_older_writes { 1 } else { MAX_COMPARED_WRITES };
         for (write_position, write) in writes_newest_first.iter().enumerate().take(writes_to_try) {
             let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
                 continue;
             };
             if later_revisions <= later_entries && write.may_have_produced(db, &record) {
-                candidates.insert(WriteRevisionPair { write_position, revision });
+                pairs_newest_write_first.insert(WriteRevisionPair { write_position, revision });
             }
         }
 
-        while candidates.len() > MAX_COMPARED_WRITES {
-            candidates.pop_last();
+        while pairs_newest_write_first.len() > MAX_CANDIDATE_PAIRS {
+            pairs_newest_write_first.pop_last();
         }
     }
-    Ok(candidates)
+    Ok(pairs_newest_write_first)
 }

@@ -2,9 +2,9 @@
 
 use super::{
     log_entries::{WalEntries, entries_after, entry_at},
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::WalEvidence,
-    requests::highest_revision_seen_by_clients,
+    requests::highest_revision_named_in_requests,
     wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
 };
 use crate::keyspace::mvcc::Error;
@@ -20,7 +20,7 @@ impl RecoveryEvidence<'_, '_> {
                 .is_some_and(|recovered_prefix| recovered_prefix.last_index >= applied_index);
 
             if !is_already_recorded && self.is_last_recovered_entry_in(wal)? {
-                let recovered_prefix = RecoveredWalPrefix::in_same_raft_log(
+                let recovered_prefix = WalPrefixInRecoveredData::in_same_raft_log(
                     applied_index,
                     WalEvidence::LastWritesMatchRecoveredRevisions,
                 );
@@ -52,7 +52,7 @@ impl RecoveryEvidence<'_, '_> {
     pub fn recovered_prefix_by_matching_writes(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<RecoveredWalPrefix>, Error> {
+    ) -> Result<Option<WalPrefixInRecoveredData>, Error> {
         let recovered_db = self.recovered_db;
         // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
         // from after a restore.
@@ -76,7 +76,7 @@ impl RecoveryEvidence<'_, '_> {
             let should_whole_wal_be_applied =
                 wal.last_index_including_lost_entries <= recovered_db.applied_index;
             should_whole_wal_be_applied
-                && highest_revision_seen_by_clients(wal) > recovered_db.revision
+                && highest_revision_named_in_requests(wal) > recovered_db.revision
         };
         if is_match_weakened_by_compaction && do_clients_contradict_match() {
             return Ok(None);
@@ -87,14 +87,14 @@ impl RecoveryEvidence<'_, '_> {
         let may_be_discarded_by_force_new_cluster =
             recovered_db.may_have_forced_new_cluster() && last_entry.index > wal.commit_index;
         let has_applied_later_entries = self
-            .may_have_applied_without_visible_puts(later_entries, matched_write.revision)?
+            .may_have_applied_without_leaving_put_records(later_entries, matched_write.revision)?
             && !may_be_discarded_by_force_new_cluster
             && self.may_be_copy_of_recovered_log(wal, last_entry.index);
 
         let last_index =
             if has_applied_later_entries { last_entry.index } else { matched_write.raft_index };
         let is_same_raft_log = self.may_be_copy_of_recovered_log(wal, last_index);
-        Ok(Some(RecoveredWalPrefix {
+        Ok(Some(WalPrefixInRecoveredData {
             last_index,
             is_same_raft_log,
             evidence: WalEvidence::LastWritesMatchRecoveredRevisions,

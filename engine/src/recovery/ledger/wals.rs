@@ -10,9 +10,9 @@ use super::{
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, decode_request, entries_up_to, is_force_new_cluster_entry},
     parts::DbAndWal,
-    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
-    requests::{deletes_key, highest_revision_seen_by_clients},
+    requests::{deletes_key, highest_revision_named_in_requests},
     wal_match::find_last_applied_write,
 };
 use crate::{
@@ -27,13 +27,13 @@ struct PossiblyLostWalTail<'t> {
     index_before_tail: u64,
     entries: &'t [EntryRef<'t>],
     /// Whether the entries before it are those of the recovered data's own log.
-    continues_recovered_raft_log: bool,
+    starts_from_recovered_raft_log: bool,
     /// The first entry that the recovered data's own log has in place of one of these.
     conflicting_recovered_entry: Option<EntryRef<'t>>,
     /// Whether the recovered data's own log has a forced start after the common entries.
-    follows_force_new_cluster: bool,
+    may_be_discarded_by_force_new_cluster: bool,
     /// Whether all of its entries can be read.
-    is_readable: bool,
+    are_all_entries_readable: bool,
 }
 
 impl PossiblyLostWalTail<'_> {
@@ -74,7 +74,7 @@ impl RecoveryEvidence<'_, '_> {
     pub fn lacks_only_no_op_entries(
         &self,
         input: &DbAndWal<'_>,
-        recovered_prefix: RecoveredWalPrefix,
+        recovered_prefix: WalPrefixInRecoveredData,
         index: u64,
     ) -> bool {
         let Some(wal) = &input.wal else { return false };
@@ -95,16 +95,17 @@ impl RecoveryEvidence<'_, '_> {
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
         db_report: Option<&LedgerLine>,
-        recovered_prefix: &mut Option<RecoveredWalPrefix>,
+        recovered_prefix: &mut Option<WalPrefixInRecoveredData>,
     ) -> Result<LedgerLine, Error> {
-        // A db that is forked without a loss differs from the recovered data only by the
-        // uncommitted entries that were replayed onto it.
-        let have_uncommitted_entries_diverged =
-            db_report.is_some_and(|report| report.has_diverged() && !report.is_possible_loss());
-        let report =
-            self.check_wal_tail(wal, *recovered_prefix, have_uncommitted_entries_diverged)?;
-        let is_decided_by_db = input.replayed_db().is_some();
-        if !report.is_possible_loss() || is_decided_by_db {
+        let does_replayed_tail_contradict_recovered_db =
+            db_report.is_some_and(LedgerLine::has_diverged_only_in_uncommitted_entries);
+        let report = self.check_wal_tail(
+            wal,
+            *recovered_prefix,
+            does_replayed_tail_contradict_recovered_db,
+        )?;
+        let were_writes_already_compared_via_db = input.replayed_db().is_some();
+        if !report.is_possible_loss() || were_writes_already_compared_via_db {
             return Ok(report);
         }
 
@@ -114,7 +115,7 @@ impl RecoveryEvidence<'_, '_> {
             self.recovered_prefix_by_later_restore(wal)?,
         ];
         *recovered_prefix = other_proven_prefixes.into_iter().fold(*recovered_prefix, Option::max);
-        self.check_wal_tail(wal, *recovered_prefix, have_uncommitted_entries_diverged)
+        self.check_wal_tail(wal, *recovered_prefix, does_replayed_tail_contradict_recovered_db)
     }
 
     /// Checks whether the recovered data has the writes in `wal`, and returns the result as a
@@ -123,13 +124,13 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// The rest is harmless if it changes nothing. It is also harmless if a later leader has
     /// replaced it with entries that are known to be committed; if they are not, the rest may still
-    /// have been acknowledged. `have_uncommitted_entries_diverged` is evidence for such a leader:
-    /// the recovered data has other revisions than the rest would have made.
+    /// have been acknowledged. `does_replayed_tail_contradict_recovered_db` is evidence for such a
+    /// leader: the recovered data has other revisions than the rest would have made.
     fn check_wal_tail(
         &self,
         wal: &WalEntries<'_>,
-        recovered_prefix: Option<RecoveredWalPrefix>,
-        have_uncommitted_entries_diverged: bool,
+        recovered_prefix: Option<WalPrefixInRecoveredData>,
+        does_replayed_tail_contradict_recovered_db: bool,
     ) -> Result<LedgerLine, Error> {
         let tail = self.tail_after_recovered_prefix(wal, recovered_prefix);
         let changes_nothing = if recovered_prefix.is_some() {
@@ -143,6 +144,7 @@ impl RecoveryEvidence<'_, '_> {
         let begins_after_recovered_db = recovered_prefix.is_none()
             && wal.restore_index.is_none()
             && tail.index_before_tail > self.recovered_db.applied_index;
+        // A tail with writes is reported as a possible loss below anyway.
         if changes_nothing && begins_after_recovered_db {
             let missing_range = (self.recovered_db.applied_index + 1, tail.index_before_tail);
             return Ok(LedgerLine {
@@ -153,11 +155,11 @@ impl RecoveryEvidence<'_, '_> {
 
         // The recovered data has applied the unreadable entries too, if it has gone past them in
         // the same raft log.
-        let is_recovered_db_past_tail = tail.continues_recovered_raft_log
-            && !tail.follows_force_new_cluster
+        let is_recovered_db_past_tail = tail.starts_from_recovered_raft_log
+            && !tail.may_be_discarded_by_force_new_cluster
             && tail.conflicting_recovered_entry.is_none()
             && wal.last_index_including_lost_entries <= self.recovered_db.applied_index;
-        if changes_nothing && (tail.is_readable || is_recovered_db_past_tail) {
+        if changes_nothing && (tail.are_all_entries_readable || is_recovered_db_past_tail) {
             let reason = match recovered_prefix {
                 Some(recovered_prefix) => {
                     LossCheckOutcome::EntriesRecovered(recovered_prefix.evidence)
@@ -166,7 +168,7 @@ impl RecoveryEvidence<'_, '_> {
             };
             let has_diverged = false;
             let timeline =
-                RelationToRecoveredData::new(tail.continues_recovered_raft_log, has_diverged);
+                RelationToRecoveredData::new(tail.starts_from_recovered_raft_log, has_diverged);
             return Ok(LedgerLine { timeline, ..LedgerLine::new(reason) });
         }
 
@@ -176,19 +178,19 @@ impl RecoveryEvidence<'_, '_> {
         {
             return Ok(LedgerLine::new(LossCheckOutcome::NoEntryReadable));
         }
-        self.describe_missing_tail(&tail, have_uncommitted_entries_diverged)
+        self.describe_missing_tail(&tail, does_replayed_tail_contradict_recovered_db)
     }
 
     fn describe_missing_tail(
         &self,
         tail: &PossiblyLostWalTail<'_>,
-        have_uncommitted_entries_diverged: bool,
+        does_replayed_tail_contradict_recovered_db: bool,
     ) -> Result<LedgerLine, Error> {
         let is_superseded =
-            self.is_superseded_by_later_leader(tail, have_uncommitted_entries_diverged);
+            self.is_superseded_by_later_leader(tail, does_replayed_tail_contradict_recovered_db);
         let reason = if !is_superseded {
             self.reason_for_missing_tail(tail)
-        } else if self.is_recovered_entry_safe_from_elections(tail.first_differing_index()) {
+        } else if self.is_recovered_entry_final(tail.first_differing_index()) {
             LossCheckOutcome::OverruledByLaterLeader
         } else {
             LossCheckOutcome::MaybeAcknowledgedButMissedByLaterLeader
@@ -201,8 +203,8 @@ impl RecoveryEvidence<'_, '_> {
             tail.wal.last_index_including_lost_entries,
         ));
         report.timeline =
-            RelationToRecoveredData::new(tail.continues_recovered_raft_log, has_diverged);
-        if !tail.is_readable {
+            RelationToRecoveredData::new(tail.starts_from_recovered_raft_log, has_diverged);
+        if !tail.are_all_entries_readable {
             let unknown_count = None;
             report.writes = unknown_count;
         }
@@ -212,7 +214,7 @@ impl RecoveryEvidence<'_, '_> {
     fn tail_after_recovered_prefix<'t>(
         &'t self,
         wal: &'t WalEntries<'t>,
-        recovered_prefix: Option<RecoveredWalPrefix>,
+        recovered_prefix: Option<WalPrefixInRecoveredData>,
     ) -> PossiblyLostWalTail<'t> {
         let index_before_wal = wal.entries.first().map_or(0, |entry| entry.index.saturating_sub(1));
         let index_before_tail = match recovered_prefix {
@@ -226,7 +228,7 @@ impl RecoveryEvidence<'_, '_> {
             wal.last_index_including_lost_entries.saturating_sub(index_before_tail);
         let conflicting_recovered_entry =
             self.first_conflicting_recovered_entry_after(wal, index_before_tail);
-        let follows_force_new_cluster =
+        let may_be_discarded_by_force_new_cluster =
             self.force_new_cluster_index().is_some_and(|index| index > index_before_tail)
                 || conflicting_recovered_entry.as_ref().is_some_and(is_force_new_cluster_entry);
 
@@ -234,11 +236,11 @@ impl RecoveryEvidence<'_, '_> {
             wal,
             index_before_tail,
             entries,
-            continues_recovered_raft_log: recovered_prefix
+            starts_from_recovered_raft_log: recovered_prefix
                 .is_some_and(|recovered_prefix| recovered_prefix.is_same_raft_log),
             conflicting_recovered_entry,
-            follows_force_new_cluster,
-            is_readable: entries.len() as u64 >= expected_entry_count,
+            may_be_discarded_by_force_new_cluster,
+            are_all_entries_readable: entries.len() as u64 >= expected_entry_count,
         }
     }
 
@@ -249,7 +251,7 @@ impl RecoveryEvidence<'_, '_> {
     fn is_superseded_by_later_leader(
         &self,
         tail: &PossiblyLostWalTail<'_>,
-        have_uncommitted_entries_diverged: bool,
+        does_replayed_tail_contradict_recovered_db: bool,
     ) -> bool {
         let logged_terms = self.recovered_log_slices().filter_map(|slice| Some(slice.last()?.term));
         let recovered_term = logged_terms.chain(self.recovered_db.term).max();
@@ -258,14 +260,15 @@ impl RecoveryEvidence<'_, '_> {
         // If the recovered entry at that index is known, as a conflict, its term has been counted.
         let is_term_unknown =
             tail.conflicting_recovered_entry.is_none() && self.recovered_db.term.is_none();
-        let has_later_leader =
-            has_later_term || (have_uncommitted_entries_diverged && is_term_unknown);
+        let does_divergence_imply_new_leader =
+            does_replayed_tail_contradict_recovered_db && is_term_unknown;
+        let has_later_leader = has_later_term || does_divergence_imply_new_leader;
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
         // A single voter may come from a forced start, whose higher term proves no election.
         let may_have_forced_new_cluster =
-            tail.follows_force_new_cluster || self.recovered_db.voters.len() <= 1;
-        tail.continues_recovered_raft_log
+            tail.may_be_discarded_by_force_new_cluster || self.recovered_db.voters.len() <= 1;
+        tail.starts_from_recovered_raft_log
             && has_later_leader
             && may_be_uncommitted
             && !may_have_forced_new_cluster
@@ -280,11 +283,8 @@ impl RecoveryEvidence<'_, '_> {
     fn reason_for_missing_tail(&self, tail: &PossiblyLostWalTail<'_>) -> LossCheckOutcome {
         let recovered_db = self.recovered_db;
         if tail.conflicting_recovered_entry.is_some() {
-            // A state whose raft log began above revision 1 comes from a restore. If the WAL's
-            // clients only saw lower revisions, the WAL may simply be from before that restore.
-            let revisions_before_restore = 1..recovered_db.min_revision_at_raft_log_start();
-            let is_before_restore = !tail.continues_recovered_raft_log
-                && revisions_before_restore.contains(&highest_revision_seen_by_clients(tail.wal));
+            let is_before_restore =
+                !tail.starts_from_recovered_raft_log && self.do_requests_predate_restore(tail.wal);
             return if is_before_restore {
                 LossCheckOutcome::FollowedByRestore
             } else {
@@ -294,20 +294,29 @@ impl RecoveryEvidence<'_, '_> {
 
         // Raft indexes can only be compared if no restore has begun to count them anew.
         let are_indexes_comparable =
-            tail.continues_recovered_raft_log || !recovered_db.is_known_to_be_restored();
+            tail.starts_from_recovered_raft_log || !recovered_db.is_known_to_be_restored();
         if are_indexes_comparable
             && tail.wal.last_index_including_lost_entries > recovered_db.applied_index
         {
-            if tail.is_readable {
+            if tail.are_all_entries_readable {
                 LossCheckOutcome::EntriesBeyondRecoveredData
             } else {
                 LossCheckOutcome::EntriesDamaged
             }
-        } else if highest_revision_seen_by_clients(tail.wal) > recovered_db.revision {
+        } else if highest_revision_named_in_requests(tail.wal) > recovered_db.revision {
             LossCheckOutcome::ClientsSawHigherRevisions
         } else {
             LossCheckOutcome::EntriesNotFound
         }
+    }
+
+    /// A raft log that began above revision 1 comes from a restore. If the clients of `wal` only
+    /// named lower revisions, it may simply be from before that restore.
+    fn do_requests_predate_restore(&self, wal: &WalEntries<'_>) -> bool {
+        let highest_revision = highest_revision_named_in_requests(wal);
+        let names_any_revision = highest_revision > 0;
+        let min_restored_revision = self.recovered_db.min_revision_at_raft_log_start();
+        names_any_revision && highest_revision < min_restored_revision
     }
 
     /// Checks whether the recovered data has the writes of the entries that were `discarded` in
