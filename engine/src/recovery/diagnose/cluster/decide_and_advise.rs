@@ -8,7 +8,7 @@ use super::{
     },
     choice::{
         choose::{RecoveryDecision, choose_best_state},
-        final_checks::{CheckedRecoveryDecision, check_decision},
+        final_checks::{CheckedRecoveryDecision, assess_recovery_decision},
     },
     comparison::{
         cross_check::mark_dbs_with_lost_writes,
@@ -18,7 +18,7 @@ use super::{
         given::RecoverySettings,
         inputs::{RecoveryInputs, fail_if_files_changed},
         pair::Again,
-        repaired_members::RepairedMembers,
+        repaired_members::{RepairedMembers, group_dirs_by_data},
         survey::Survey,
     },
 };
@@ -53,7 +53,7 @@ pub(crate) struct RecoveryOutcome {
 /// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can
 /// be recovered, and how.
 ///
-/// `command` renders a suggested task as a command line.
+/// `render_command` renders a suggested task as a command line.
 /// `_reopen` is never called: the engine opens members again itself.
 ///
 /// # Errors
@@ -62,10 +62,11 @@ pub(crate) struct RecoveryOutcome {
 pub fn answer<E: From<AgainstError>>(
     examined: &[Examined],
     _reopen: impl FnMut(&Again) -> Result<Opened, E>,
-    command: &dyn Fn(&Task) -> String,
+    render_command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
 ) -> Result<Answer, E> {
-    Ok(diagnose_and_choose_state(examined, &RecoverySettings::default(), command, progress)?.answer)
+    Ok(diagnose_and_choose_state(examined, &RecoverySettings::default(), render_command, progress)?
+        .answer)
 }
 
 /// Compares the data dirs and backups, chooses the best state to recover, and checks which writes
@@ -78,7 +79,7 @@ pub(crate) fn diagnose_and_choose_state(
 ) -> Result<RecoveryOutcome, AgainstError> {
     let mut inputs = RecoveryInputs::new(examined, settings, progress);
     let decision = compare_and_choose(&mut inputs)?;
-    let checked = check_decision(&inputs, &decision)?;
+    let checked = assess_recovery_decision(&inputs, &decision)?;
 
     let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
     if let Some(rebuilt_state) =
@@ -93,7 +94,7 @@ pub(crate) fn diagnose_and_choose_state(
         survey: &decision.log_comparison,
         contents: &decision.data_groups,
         alone: &checked.missing_entries,
-        paired: annotated.built_state.as_ref(),
+        paired: annotated.rebuilt_state.as_ref(),
         files: &decision.backup_comparisons,
         command: render_command,
     };
@@ -125,15 +126,16 @@ pub(crate) fn diagnose_and_choose_state(
 }
 
 fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecision, AgainstError> {
-    let members_as_on_disk = RepairedMembers::default();
     let log_comparison = Survey::new(&inputs.facts);
-    let mut data_groups = members_as_on_disk.group_dirs_by_data(inputs, &log_comparison)?;
+    let mut data_groups = group_dirs_by_data(inputs, &RepairedMembers::none(), &log_comparison)?;
     let mut divergence = DataDivergence::find(inputs, &log_comparison, &data_groups)?;
 
     let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
     if !damaged_inputs.is_empty() {
         // These dbs give no state any more, but the answer still lists their differences.
-        data_groups = members_as_on_disk.group_dirs_by_data(inputs, &Survey::new(&inputs.facts))?;
+        let comparison_without_damaged_dbs = Survey::new(&inputs.facts);
+        data_groups =
+            group_dirs_by_data(inputs, &RepairedMembers::none(), &comparison_without_damaged_dbs)?;
         if let Some(divergence) = &mut divergence {
             divergence.data_groups.mark_contradicted_by_wal(damaged_inputs);
         }
@@ -145,7 +147,7 @@ fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecisio
 /// Facts that include the findings about files which etcd does not read.
 struct AnnotatedFacts {
     inputs: Vec<Facts>,
-    built_state: Option<Facts>,
+    rebuilt_state: Option<Facts>,
 }
 
 fn add_findings_about_unused_files(
@@ -154,7 +156,7 @@ fn add_findings_about_unused_files(
     checked: &CheckedRecoveryDecision,
 ) -> Result<AnnotatedFacts, member::Error> {
     let recovery = checked.recovery.as_ref();
-    let mut annotated = AnnotatedFacts { inputs: Vec::new(), built_state: None };
+    let mut annotated = AnnotatedFacts { inputs: Vec::new(), rebuilt_state: None };
 
     for (input, facts) in inputs.facts.with_input_indexes() {
         annotated.inputs.push(with_unused_file_notes(inputs, input, facts, recovery)?);
@@ -164,7 +166,7 @@ fn add_findings_about_unused_files(
         && let Some(rebuilt_state) = &proposal.candidate.rebuilt_state
     {
         let db_input = proposal.candidate.db_input;
-        annotated.built_state =
+        annotated.rebuilt_state =
             Some(with_unused_file_notes(inputs, db_input, &rebuilt_state.facts, recovery)?);
     }
 
@@ -175,11 +177,10 @@ fn add_member_details(answer: &mut Answer, inputs: &[Examined], settings: &Recov
     for (member, input) in answer.members.iter_mut().zip(inputs) {
         member.version = input.etcd_version();
         member.rebuilt = input.opened.as_ref().and_then(Opened::rebuilt);
-        let has_kubernetes_objects = input.clock.has_kubernetes_timestamps();
-        member.kubernetes = has_kubernetes_objects;
+        member.kubernetes = input.clock.has_kubernetes_timestamps();
 
         if settings.checks_adjacent_releases {
-            member.refused_by = input.refusals_by_adjacent_releases();
+            member.refused_by = input.adjacent_releases_that_refuse_to_start();
         }
     }
 }

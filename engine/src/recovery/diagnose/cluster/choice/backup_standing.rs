@@ -30,17 +30,6 @@ pub struct FileStanding {
 }
 
 impl FileStanding {
-    fn without_differences(backup: InputIndex, compared_input: InputIndex) -> Self {
-        Self {
-            place: backup.as_usize(),
-            beside: compared_input.as_usize(),
-            ahead: None,
-            behind: None,
-            differing: None,
-            unrelated: false,
-        }
-    }
-
     /// Whether the snapshot file and the chosen state have one history, so that their revisions
     /// show which is newer.
     pub fn has_same_history(&self) -> bool {
@@ -110,16 +99,16 @@ fn compare_backup(
     backup_keys: &KeySpace<'_>,
 ) -> Result<FileStanding, Error> {
     let proposed_input = proposal.candidate.input_with_last_entry();
-    let mut comparison = FileStanding::without_differences(backup, proposed_input);
 
     let backup_revision = backup_keys.current_revision();
     let proposed_revision = proposed_keys.current_revision();
+    let mut writes_only_in_backup = None;
+    let mut writes_since_backup = None;
+    // A higher revision alone proves no further writes, so the ledger decides.
     if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
-        let writes_only_in_backup = Held::writes_after_revision(backup_keys, proposed_revision)?;
-        comparison.ahead = Some(writes_only_in_backup);
+        writes_only_in_backup = Some(Held::writes_after_revision(backup_keys, proposed_revision)?);
     } else if proposed_revision > backup_revision {
-        let writes_since_backup = Held::writes_after_revision(proposed_keys, backup_revision)?;
-        comparison.behind = Some(writes_since_backup);
+        writes_since_backup = Some(Held::writes_after_revision(proposed_keys, backup_revision)?);
     }
 
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
@@ -128,17 +117,26 @@ fn compare_backup(
         loss_check.origin == ReportedFileOrigin::InputItself
             && loss_check.kind != ReportedFileKind::Wal
     });
+    let mut difference_at_shared_revisions = None;
+    let mut may_have_other_history = false;
     if let Some(loss_check) = db_loss_check
         && reports_loss_or_damage(loss_check)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
-        comparison.differing = difference.map(|difference| Differing {
+        difference_at_shared_revisions = difference.map(|difference| Differing {
             one: proposed_input.as_usize(),
             other: backup.as_usize(),
             difference,
         });
-        comparison.unrelated = loss_check.has_diverged() || loss_check.is_inconclusive();
+        may_have_other_history = loss_check.has_diverged() || loss_check.is_inconclusive();
     }
 
-    Ok(comparison)
+    Ok(FileStanding {
+        place: backup.as_usize(),
+        beside: proposed_input.as_usize(),
+        ahead: writes_only_in_backup,
+        behind: writes_since_backup,
+        differing: difference_at_shared_revisions,
+        unrelated: may_have_other_history,
+    })
 }

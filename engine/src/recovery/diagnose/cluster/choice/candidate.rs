@@ -36,8 +36,9 @@ pub(crate) struct RecoveryCandidate {
     /// The input whose db it begins with.
     pub db_input: InputIndex,
     /// The WALs that were applied to another db than their own, in order.
-    pub applied_logs: Vec<AppliedWal>,
-    pub applies_wal_of_db_input_first: bool,
+    pub wals_of_other_inputs: Vec<AppliedWal>,
+    /// Whether the first of them continues the end of the db's own WAL, rather than the db file.
+    pub other_wals_continue_own_wal: bool,
     /// `None` if the state is that of `db_input` as it was examined.
     pub rebuilt_state: Option<RebuiltState>,
     pub applied_entry_count: u64,
@@ -70,8 +71,8 @@ impl RecoveryCandidate {
     pub fn from_unchanged_input(inputs: &RecoveryInputs<'_>, input: InputIndex) -> Self {
         Self {
             db_input: input,
-            applied_logs: Vec::new(),
-            applies_wal_of_db_input_first: false,
+            wals_of_other_inputs: Vec::new(),
+            other_wals_continue_own_wal: false,
             rebuilt_state: None,
             applied_entry_count: inputs
                 .opened(input)
@@ -85,7 +86,7 @@ impl RecoveryCandidate {
     }
 
     pub fn wal_inputs(&self) -> impl DoubleEndedIterator<Item = InputIndex> {
-        self.applied_logs.iter().map(|log| log.input_index)
+        self.wals_of_other_inputs.iter().map(|log| log.input_index)
     }
 
     pub fn input_with_last_entry(&self) -> InputIndex {
@@ -103,7 +104,7 @@ impl RecoveryCandidate {
             RecoveryRule::MergedDamagedCopies
         } else if self.restore_origin.is_some() {
             RecoveryRule::BackupWithPostRestoreWal
-        } else if !self.applied_logs.is_empty() {
+        } else if !self.wals_of_other_inputs.is_empty() {
             RecoveryRule::DbWithWalOfOtherInput
         } else if is_member {
             RecoveryRule::NewestMember
@@ -120,7 +121,7 @@ impl RecoveryCandidate {
         Some(Pair {
             log: last_wal_input.as_usize(),
             db: self.db_input.as_usize(),
-            after_own: self.applies_wal_of_db_input_first,
+            after_own: self.other_wals_continue_own_wal,
         })
     }
 
@@ -197,19 +198,21 @@ impl RecoveryCandidate {
     pub fn from_db_and_other_wal(
         inputs: &RecoveryInputs<'_>,
         db_and_wal: Pair,
-        data_groups: &Contents,
+        inputs_grouped_by_data: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
         let db_input = db_and_wal.db_input();
         let wal_input = db_and_wal.wal_input();
         let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
-        if db_facts.differs_from_log() || data_groups.is_known_to_hold_wrong_data(db_input) {
+        if db_facts.db_contradicts_wal()
+            || inputs_grouped_by_data.is_known_to_hold_wrong_data(db_input)
+        {
             return Ok(None);
         }
 
         let candidate = Self::from_unchanged_input(inputs, db_input);
-        let applies_own_wal_first = db_and_wal.after_own;
-        if db_facts.is_backup_file() || applies_own_wal_first {
+        let must_bypass_own_wal = db_facts.is_data_dir() && !db_and_wal.applies_own_wal_first();
+        if !must_bypass_own_wal {
             return candidate.apply_later_entries_of(inputs, wal_input);
         }
 
@@ -287,16 +290,9 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let ends_with_own_wal = self.applied_logs.is_empty() && facts.is_data_dir();
-        let extended = Self {
-            applied_logs: self.applied_logs.clone(),
-            applies_wal_of_db_input_first: self.applies_wal_of_db_input_first || ends_with_own_wal,
-            rebuilt_state: None,
-            repaired_damage: self.repaired_damage.clone(),
-            remaining_damage: self.remaining_damage.clone(),
-            merged_copies_report: None,
-            ..*self
-        };
+        let ends_with_own_wal = self.wals_of_other_inputs.is_empty() && facts.is_data_dir();
+        let mut extended = self.clone_without_rebuilt_db();
+        extended.other_wals_continue_own_wal |= ends_with_own_wal;
 
         match wal_dir_of(inputs, input) {
             Some(wal_dir) => {
@@ -308,6 +304,17 @@ impl RecoveryCandidate {
                 extended.adopt_wal_replay(inputs, input, replayed)
             }
             None => extended.apply_entries_if_continuous_archive(inputs, input, opened, state),
+        }
+    }
+
+    fn clone_without_rebuilt_db(&self) -> Self {
+        Self {
+            rebuilt_state: None,
+            merged_copies_report: None,
+            wals_of_other_inputs: self.wals_of_other_inputs.clone(),
+            repaired_damage: self.repaired_damage.clone(),
+            remaining_damage: self.remaining_damage.clone(),
+            ..*self
         }
     }
 
@@ -339,7 +346,7 @@ impl RecoveryCandidate {
         let state_after = summarize_rebuilt_db(&replayed, inputs)?;
         let last_index = state_after.consistent_index();
         self.applied_entry_count += last_index.saturating_sub(index_before);
-        self.applied_logs.push(AppliedWal {
+        self.wals_of_other_inputs.push(AppliedWal {
             input_index: archive_input,
             consistent_index_before: index_before,
             revision_before: state_before.revision,
@@ -390,10 +397,11 @@ impl RecoveryCandidate {
         };
         let recovery_method = Way::LogOf {
             wal_dir: wal_dir.to_owned(),
-            after_own: self.applies_wal_of_db_input_first,
+            after_own: self.other_wals_continue_own_wal,
             to: last_intact_index,
         };
-        let facts = Facts {
+        // The result is the state of the WAL's member, but commands reach it by the db's path.
+        let wal_member_with_borrowed_db = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
             state: Some(summarize_rebuilt_db(&replayed, inputs)?),
@@ -406,8 +414,9 @@ impl RecoveryCandidate {
         };
 
         self.applied_entry_count += replay.applied;
-        self.applied_logs.extend(AppliedWal::from_last_replay(wal_input, &replayed));
-        self.rebuilt_state = Some(RebuiltState { opened: replayed, facts });
+        self.wals_of_other_inputs.extend(AppliedWal::from_last_replay(wal_input, &replayed));
+        self.rebuilt_state =
+            Some(RebuiltState { opened: replayed, facts: wal_member_with_borrowed_db });
 
         Ok(Some(self))
     }

@@ -20,7 +20,7 @@ use crate::{
         divergence::{DataDivergence, DivergenceEvidence},
         facts::Facts,
         inputs::RecoveryInputs,
-        repaired_members::RepairedMembers,
+        repaired_members::{RepairedMembers, group_dirs_by_data},
         survey::Survey,
     },
     recovery::input_index::InputIndex,
@@ -30,7 +30,7 @@ use crate::{
 pub(crate) struct RecoveryDecision {
     /// `None` if no state would be right.
     pub chosen: Option<RecoveryProposal>,
-    /// A newer state with holes, unless the caller has asked for that.
+    /// A newer state with missing data, unless the caller has asked for that.
     pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// Without a chosen state: those among which the user must choose.
     pub choices: Vec<Choice>,
@@ -42,7 +42,8 @@ pub(crate) struct RecoveryDecision {
     pub backup_comparisons: Vec<FileStanding>,
     /// The chosen state has all their writes nevertheless.
     pub dirs_of_other_histories: Vec<InputIndex>,
-    pub wal_with_unknown_restore_source: Option<AmbiguousRestore>,
+    /// Set if nothing can be chosen until the user says how the cluster was restored.
+    pub blocking_ambiguous_restore: Option<AmbiguousRestore>,
 }
 
 /// Builds the possible states of the `inputs`, and chooses the newest one that leaves out no writes
@@ -55,12 +56,17 @@ pub(crate) fn choose_best_state(
 ) -> Result<RecoveryDecision, AgainstError> {
     let repaired_members = RepairedMembers::repair_from_wals(inputs)?;
     let MemberComparison { log_comparison, divergence, inputs_with_wrong_data } =
-        compare_members_after_repair(inputs, &repaired_members, &data_groups, divergence)?;
+        compare_members_after_repair_from_wals(
+            inputs,
+            &repaired_members,
+            &data_groups,
+            divergence,
+        )?;
 
     let RecoveryProposalSearch {
         mut proposals,
         mut newer_state_with_missing_data,
-        wal_with_unknown_restore_source,
+        ambiguous_restore,
         ..
     } = RecoveryProposalSearch::run(
         inputs,
@@ -81,6 +87,7 @@ pub(crate) fn choose_best_state(
     let has_reliable_state = proposals.iter().any(|proposal| {
         proposal.candidate.is_member_with_data(inputs) || proposal.is_complete_and_intact()
     });
+    let blocking_ambiguous_restore = if has_reliable_state { None } else { ambiguous_restore };
     let mut decision = RecoveryDecision {
         chosen: None,
         newer_state_with_missing_data,
@@ -90,11 +97,7 @@ pub(crate) fn choose_best_state(
         divergence,
         backup_comparisons: Vec::new(),
         dirs_of_other_histories: Vec::new(),
-        wal_with_unknown_restore_source: if has_reliable_state {
-            None
-        } else {
-            wal_with_unknown_restore_source
-        },
+        blocking_ambiguous_restore,
     };
 
     let shortlist = shortlist_newest_first(inputs, &proposals);
@@ -123,23 +126,24 @@ struct MemberComparison {
     inputs_with_wrong_data: Vec<InputIndex>,
 }
 
-fn compare_members_after_repair(
+fn compare_members_after_repair_from_wals(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
-    data_groups_before_repair: &Contents,
+    dirs_grouped_before_repair: &Contents,
     divergence: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
     let comparison_of_wals_only = Survey::new(&inputs.facts);
     let data_groups = if repaired_members.is_empty() {
-        data_groups_before_repair
+        dirs_grouped_before_repair
     } else {
-        &repaired_members.group_dirs_by_data(inputs, &comparison_of_wals_only)?
+        &group_dirs_by_data(inputs, repaired_members, &comparison_of_wals_only)?
     };
     let mut log_comparison =
         comparison_of_wals_only.with_histories_split_by_data(&inputs.facts, data_groups);
     log_comparison.restrict_recovery_source_to_correct_data(&inputs.facts, data_groups);
 
-    let divergence = if log_comparison.has_single_history() { divergence } else { None };
+    let should_members_hold_equal_data = log_comparison.has_single_history();
+    let divergence = if should_members_hold_equal_data { divergence } else { None };
     let mut inputs_with_wrong_data = match &divergence {
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
@@ -210,16 +214,17 @@ fn state_to_compare_backups_with<'p>(
     shortlist: &[ShortlistEntry<'p>],
     winner: Option<&ShortlistEntry<'p>>,
 ) -> Option<&'p RecoveryProposal> {
-    let likeliest_proposal = proposals.first()?;
-    let is_likeliest_from_member =
-        likeliest_proposal.candidate.facts(inputs).is_some_and(Facts::is_data_dir);
-    let is_backup_continuing_member_state = |winner: &ShortlistEntry<'_>| {
-        !winner.proposal.candidate.is_member_with_data(inputs)
-            && !likeliest_proposal.possible_losses().any(LedgerLine::has_diverged)
-    };
+    let first_proposal = proposals.first()?;
+    if first_proposal.candidate.facts(inputs).is_some_and(Facts::is_data_dir) {
+        let member_state = first_proposal;
+        let Some(winner) = winner else { return Some(member_state) };
 
-    if is_likeliest_from_member && winner.is_none_or(is_backup_continuing_member_state) {
-        return Some(likeliest_proposal);
+        let has_backup_won = !winner.proposal.candidate.is_member_with_data(inputs);
+        let has_any_input_diverged_from_member =
+            member_state.possible_losses().any(LedgerLine::has_diverged);
+        if has_backup_won && !has_any_input_diverged_from_member {
+            return Some(member_state);
+        }
     }
 
     winner.or(shortlist.first()).map(|entry| entry.proposal)
@@ -231,10 +236,12 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
     let are_wrong_members_known = divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
     let is_repaired = proposal.candidate.merged_copies_report.is_some()
         || !proposal.candidate.repaired_damage.is_empty();
-    let do_some_members_agree = divergence.data_groups.groups.iter().any(|group| group.len() > 1);
+    // Disk damage does not hit two members in the same way.
+    let does_every_member_differ =
+        divergence.data_groups.groups.iter().all(|group| group.len() <= 1);
 
     let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
-    let looks_like_random_damage = || divergence.may_be_damage() && !do_some_members_agree;
+    let looks_like_random_damage = || divergence.may_be_damage() && does_every_member_differ;
     are_wrong_members_known || is_fully_repaired() || looks_like_random_damage()
 }
 
@@ -251,7 +258,7 @@ impl RecoveryDecision {
         proposal: &RecoveryProposal,
         shortlist: &[ShortlistEntry<'_>],
     ) -> bool {
-        let keeps_writes_of_other_histories = self.log_comparison.has_single_history()
+        let keeps_writes_of_other_raft_logs = self.log_comparison.has_single_history()
             || dirs_of_other_histories(inputs, &self.log_comparison, proposal)
                 .into_iter()
                 .all(|dir| proposal.has_all_writes_of(dir));
@@ -260,14 +267,13 @@ impl RecoveryDecision {
             .as_ref()
             .is_none_or(|divergence| is_safe_despite_divergence(proposal, divergence));
 
-        self.wal_with_unknown_restore_source.is_none()
-            && keeps_writes_of_other_histories
+        self.blocking_ambiguous_restore.is_none()
+            && keeps_writes_of_other_raft_logs
             && is_data_trusted
             && !shortlist.iter().any(|other| proposal.loses_writes_kept_by(other.proposal))
     }
 
-    /// Also updates the survey, so that it compares each WAL of the same history with the chosen
-    /// state.
+    /// Also compares each WAL of the same history with the chosen state.
     fn set_chosen(&mut self, inputs: &RecoveryInputs<'_>, proposal: RecoveryProposal) {
         self.dirs_of_other_histories =
             dirs_of_other_histories(inputs, &self.log_comparison, &proposal);
@@ -279,12 +285,7 @@ impl RecoveryDecision {
 
         let chosen_input = proposal.candidate.input_with_last_entry();
         let db_and_wal = proposal.candidate.db_and_last_wal();
-        self.log_comparison.compare_logs_with_proposed_source(
-            &same_history_facts,
-            chosen_input,
-            db_and_wal,
-        );
-        self.log_comparison.set_recovery_source(chosen_input, db_and_wal);
+        self.log_comparison.set_recovery_source(&same_history_facts, chosen_input, db_and_wal);
         self.chosen = Some(proposal);
     }
 
@@ -294,7 +295,7 @@ impl RecoveryDecision {
         shortlist: &[ShortlistEntry<'_>],
     ) {
         self.log_comparison.clear_recovery_source();
-        if self.wal_with_unknown_restore_source.is_some() {
+        if self.blocking_ambiguous_restore.is_some() {
             return;
         }
 
@@ -304,6 +305,10 @@ impl RecoveryDecision {
             .collect();
         self.choices.stable_sort_by_key(|choice| choice.input_with_last_entry);
 
+        self.record_histories_that_only_choices_reveal(inputs);
+    }
+
+    fn record_histories_that_only_choices_reveal(&mut self, inputs: &RecoveryInputs<'_>) {
         let differs_within_one_log = self
             .divergence
             .as_ref()

@@ -53,7 +53,7 @@ pub(crate) enum RecoveryObstacle {
 pub(crate) struct CheckedRecoveryDecision {
     /// `None` if no state was chosen, or there is an obstacle.
     pub recovery: Option<Recovery>,
-    /// A newer state with holes.
+    /// A newer state with missing data.
     pub newer_recovery_with_missing_data: Option<Recovery>,
     pub obstacle: Option<RecoveryObstacle>,
     pub restore_origin: Option<InferredRestore>,
@@ -113,8 +113,8 @@ fn predict_start_in_cluster(
     }
 
     let member_log = decision.log_comparison.standings.for_input(input);
-    let is_outdated_copy = member_log.is_some_and(Standing::has_lost_raft_state);
-    if is_outdated_copy || decision.dirs_of_other_histories.contains(&input) {
+    let has_lost_entries_or_votes = member_log.is_some_and(Standing::has_lost_raft_state);
+    if has_lost_entries_or_votes || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
         prediction.override_if_safe(StartOutcome::Unknown, reason);
     }
@@ -124,16 +124,19 @@ fn predict_start_in_cluster(
 
 /// Turns the `decision` into the facts for the report: the recovery with its bump and its losses,
 /// the alternatives, and whether each member would start.
-pub(crate) fn check_decision(
+pub(crate) fn assess_recovery_decision(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
 ) -> Result<CheckedRecoveryDecision, AgainstError> {
     let has_single_history = decision.log_comparison.has_single_history();
+    // Members of different raft histories are expected to hold different data.
+    let data_divergence_within_one_history =
+        if has_single_history { decision.divergence.clone() } else { None };
     let mut checked = CheckedRecoveryDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
         recoveries_to_choose_from: decision.choices.clone(),
         dirs_of_other_histories: decision.dirs_of_other_histories.clone(),
-        divergence: if has_single_history { decision.divergence.clone() } else { None },
+        divergence: data_divergence_within_one_history,
         ..CheckedRecoveryDecision::default()
     };
 
@@ -174,7 +177,7 @@ fn find_obstacle_in_inputs(
     }
 
     decision
-        .wal_with_unknown_restore_source
+        .blocking_ambiguous_restore
         .map(|restore| RecoveryObstacle::AmbiguousRestore(restore.wal_input, restore.cause))
 }
 
@@ -286,12 +289,12 @@ fn entries_only_in_one_wal(
         };
 
         let live_keys_of_lacking_input = view_live_keys(inputs, lacking_input)?;
-        let missing_writes = Held::in_log(
+        let writes_that_would_change_keys = Held::in_log(
             &raft_files.log(),
             (range.from, range.to),
             live_keys_of_lacking_input.as_ref(),
         )?;
-        if let Some(missing_writes) = missing_writes {
+        if let Some(missing_writes) = writes_that_would_change_keys {
             unshared_ranges.push((range, missing_writes));
         }
     }
@@ -321,7 +324,9 @@ fn describe_recovery(
 ) -> Result<Recovery, AgainstError> {
     let RecoveryProposal { candidate, loss_report: ledger, .. } = proposal;
     let join_report = candidate.merged_copies_report.clone().unwrap_or_default();
-    let rule = candidate.classify_by_origin(inputs);
+    let state_origin = candidate.classify_by_origin(inputs);
+    let repaired_or_avoided_damage =
+        [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat();
     let mut remaining_damage = candidate.remaining_damage.clone();
     remaining_damage.extend(candidate.restore_origin.and_then(check_for_wrong_backup_or_bump));
 
@@ -330,15 +335,15 @@ fn describe_recovery(
         records_from_logs: join_report.records_only_in_wal,
         holes: join_report.missing_data,
         doubtful_keys: join_report.unverified_keys,
-        rule: rule.as_str(),
-        proposed_by: rule,
+        rule: state_origin.as_str(),
+        proposed_by: state_origin,
         base: inputs.display_path(candidate.db_input),
         logs: candidate.wal_inputs().map(|input| inputs.display_path(input)).collect(),
         entries_applied: candidate.applied_entry_count,
         revision: state.revision,
         keys: state.keys,
         restored_with_bump: candidate.restore_origin.and_then(|origin| origin.bump_if_known),
-        repairs: [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat(),
+        repairs: repaired_or_avoided_damage,
         unsettled: remaining_damage,
         left_out: ledger.reports.iter().filter_map(LeftOut::from_ledger_line).collect(),
         ledger: ledger.reports.clone(),
@@ -417,8 +422,8 @@ fn measure_db_without_history(
     let live_records =
         Cut::keeping_live_records(&Store::new(db), &key_space, &all_keys, inputs.progress)?;
     let measurement = Rewrite::with_cut(db, live_records).and_then(|rewrite| {
-        let db_for_running_etcd = rewrite.optimized_for_etcd_startup();
-        db_for_running_etcd.measure(inputs.progress)
+        // Count the freelist and the tight packing of a db that is written for a server.
+        rewrite.optimized_for_etcd_startup().measure(inputs.progress)
     });
     inputs.progress.go_on()?;
 

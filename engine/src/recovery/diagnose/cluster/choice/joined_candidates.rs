@@ -124,7 +124,8 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
             continue;
         }
 
-        let newest_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
+        // The merged db is reported under the path and the ids of this copy.
+        let representative_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
             let facts = readable_inputs[copy].facts;
             let last_raft_index = copies[copy].last_raft_index();
             (
@@ -134,12 +135,12 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
                 Reverse(&facts.path),
             )
         });
-        let Some(newest_copy) = newest_copy else { continue };
+        let Some(representative_copy) = representative_copy else { continue };
 
         for merged_db in history.join(progress)? {
             proposals.extend(evaluate_db_merged_from_copies(
                 inputs,
-                readable_inputs[newest_copy],
+                readable_inputs[representative_copy],
                 merged_db,
             )?);
         }
@@ -170,19 +171,19 @@ fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
 
 fn evaluate_db_merged_from_copies(
     inputs: &RecoveryInputs<'_>,
-    newest_input: &InputToMerge<'_>,
+    representative_input: &InputToMerge<'_>,
     mut merged_db: JoinedDb<'_>,
 ) -> Result<Option<RecoveryProposal>, AgainstError> {
     let wal_entries = std::mem::take(&mut merged_db.entries);
-    let mut candidate = candidate_from_merged_copies(inputs, newest_input, merged_db)?;
+    let mut candidate = candidate_from_merged_copies(inputs, representative_input, merged_db)?;
 
     let can_check_db_against_wal = !wal_entries.is_empty();
     if !can_check_db_against_wal {
-        candidate.remaining_damage.extend(check_for_stale_root_page(inputs, &candidate));
+        candidate.remaining_damage.extend(check_for_outdated_leases_and_users(inputs, &candidate));
     }
-    candidate.remaining_damage.extend(check_for_lost_writes(&candidate, &wal_entries)?);
+    candidate.remaining_damage.extend(check_merged_db_for_lost_writes(&candidate, &wal_entries)?);
 
-    RecoveryProposal::evaluate_with_joined_entries(inputs, candidate, Some(&wal_entries))
+    RecoveryProposal::evaluate_with_merged_wal_entries(inputs, candidate, Some(&wal_entries))
 }
 
 /// Returns a finding if the leases and users may be outdated in `candidate`, a state that was
@@ -191,20 +192,20 @@ fn evaluate_db_merged_from_copies(
 /// If the db that it is based on has intact pages and yet lacks records (`RevisionGap`,
 /// `Generation`), a page has missed a write. That may be the root page, which holds the leases and
 /// users. An intact input with the same raft index and revision removes this suspicion.
-fn check_for_stale_root_page(
+fn check_for_outdated_leases_and_users(
     inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
 ) -> Option<Finding> {
     let db_facts = inputs.facts.for_input(candidate.db_input)?;
     let state = candidate.state_facts(inputs)?;
 
-    let has_stale_page = lacks_records_despite_intact_pages(db_facts);
+    let may_root_page_have_missed_a_write = lacks_records_despite_intact_pages(db_facts);
     let is_confirmed_by_intact_input =
         inputs.facts.iter().filter_map(Facts::recoverable_state).any(|intact| {
             intact.consistent_index() == state.consistent_index()
                 && intact.revision == state.revision
         });
-    if !has_stale_page || is_confirmed_by_intact_input {
+    if !may_root_page_have_missed_a_write || is_confirmed_by_intact_input {
         return None;
     }
 
@@ -220,19 +221,17 @@ fn check_for_stale_root_page(
 /// writes of the WAL `entries` that it claims to have applied. A page that has missed a write looks
 /// intact, so the state can inherit that loss.
 ///
-/// `Outcomes` checks the entries against the db, backwards from the last applied one, up to a gap
+/// The entries are checked against the db, backwards from the last applied one, up to a gap
 /// or a start with `--force-new-cluster`. A candidate with known damage or missing data is not
 /// checked.
-fn check_for_lost_writes(
+fn check_merged_db_for_lost_writes(
     candidate: &RecoveryCandidate,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<Finding>, mvcc::Error> {
-    let seems_intact = candidate.remaining_damage.is_empty()
-        && candidate
-            .merged_copies_report
-            .as_ref()
-            .is_some_and(|report| report.missing_data.is_empty());
-    if !seems_intact {
+    let Some(merge_report) = &candidate.merged_copies_report else { return Ok(None) };
+    let is_damage_already_reported =
+        !candidate.remaining_damage.is_empty() || !merge_report.missing_data.is_empty();
+    if is_damage_already_reported {
         return Ok(None);
     }
     let Some(RebuiltState { opened, facts }) = &candidate.rebuilt_state else { return Ok(None) };
@@ -242,15 +241,15 @@ fn check_for_lost_writes(
     let mut write_checker = LostWriteFinder::new(&store, are_leases_comparable)?;
 
     let applied_index = facts.state.as_ref().map_or(0, StateFacts::consistent_index);
-    let forced_start_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
-    let expected_indexes = forced_start_index..=applied_index;
-    let min_revision_created_by_entry = 0;
+    let force_new_cluster_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
+    let expected_indexes = force_new_cluster_index..=applied_index;
+    let no_lower_revision_bound = 0;
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes.rev()) {
         let is_gap_in_wal = entry.index != expected_index;
         if is_gap_in_wal {
             break;
         }
-        write_checker.visit(entry, min_revision_created_by_entry)?;
+        write_checker.visit(entry, no_lower_revision_bound)?;
     }
 
     Ok(write_checker.finding())
@@ -286,7 +285,8 @@ fn open_inputs_to_merge<'i>(
         // The records of an emptied leaf would count as compacted, so only the WAL is used.
         let has_empty_leaf_page =
             opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
-        let pages_look_intact = facts.recoverable_state().is_some() || facts.differs_from_log();
+        let is_damage_shown_by_wal = facts.db_contradicts_wal();
+        let pages_look_intact = facts.recoverable_state().is_some() || is_damage_shown_by_wal;
         let would_db_hide_lost_records = has_empty_leaf_page && pages_look_intact;
 
         let files = InputFiles {
@@ -322,14 +322,19 @@ fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
     }
 }
 
-/// The candidate takes its path and ids from `newest_input`.
+fn is_beyond_repair_by_merging(code: Code) -> bool {
+    let reports_v2_keys_outside_db = code == Code::V2Data;
+    reports_v2_keys_outside_db || LOST_WAL_END_CODES.contains(&code)
+}
+
+/// The candidate takes its path and ids from `representative_input`.
 fn candidate_from_merged_copies(
     inputs: &RecoveryInputs<'_>,
-    newest_input: &InputToMerge<'_>,
+    representative_input: &InputToMerge<'_>,
     merged_db: JoinedDb<'_>,
 ) -> Result<RecoveryCandidate, mvcc::Error> {
     let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = merged_db;
-    let input_facts = newest_input.facts;
+    let input_facts = representative_input.facts;
     let opened = Opened::without_wal(Located::file(&input_facts.path), db);
     let no_revision_times = Clock::default();
     let state = read_state_facts(
@@ -340,10 +345,12 @@ fn candidate_from_merged_copies(
     )?;
     let applied_index = state.consistent_index();
 
-    let remains_after_join = |finding: &&Finding| {
-        finding.code == Code::V2Data || LOST_WAL_END_CODES.contains(&finding.code)
-    };
-    let findings = input_facts.findings().iter().filter(remains_after_join).cloned().collect();
+    let findings = input_facts
+        .findings()
+        .iter()
+        .filter(|finding| is_beyond_repair_by_merging(finding.code))
+        .cloned()
+        .collect();
     let verdict = if may_lack_last_entries(input_facts) {
         Verdict::RecoverableWithLoss
     } else {
@@ -360,6 +367,6 @@ fn candidate_from_merged_copies(
         applied_entry_count: applied_index.saturating_sub(start_index),
         remaining_damage: join_report.unverified_data.clone(),
         merged_copies_report: Some(join_report),
-        ..RecoveryCandidate::from_unchanged_input(inputs, newest_input.index)
+        ..RecoveryCandidate::from_unchanged_input(inputs, representative_input.index)
     })
 }

@@ -134,12 +134,17 @@ pub(super) fn find_diverged_histories(
     Some(Kinship::from_histories(&dirs_by_history, splits))
 }
 
-fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
-    choice.ledger.iter().any(|loss_check| {
-        let may_lack_writes_of_other =
-            loss_check.input_index == other.input_with_last_entry && loss_check.is_possible_loss();
-        let is_from_another_raft_log = !loss_check.shares_raft_log_with_recovered_data()
-            && loss_check.unrecovered_entry_range().is_some();
-        may_lack_writes_of_other && (loss_check.has_diverged() || is_from_another_raft_log)
+fn has_diverged_from(recovery_option: &Choice, other_option: &Choice) -> bool {
+    let other_dir = other_option.input_with_last_entry;
+    let mut losses_from_other_dir = recovery_option
+        .ledger
+        .iter()
+        .filter(|loss_check| loss_check.input_index == other_dir && loss_check.is_possible_loss());
+
+    losses_from_other_dir.any(|loss| {
+        let loses_wal_entries = loss.unrecovered_entry_range().is_some();
+        let loses_entries_of_another_raft_log =
+            loses_wal_entries && !loss.shares_raft_log_with_recovered_data();
+        loss.has_diverged() || loses_entries_of_another_raft_log
     })
 }

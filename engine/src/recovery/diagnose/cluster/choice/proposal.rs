@@ -45,35 +45,36 @@ impl RecoveryProposal {
         inputs: &RecoveryInputs<'_>,
         candidate: RecoveryCandidate,
     ) -> Result<Option<Self>, AgainstError> {
-        let joined_entries = None;
-        Self::evaluate_with_joined_entries(inputs, candidate, joined_entries)
+        let merged_wal_entries = None;
+        Self::evaluate_with_merged_wal_entries(inputs, candidate, merged_wal_entries)
     }
 
-    /// If the state was joined from damaged inputs, `joined_entries` are the WAL entries that it
-    /// claims to contain.
-    pub fn evaluate_with_joined_entries(
+    /// If the state was merged from damaged inputs, `merged_wal_entries` are the WAL entries that
+    /// it claims to contain.
+    pub fn evaluate_with_merged_wal_entries(
         inputs: &RecoveryInputs<'_>,
         mut candidate: RecoveryCandidate,
-        joined_entries: Option<&[EntryRef<'_>]>,
+        merged_wal_entries: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
         let is_ambiguous = facts.has_unresolved_db_wal_conflict();
 
-        let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, joined_entries)?;
+        let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
         if mixes_histories {
             return Ok(None);
         }
 
-        for mismatch in &inputs.unattributed_mismatches {
-            let is_joined_from_copies = joined_entries.is_some();
+        for mismatch in &inputs.unexplained_db_mismatches {
+            let is_merged_from_copies = merged_wal_entries.is_some();
             let affects_candidate =
-                mismatch.newer_input == candidate.db_input || is_joined_from_copies;
-            // If the older db is not contained, the ledger reports it already, or it has another
-            // history.
+                mismatch.newer_input == candidate.db_input || is_merged_from_copies;
+            // An older db that is not fully recovered is reported already, or has another history.
+            let would_go_unreported =
+                || is_db_reported_as_fully_recovered_from_same_log(&ledger, mismatch.older_input);
             if affects_candidate
-                && is_db_reported_as_fully_recovered_from_same_log(&ledger, mismatch.older_input)
+                && would_go_unreported()
                 && !candidate.remaining_damage.contains(&mismatch.finding)
             {
                 candidate.remaining_damage.push(mismatch.finding.clone());
@@ -161,24 +162,25 @@ fn check_inputs_for_lost_writes(
     inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
     opened: &Opened,
-    joined_entries: Option<&[EntryRef<'_>]>,
+    merged_wal_entries: Option<&[EntryRef<'_>]>,
 ) -> Result<DataLossLedger, AgainstError> {
     // The WAL of a restored cluster continues the backup that was restored. The candidate's db is
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
     // proves that an earlier recovery produced it.
+    let has_user_declared_restore = inputs.settings.restored_with_bump.is_some();
     let is_db_confirmed_as_restored_backup =
-        inputs.settings.restored_with_bump.is_some() || inputs.settings.is_restore_source_proven();
+        has_user_declared_restore || inputs.settings.is_restore_source_proven();
     let state = ledger::RecoveredData {
         opened,
         base_input: candidate.db_input,
-        applied_wals: &candidate.applied_logs,
+        applied_wals: &candidate.wals_of_other_inputs,
         has_user_confirmed_restore_from_base: is_db_confirmed_as_restored_backup,
-        entries_merged_from_damaged_inputs: joined_entries,
+        entries_merged_from_damaged_inputs: merged_wal_entries,
     };
     let file_access_options = inputs.settings.read_options.with_only_file_access_options();
     let ledger_result = DataLossLedger::check_inputs(
         &state,
-        &inputs.to_ledger_inputs(),
+        &inputs.to_loss_check_inputs(),
         &file_access_options,
         inputs.progress,
     );

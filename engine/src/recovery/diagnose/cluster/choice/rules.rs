@@ -35,15 +35,15 @@ const RULES_LIKELIEST_FIRST: [ProposalRule; 4] = [
 pub(crate) struct RecoveryProposalSearch<'p> {
     inputs: &'p RecoveryInputs<'p>,
     log_comparison: &'p Survey,
-    data_groups: &'p Contents,
+    dirs_grouped_by_data: &'p Contents,
     repaired_members: RepairedMembers,
     /// The inputs from members that are known to be wrong. No state begins with one of them.
     inputs_with_wrong_data: &'p [InputIndex],
     pub proposals: Vec<RecoveryProposal>,
-    /// The newest joined state, if it has holes and no other state reaches as far.
+    /// The newest merged state, if it has missing data and no other state reaches as far.
     pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// The first that was found.
-    pub wal_with_unknown_restore_source: Option<AmbiguousRestore>,
+    pub ambiguous_restore: Option<AmbiguousRestore>,
 }
 
 /// The WAL of a restored cluster, whose backup or revision bump cannot be determined.
@@ -57,19 +57,19 @@ impl<'p> RecoveryProposalSearch<'p> {
     pub fn run(
         inputs: &'p RecoveryInputs<'p>,
         log_comparison: &'p Survey,
-        data_groups: &'p Contents,
+        dirs_grouped_by_data: &'p Contents,
         repaired_members: RepairedMembers,
         inputs_with_wrong_data: &'p [InputIndex],
     ) -> Result<Self, AgainstError> {
         let mut search = Self {
             inputs,
             log_comparison,
-            data_groups,
+            dirs_grouped_by_data,
             repaired_members,
             inputs_with_wrong_data,
             proposals: Vec::new(),
             newer_state_with_missing_data: None,
-            wal_with_unknown_restore_source: None,
+            ambiguous_restore: None,
         };
 
         let rules = RULES_LIKELIEST_FIRST.as_slice();
@@ -150,10 +150,10 @@ impl<'p> RecoveryProposalSearch<'p> {
         Ok(None)
     }
 
-    fn propose_input_alone(&mut self, input: InputIndex) -> Result<(), AgainstError> {
+    fn propose_input_unless_redundant(&mut self, input: InputIndex) -> Result<(), AgainstError> {
         let makes_input_redundant = |proposal: &RecoveryProposal| {
-            let is_same_state =
-                proposal.candidate.db_input == input && proposal.candidate.applied_logs.is_empty();
+            let is_same_state = proposal.candidate.db_input == input
+                && proposal.candidate.wals_of_other_inputs.is_empty();
             is_same_state || (proposal.has_all_writes_of(input) && !proposal.has_suspected_damage)
         };
         if self.has_found_lossless_state() || self.proposals.iter().any(makes_input_redundant) {
@@ -182,7 +182,7 @@ impl<'p> RecoveryProposalSearch<'p> {
             let candidate = RecoveryCandidate::from_db_and_other_wal(
                 self.inputs,
                 db_and_wal,
-                self.data_groups,
+                self.dirs_grouped_by_data,
             )?;
             if let Some(candidate) = candidate
                 && self.propose_if_valid(candidate)?
@@ -191,8 +191,8 @@ impl<'p> RecoveryProposalSearch<'p> {
             }
         }
 
-        if let Some(best_member) = log_comparison.recovery_source() {
-            self.propose_input_alone(best_member)?;
+        if let Some(best_member_with_own_db) = log_comparison.recovery_source() {
+            self.propose_input_unless_redundant(best_member_with_own_db)?;
         }
 
         Ok(())
@@ -237,7 +237,7 @@ fn propose_newest_wal_of_each_history(
 
 fn propose_each_input_alone(search: &mut RecoveryProposalSearch<'_>) -> Result<(), AgainstError> {
     for input in usable_inputs_newest_first(search.inputs) {
-        search.propose_input_alone(input)?;
+        search.propose_input_unless_redundant(input)?;
     }
 
     Ok(())
@@ -249,15 +249,19 @@ fn propose_backups_with_restored_wals(
     search: &mut RecoveryProposalSearch<'_>,
 ) -> Result<(), AgainstError> {
     for wal_input in post_restore_wals_without_own_db(search.inputs) {
-        let accounts_for_wal = |proposal: &RecoveryProposal| {
-            let is_in_same_raft_log = proposal.loss_checks_of(wal_input).any(|loss_check| {
-                loss_check.origin == ReportedFileOrigin::InputItself
-                    && loss_check.shares_raft_log_with_recovered_data()
-                    && loss_check.unrecovered_entry_range().is_some()
-            });
-            is_in_same_raft_log || proposal.has_all_writes_of(wal_input)
+        // A state from the WAL's own raft log already includes the restored backup.
+        let makes_backup_unnecessary = |proposal: &RecoveryProposal| {
+            let is_earlier_state_of_same_raft_log =
+                proposal.loss_checks_of(wal_input).any(|loss_check| {
+                    loss_check.origin == ReportedFileOrigin::InputItself
+                        && loss_check.shares_raft_log_with_recovered_data()
+                        && loss_check.unrecovered_entry_range().is_some()
+                });
+            is_earlier_state_of_same_raft_log || proposal.has_all_writes_of(wal_input)
         };
-        if search.has_found_lossless_state() || search.proposals.iter().any(accounts_for_wal) {
+        if search.has_found_lossless_state()
+            || search.proposals.iter().any(makes_backup_unnecessary)
+        {
             continue;
         }
 
@@ -266,9 +270,7 @@ fn propose_backups_with_restored_wals(
                 search.propose_if_valid(candidate)?;
             }
             Some(Err(cause)) => {
-                search
-                    .wal_with_unknown_restore_source
-                    .get_or_insert(AmbiguousRestore { wal_input, cause });
+                search.ambiguous_restore.get_or_insert(AmbiguousRestore { wal_input, cause });
             }
             None => {}
         }
@@ -281,8 +283,9 @@ fn propose_backups_with_restored_wals(
 fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
         let begins_with_restore =
-            input.facts.log.as_ref().is_some_and(|log| log.restored.is_some());
-        begins_with_restore && (input.facts.has_lost_db() || input.facts.is_backup_file())
+            input.facts.log.as_ref().is_some_and(LogFacts::begins_with_restore);
+        let is_wal_given_with_backup = input.facts.is_backup_file();
+        begins_with_restore && (input.facts.has_lost_db() || is_wal_given_with_backup)
     }));
 
     wal_inputs.stable_sort_by_key(|input| {
@@ -307,7 +310,7 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
         return Ok(());
     }
 
-    let may_have_hidden_damage = search.data_groups.do_inputs_hold_different_data()
+    let may_have_hidden_damage = search.dirs_grouped_by_data.do_inputs_hold_different_data()
         || search.proposals.iter().any(may_be_damaged);
     let suspected_inputs = if may_have_hidden_damage {
         InputsSuspectedOfDamage::All

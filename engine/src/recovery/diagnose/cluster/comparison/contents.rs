@@ -131,16 +131,12 @@ impl<'a> Content<'a> {
     ) -> Result<Difference, Error> {
         let older_revision = self.space.current_revision();
         let newer_revision = newer.space.current_revision();
+        let first_missing_revision = older_revision.saturating_add(1);
         let missing_writes = Held::writes_after_revision(&newer.space, older_revision)?;
 
-        let differs_in_more_than_values = true;
         Ok(Difference {
-            first_revision: Some(older_revision.saturating_add(1)),
-            compared_to: newer_revision,
-            keys_at: newer_revision,
-            keys: missing_writes.keys,
-            count: missing_writes.count,
-            other_revisions: differs_in_more_than_values,
+            first_revision: Some(first_missing_revision),
+            ..difference_beyond_values(missing_writes.keys, missing_writes.count, newer_revision)
         })
     }
 }
@@ -190,9 +186,12 @@ impl Contents {
                     for group in &mut groups {
                         group.remove_inputs_that_also_match(input, &compare_data)?;
                     }
-                    groups.push(EqualDataGroup { representative: input, other_inputs: Vec::new() });
+                    groups.push(EqualDataGroup {
+                        representative: input,
+                        inputs_matching_representative: Vec::new(),
+                    });
                 }
-                [only_equal_group] => only_equal_group.other_inputs.push(input),
+                [only_equal_group] => only_equal_group.inputs_matching_representative.push(input),
                 // It is unrelated, or it ends before the others differ.
                 _no_single_matching_group => {}
             }
@@ -302,7 +301,7 @@ pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content
 
 struct EqualDataGroup<'s, 'a> {
     representative: &'s Content<'a>,
-    other_inputs: Vec<&'s Content<'a>>,
+    inputs_matching_representative: Vec<&'s Content<'a>>,
 }
 
 impl<'a> EqualDataGroup<'_, 'a> {
@@ -312,9 +311,11 @@ impl<'a> EqualDataGroup<'_, 'a> {
         input_of_other_group: &Content<'a>,
         compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
     ) -> Result<(), Error> {
-        for input in std::mem::take(&mut self.other_inputs) {
-            if !matches!(compare_data(input, input_of_other_group)?, DataComparison::Equal) {
-                self.other_inputs.push(input);
+        for input in std::mem::take(&mut self.inputs_matching_representative) {
+            let predates_divergence =
+                matches!(compare_data(input, input_of_other_group)?, DataComparison::Equal);
+            if !predates_divergence {
+                self.inputs_matching_representative.push(input);
             }
         }
 
@@ -323,7 +324,7 @@ impl<'a> EqualDataGroup<'_, 'a> {
 
     fn input_indexes(&self) -> Vec<usize> {
         std::iter::once(&self.representative)
-            .chain(&self.other_inputs)
+            .chain(&self.inputs_matching_representative)
             .map(|content| content.place)
             .collect()
     }
@@ -338,15 +339,25 @@ pub(super) fn difference_in_keys(
         return None;
     }
 
-    let differs_in_more_than_values = true;
-    Some(Difference {
+    let key_count = differing_keys.len() as u64;
+    let listed_keys = differing_keys.into_iter().take(MAX_LISTED_KEYS).collect();
+    Some(difference_beyond_values(listed_keys, key_count, revision))
+}
+
+/// A difference that changed values alone do not explain, such as a missing key.
+fn difference_beyond_values(
+    listed_keys: Vec<Vec<u8>>,
+    key_count: u64,
+    compared_revision: i64,
+) -> Difference {
+    Difference {
         first_revision: None,
-        compared_to: revision,
-        keys_at: revision,
-        count: differing_keys.len() as u64,
-        keys: differing_keys.into_iter().take(MAX_LISTED_KEYS).collect(),
-        other_revisions: differs_in_more_than_values,
-    })
+        compared_to: compared_revision,
+        keys_at: compared_revision,
+        keys: listed_keys,
+        count: key_count,
+        other_revisions: true,
+    }
 }
 
 /// Data that one path has and another one lacks.
@@ -372,16 +383,16 @@ impl Held {
     /// Summarizes what is lost without the WAL entries in the inclusive `index_range`: the keys
     /// that they put or delete. For a deleted range, only its first key is listed.
     ///
-    /// `keys_of_member_without_entries` is the key space of a member without these entries. A key
+    /// `keys_of_member_lacking_range` is the key space of a member without these entries. A key
     /// is left out if it already has its final value there. Returns `None` if the entries write
     /// keys and all of them are left out.
     ///
     /// # Errors
-    /// If a record of `keys_of_member_without_entries` is damaged.
+    /// If a record of `keys_of_member_lacking_range` is damaged.
     pub fn in_log(
         log: &Log<'_>,
         index_range: (u64, u64),
-        keys_of_member_without_entries: Option<&View<'_>>,
+        keys_of_member_lacking_range: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
         let (first_index, last_index) = index_range;
         let mut final_values = BTreeMap::new();
@@ -403,7 +414,7 @@ impl Held {
         let has_writes = !final_values.is_empty();
         let mut changed_keys = BTreeSet::new();
         for (key, final_value) in final_values {
-            let already_has_value = match keys_of_member_without_entries {
+            let already_has_value = match keys_of_member_lacking_range {
                 Some(view) => {
                     view.get(&key)?.map(|record| record.kv.value) == final_value.as_deref()
                 }
@@ -448,7 +459,8 @@ impl Held {
 
             let record = Record::decode(&item)?;
             later_revisions.insert(record.key.revision.main);
-            if is_readable_by_clients(record.kv.key) {
+            let is_revision_bump_marker = !is_readable_by_clients(record.kv.key);
+            if !is_revision_bump_marker {
                 changed_keys.insert(record.kv.key.to_vec());
             }
         }

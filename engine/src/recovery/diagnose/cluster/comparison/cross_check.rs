@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use super::{
     divergence::DataDivergence,
-    inputs::{RecoveryInputs, UnattributedMismatch, unresolved_damage_finding},
+    facts::Facts,
+    inputs::{RecoveryInputs, UnexplainedDbMismatch, unresolved_damage_finding},
     replay_check::{DbAtFault, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
@@ -20,11 +21,11 @@ use crate::{
 };
 
 /// After this many unexplained differences, a db is not checked against further dbs.
-const MAX_UNATTRIBUTED_MISMATCHES_PER_DB: usize = 3;
+const MAX_UNEXPLAINED_MISMATCHES_PER_DB: usize = 3;
 
 /// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an
 /// older db. Marks them as damaged in `inputs.facts`, and returns their input indexes. A difference
-/// that cannot be blamed on one db goes into `inputs.unattributed_mismatches` instead.
+/// that cannot be blamed on one db goes into `inputs.unexplained_db_mismatches` instead.
 pub(crate) fn mark_dbs_with_lost_writes(
     inputs: &mut RecoveryInputs<'_>,
     divergence: Option<&DataDivergence>,
@@ -34,7 +35,7 @@ pub(crate) fn mark_dbs_with_lost_writes(
         inputs,
         divergence,
         damaged_dbs: BTreeMap::new(),
-        unattributed_mismatches: Vec::new(),
+        unexplained_db_mismatches: Vec::new(),
     };
     for (position, &input) in oldest_first.iter().enumerate() {
         let older_inputs = oldest_first.iter().take(position).rev();
@@ -42,25 +43,26 @@ pub(crate) fn mark_dbs_with_lost_writes(
         search.check_db(input, older_inputs.chain(later_inputs).copied())?;
     }
 
-    let LostWriteSearch { damaged_dbs, mut unattributed_mismatches, .. } = search;
+    let LostWriteSearch { damaged_dbs, mut unexplained_db_mismatches, .. } = search;
     let mut damaged_inputs = Vec::new();
     for (&input, conflict) in &damaged_dbs {
         // Two members do not lose the same records. The backup may have inherited a stale page
         // instead.
-        let may_backup_be_wrong = conflict.db_at_fault == DbAtFault::NewerIfBackupIsRight
+        let may_backup_be_wrong = conflict.db_at_fault == DbAtFault::NewerUnlessOlderBackupIsStale
             && has_other_member_same_mismatch(inputs, &damaged_dbs, input, conflict);
         if may_backup_be_wrong {
-            unattributed_mismatches.push(describe_unattributed_mismatch(inputs, conflict));
+            unexplained_db_mismatches.push(describe_unexplained_mismatch(inputs, conflict));
         } else {
             mark_db_as_damaged(inputs, input, conflict);
             damaged_inputs.push(input);
         }
     }
 
-    let has_readable_db =
-        |input| inputs.facts.for_input(input).is_some_and(|facts| facts.state.is_some());
-    unattributed_mismatches.retain(|mismatch| has_readable_db(mismatch.older_input));
-    inputs.unattributed_mismatches = unattributed_mismatches;
+    let is_explained_by_damaged_replay_base = |mismatch: &UnexplainedDbMismatch| {
+        !inputs.facts.for_input(mismatch.older_input).is_some_and(Facts::has_usable_db)
+    };
+    unexplained_db_mismatches.retain(|mismatch| !is_explained_by_damaged_replay_base(mismatch));
+    inputs.unexplained_db_mismatches = unexplained_db_mismatches;
 
     Ok(damaged_inputs)
 }
@@ -106,21 +108,36 @@ struct LostWriteSearch<'s> {
     inputs: &'s RecoveryInputs<'s>,
     divergence: Option<&'s DataDivergence>,
     damaged_dbs: BTreeMap<InputIndex, ReplayConflict>,
-    unattributed_mismatches: Vec<UnattributedMismatch>,
+    unexplained_db_mismatches: Vec<UnexplainedDbMismatch>,
 }
 
 impl LostWriteSearch<'_> {
     fn is_reliable_replay_base(&self, base: InputIndex, checked_input: InputIndex) -> bool {
         let facts = &self.inputs.facts;
         let agrees_with_own_wal =
-            facts.for_input(base).is_some_and(|base| !base.differs_from_log());
+            facts.for_input(base).is_some_and(|base| !base.db_contradicts_wal());
         if self.damaged_dbs.contains_key(&base) || !agrees_with_own_wal {
             return false;
         }
 
         !self.divergence.is_some_and(|divergence| {
-            divergence.is_misleading_replay_base(facts, base, checked_input)
+            divergence.is_wrong_side_of_divergence(facts, base, checked_input)
         })
+    }
+
+    fn mismatches_inherited_from(
+        &self,
+        base: InputIndex,
+        input_with_same_data: InputIndex,
+    ) -> Vec<UnexplainedDbMismatch> {
+        self.unexplained_db_mismatches
+            .iter()
+            .filter(|mismatch| mismatch.newer_input == base)
+            .map(|mismatch| UnexplainedDbMismatch {
+                newer_input: input_with_same_data,
+                ..mismatch.clone()
+            })
+            .collect()
     }
 
     /// Replaying the WAL on the db of one of the `replay_bases` should give the data of `input`.
@@ -130,10 +147,10 @@ impl LostWriteSearch<'_> {
         input: InputIndex,
         replay_bases: impl Iterator<Item = InputIndex>,
     ) -> Result<(), AgainstError> {
-        let mut unattributed_mismatches = Vec::new();
+        let mut unexplained_db_mismatches = Vec::new();
         for base in replay_bases {
             if self.damaged_dbs.contains_key(&input)
-                || unattributed_mismatches.len() == MAX_UNATTRIBUTED_MISMATCHES_PER_DB
+                || unexplained_db_mismatches.len() == MAX_UNEXPLAINED_MISMATCHES_PER_DB
             {
                 break;
             }
@@ -144,39 +161,32 @@ impl LostWriteSearch<'_> {
             match compare_by_wal_replay(self.inputs, base, input)? {
                 ReplayOutcome::Inconclusive => {}
                 ReplayOutcome::Matches => {
-                    let mismatches_of_base = self
-                        .unattributed_mismatches
-                        .iter()
-                        .filter(|earlier| earlier.newer_input == base)
-                        .map(|inherited| UnattributedMismatch {
-                            newer_input: input,
-                            ..inherited.clone()
-                        });
-                    unattributed_mismatches = mismatches_of_base.collect();
+                    // The db is exactly as trustworthy as the one that it matches.
+                    unexplained_db_mismatches = self.mismatches_inherited_from(base, input);
                     break;
                 }
                 ReplayOutcome::Differs(conflict) => {
                     if let Some(damaged_input) = conflict.damaged_input() {
                         self.damaged_dbs.insert(damaged_input, conflict);
                     } else {
-                        unattributed_mismatches
-                            .push(describe_unattributed_mismatch(self.inputs, &conflict));
+                        unexplained_db_mismatches
+                            .push(describe_unexplained_mismatch(self.inputs, &conflict));
                     }
                 }
             }
         }
 
-        self.unattributed_mismatches.append(&mut unattributed_mismatches);
+        self.unexplained_db_mismatches.append(&mut unexplained_db_mismatches);
         Ok(())
     }
 }
 
 /// Returns the report that a db differs from the WAL replay on an older db, for when neither of the
 /// two can be blamed.
-fn describe_unattributed_mismatch(
+fn describe_unexplained_mismatch(
     inputs: &RecoveryInputs<'_>,
     conflict: &ReplayConflict,
-) -> UnattributedMismatch {
+) -> UnexplainedDbMismatch {
     let ReplayConflict { older_input, newer_input, .. } = *conflict;
     let cause = match conflict.mismatch.first_ambiguous_index {
         Some(raft_index) => format!(
@@ -193,7 +203,7 @@ fn describe_unattributed_mismatch(
     );
 
     let finding = unresolved_damage_finding(message);
-    UnattributedMismatch { older_input, newer_input, finding }
+    UnexplainedDbMismatch { older_input, newer_input, finding }
 }
 
 /// The db is then only good for salvage: it is not chosen for recovery, and no step starts etcd on
@@ -220,7 +230,7 @@ fn mark_db_as_damaged(
     facts.state = None;
     facts.mark_unable_to_start();
 
-    let Ok(diagnosis) = &mut facts.judged else { return };
+    let Some(diagnosis) = facts.diagnosis_mut() else { return };
     diagnosis.verdict = Verdict::SalvageOnly;
     diagnosis.ways.clear();
 

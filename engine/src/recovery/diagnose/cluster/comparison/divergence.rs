@@ -14,7 +14,7 @@ use super::{
     facts::{EMPTY_STORE_REVISION, Facts, StateFacts},
     history::share_entries,
     inputs::RecoveryInputs,
-    repaired_members::RepairedMembers,
+    repaired_members::{RepairedMembers, group_dirs_and_snapshots_by_data},
     snapshot_pair::{ComparedDb, PositionInRaftLog, compare_without_wal},
     snapshot_source::guess_source_member,
     survey::Survey,
@@ -124,7 +124,7 @@ impl DataDivergence {
         log_comparison: &Survey,
     ) -> Result<(), AgainstError> {
         let has_dirs = self.data_groups.has_compared_inputs();
-        let mut snapshots = self.find_snapshots_representing_members(inputs)?;
+        let mut snapshots = self.find_snapshots_of_members_without_dir(inputs, has_dirs)?;
         let snapshots_needed_to_compare = if has_dirs { 1 } else { 2 };
         if snapshots.len() < snapshots_needed_to_compare {
             return Ok(());
@@ -150,9 +150,9 @@ impl DataDivergence {
             snapshot_contents.push(content);
         }
 
-        let members_as_on_disk = RepairedMembers::default();
-        self.data_groups = members_as_on_disk.group_dirs_and_snapshots_by_data(
+        self.data_groups = group_dirs_and_snapshots_by_data(
             inputs,
+            &RepairedMembers::none(),
             log_comparison,
             &snapshot_contents,
             |first, second| self.compare_data(inputs, first, second),
@@ -162,24 +162,23 @@ impl DataDivergence {
 
     /// A snapshot is skipped if deltas or a WAL were applied to it, or it comes from a continuous
     /// archive. If there are data dirs, it must also come from a known member that has none.
-    fn find_snapshots_representing_members<'a>(
+    fn find_snapshots_of_members_without_dir<'a>(
         &self,
         inputs: &'a RecoveryInputs<'_>,
+        has_dirs: bool,
     ) -> Result<Vec<MemberSnapshot<'a>>, mvcc::Error> {
-        let has_dirs = self.data_groups.has_compared_inputs();
         let member_has_dir = |member| self.member_by_input.values().any(|&id| id == member);
 
         let mut snapshots = Vec::new();
         for backup in inputs.usable_backups() {
-            let index_at_which_members_must_agree = None;
-            let Some(content) =
-                Content::open(backup.index, backup.opened, index_at_which_members_must_agree)?
+            let index_after_wal_replay = None;
+            let Some(content) = Content::open(backup.index, backup.opened, index_after_wal_replay)?
             else {
                 continue;
             };
             let Some(state) = backup.facts.recoverable_state() else { continue };
-            let is_state_as_saved = backup.opened.is_single_db();
-            if !is_state_as_saved {
+            let is_built_from_several_files = !backup.opened.is_single_db();
+            if is_built_from_several_files {
                 continue;
             }
 
@@ -200,44 +199,52 @@ impl DataDivergence {
     ///
     /// A difference from a snapshot proves nothing, and gives `Unknown`, if both inputs come from
     /// the same member, or if uncommitted entries of the data dir can explain it.
+    ///
+    /// Data dirs must be passed before snapshots, and the newer of two data dirs first.
     fn compare_data(
         &self,
         inputs: &RecoveryInputs<'_>,
         first: &Content<'_>,
         second: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
-        let are_both_data_dirs =
-            !self.is_snapshot(first.input()) && !self.is_snapshot(second.input());
-        if are_both_data_dirs {
-            return second.compare_with_newer(first, inputs.progress);
+        if self.is_snapshot(first.input()) || self.is_snapshot(second.input()) {
+            return self.compare_with_snapshot(inputs, first, second);
         }
 
+        let newer_dir = first;
+        second.compare_with_newer(newer_dir, inputs.progress)
+    }
+
+    fn compare_with_snapshot(
+        &self,
+        inputs: &RecoveryInputs<'_>,
+        db: &Content<'_>,
+        snapshot: &Content<'_>,
+    ) -> Result<DataComparison, mvcc::Error> {
         let raft_position_of = |content: &Content<'_>| {
             let state = inputs.facts.for_input(content.input())?.recoverable_state()?;
             Some(infer_position_in_raft_log(inputs, state, content))
         };
-        let Some(first_position) = raft_position_of(first) else {
+        let Some(db_position) = raft_position_of(db) else {
             return Ok(DataComparison::Unknown);
         };
-        let Some(second_position) = raft_position_of(second) else {
+        let Some(snapshot_position) = raft_position_of(snapshot) else {
             return Ok(DataComparison::Unknown);
         };
 
         let comparison = compare_without_wal(
-            ComparedDb { content: first, raft: &first_position },
-            ComparedDb { content: second, raft: &second_position },
+            ComparedDb { content: db, raft: &db_position },
+            ComparedDb { content: snapshot, raft: &snapshot_position },
             inputs.progress,
         )?;
         let DataComparison::Different(difference) = &comparison else { return Ok(comparison) };
 
-        let first_member = self.member_of(first.input());
+        let member_of_db = self.member_of(db.input());
         let is_same_member =
-            first_member.is_some() && first_member == self.member_of(second.input());
-        // The data dirs come before the snapshots.
-        let may_be_uncommitted = inputs
-            .facts
-            .for_input(first.input())
-            .is_some_and(|dir| can_uncommitted_entries_explain(dir, &second_position, difference));
+            member_of_db.is_some() && member_of_db == self.member_of(snapshot.input());
+        let may_be_uncommitted = inputs.facts.for_input(db.input()).is_some_and(|dir| {
+            can_uncommitted_entries_explain(dir, &snapshot_position, difference)
+        });
 
         let proves_members_diverged = !is_same_member && !may_be_uncommitted;
         Ok(if proves_members_diverged { comparison } else { DataComparison::Unknown })
@@ -271,7 +278,7 @@ impl DataDivergence {
         self.data_groups.differences.iter().any(|pair| {
             let raft_positions =
                 pair.inputs().map(|input| self.snapshot_file_positions.get(&input));
-            matches!(raft_positions, [Some(a), Some(b)] if !a.is_at_similar_raft_index(b))
+            matches!(raft_positions, [Some(a), Some(b)] if !a.is_at_nearby_raft_index(b))
         })
     }
 
@@ -292,11 +299,11 @@ impl DataDivergence {
         let newest_snapshot = snapshot_file_positions.max_by_key(|position| position.index);
 
         let mut voter_ids = BTreeSet::new();
-        let mut unattributed_snapshots = 0;
+        let mut presumed_further_voters = 0;
         for &input in group {
             let is_outdated_snapshot =
                 self.snapshot_file_positions.get(&input).is_some_and(|snapshot| {
-                    newest_snapshot.is_some_and(|newest| !snapshot.is_at_similar_raft_index(newest))
+                    newest_snapshot.is_some_and(|newest| !snapshot.is_at_nearby_raft_index(newest))
                 });
             if is_outdated_snapshot {
                 continue;
@@ -306,13 +313,13 @@ impl DataDivergence {
                 Some(id) if self.voters.contains(&id) => {
                     voter_ids.insert(id);
                 }
-                None if self.is_snapshot(input) => unattributed_snapshots += 1,
+                None if self.is_snapshot(input) => presumed_further_voters += 1,
                 Some(_non_voter) => {}
                 None => {}
             }
         }
 
-        voter_ids.len() + unattributed_snapshots
+        voter_ids.len() + presumed_further_voters
     }
 
     /// The groups of inputs with equal data that may be correct.
@@ -392,7 +399,8 @@ impl DataDivergence {
     pub fn inputs_excluded_from_recovery(&self, facts: &[Facts]) -> Vec<InputIndex> {
         let mut wrong_inputs = self.wrong_inputs();
 
-        if self.quorum_group().is_none() {
+        let is_wal_the_only_evidence = self.quorum_group().is_none();
+        if is_wal_the_only_evidence {
             let correct_inputs = self.correct_inputs();
             wrong_inputs.retain(|&wrong| {
                 correct_inputs
@@ -419,30 +427,27 @@ impl DataDivergence {
             .all(Difference::may_be_damage)
     }
 
-    /// Whether the db of input `base` must not be used to check the db of `checked_input` by
-    /// replaying the WAL on it.
-    ///
-    /// That is so if the two have diverged within one raft log, and `base` is known to be wrong or,
-    /// without evidence, has more revisions than its entries allow. A member that has applied
-    /// entries twice would make the others look as if they had lost writes.
-    pub fn is_misleading_replay_base(
+    /// Whether the two inputs have diverged within one raft log, and `suspect` is known to be wrong
+    /// or, without evidence, has more revisions than its entries allow. A WAL replay on its db
+    /// would make `other_side` look as if it had lost writes.
+    pub fn is_wrong_side_of_divergence(
         &self,
         facts: &[Facts],
-        base: InputIndex,
-        checked_input: InputIndex,
+        suspect: InputIndex,
+        other_side: InputIndex,
     ) -> bool {
         let diverged_within_one_log = self.do_differing_dirs_share_wal_entries
-            && self.data_groups.difference_between(base, checked_input).is_some();
+            && self.data_groups.difference_between(suspect, other_side).is_some();
         if !diverged_within_one_log {
             return false;
         }
 
         match self.evidence() {
             DivergenceEvidence::CorrectDataUnknown => {
-                seems_to_have_applied_entries_twice(facts, base, checked_input)
+                seems_to_have_applied_entries_twice(facts, suspect, other_side)
             }
             DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {
-                self.wrong_inputs().contains(&base)
+                self.wrong_inputs().contains(&suspect)
             }
         }
     }
@@ -501,13 +506,14 @@ fn infer_position_in_raft_log(
     state: &StateFacts,
     content: &Content<'_>,
 ) -> PositionInRaftLog {
-    let applied_index = content.applied.unwrap_or(state.consistent_index());
+    let index_after_wal_replay = content.applied;
+    let applied_index = index_after_wal_replay.unwrap_or(state.consistent_index());
 
-    // Every log begins with entries that write no key: one adds each member, and one publishes each
-    // member that has started.
-    let started_members =
+    // Every log begins with these entries, which write no key.
+    let add_member_entries = state.members.len();
+    let publish_client_urls_entries =
         state.members.iter().filter(|member| !member.client_urls.is_empty()).count();
-    let bootstrap_entries = state.members.len() + started_members + FIRST_LEADER_ENTRIES;
+    let bootstrap_entries = add_member_entries + publish_client_urls_entries + FIRST_LEADER_ENTRIES;
     let max_writes = applied_index.saturating_sub(bootstrap_entries as u64);
 
     let examined = inputs.examined.for_input(content.input());
@@ -525,6 +531,6 @@ fn infer_position_in_raft_log(
             .current_revision()
             .saturating_sub_unsigned(max_writes)
             .max(EMPTY_STORE_REVISION),
-        is_rewritten_by_etcdsnap: has_no_free_page,
+        has_no_free_page,
     }
 }

@@ -8,6 +8,7 @@ use std::{
 use super::{
     facts::Facts,
     inputs::fail_if_files_changed,
+    log_facts::infer_etcd_release_from_wal,
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
     input::clock::Clock,
     input::datadir::{self, MemberFiles, Nearby},
     input::member::{Opened, Options, ReceivedDb, Stray},
-    input::replay::{Line, membership},
+    input::replay::membership,
     keyspace::mvcc::Error,
     keyspace::schema::{MetaRecords, Store, members::Member, meta::Version},
     keyspace::snapshot::{Verification, verify},
@@ -85,8 +86,8 @@ impl Examined {
         // If the files changed, an error may only be a consequence of that.
         fail_if_files_changed(&opened)?;
 
-        let ExaminationResult { facts, verification, clock } = result?;
-        Ok(Self { opened: Some(opened), verification, clock, facts })
+        let ExaminationResult { facts, verification, revision_times } = result?;
+        Ok(Self { opened: Some(opened), verification, clock: revision_times, facts })
     }
 
     /// Returns the etcd release that the cluster ran, such as `3.6`: the cluster version in the db,
@@ -107,9 +108,7 @@ impl Examined {
             return None;
         }
 
-        let no_db_metadata = MetaRecords::default();
-        let release_by_wal = Line::detect(&no_db_metadata, &log);
-        Some(release_by_wal.to_string())
+        Some(infer_etcd_release_from_wal(&log).to_string())
     }
 
     /// Returns the members according to the WAL, both at its end and before its last membership
@@ -121,8 +120,9 @@ impl Examined {
             return Vec::new();
         };
         let Some(log_facts) = &self.facts.log else { return Vec::new() };
-        let is_name_already_known = self.facts.name().is_some();
-        if is_name_already_known {
+
+        let is_own_member_named_in_db = self.facts.name().is_some();
+        if is_own_member_named_in_db {
             return Vec::new();
         }
 
@@ -144,8 +144,8 @@ impl Examined {
     /// that the report still lists it. All facts about its contents are empty. If `path` contains a
     /// data dir that the user may have meant, `inside` names it.
     pub fn unreadable(path: &Path, problem: String) -> Self {
-        let nearby = Nearby::of(path);
-        let nested_data_dir = if path.is_dir() { nearby.meant() } else { None };
+        let path_suggestions = Nearby::of(path);
+        let nested_data_dir = if path.is_dir() { path_suggestions.meant() } else { None };
 
         let facts = Facts {
             is_file: archive::is_file(path),
@@ -154,7 +154,8 @@ impl Examined {
             ..Facts::with_only_diagnosis(path, Err(problem))
         };
 
-        Self { opened: None, verification: None, clock: Clock::default(), facts }
+        let no_revision_times = Clock::default();
+        Self { opened: None, verification: None, clock: no_revision_times, facts }
     }
 }
 
@@ -170,7 +171,7 @@ struct InputExaminer<'a> {
 struct ExaminationResult {
     facts: Facts,
     verification: Option<Verification>,
-    clock: Clock,
+    revision_times: Clock,
 }
 
 /// A diagnosis, with what was learned on the way to it.
@@ -206,15 +207,15 @@ impl InputExaminer<'_> {
 
         let is_db_usable = diagnosis.verdict < Verdict::SalvageOnly;
         let usable_store = if is_db_usable { store.as_ref() } else { None };
-        let clock = if usable_store.is_some() && self.with_revision_times {
+        let revision_times = if usable_store.is_some() && self.with_revision_times {
             prefetched_revision_times.unwrap_or_else(|| Clock::read(opened, progress))?
         } else {
             Clock::default()
         };
 
-        diagnosis.findings.extend_from_slice(clock.findings());
+        diagnosis.findings.extend_from_slice(revision_times.findings());
         if is_data_dir {
-            diagnosis.findings.extend(recent_bootstrap_finding(opened, &clock, progress)?);
+            diagnosis.findings.extend(recent_bootstrap_finding(opened, &revision_times, progress)?);
         }
         finding::sort(&mut diagnosis.findings);
 
@@ -222,7 +223,7 @@ impl InputExaminer<'_> {
             read_raft_facts(opened, usable_store, &diagnosis).map_err(Error::from)?;
         let live_keys = verification.as_ref().and_then(|verification| verification.live_keys);
         let state = usable_store
-            .map(|store| read_state_facts(store, opened, live_keys, &clock))
+            .map(|store| read_state_facts(store, opened, live_keys, &revision_times))
             .transpose()?;
 
         let unused_files_with_extra_data = unused_files.into_iter().filter(|file| file.is_needed);
@@ -239,9 +240,11 @@ impl InputExaminer<'_> {
             modified: member_files.and_then(last_modified_seconds),
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
-        facts.starts = files_to_move_before_start(opened, &facts);
+        if let Some(files) = files_to_move_before_start(opened, &facts) {
+            facts.mark_able_to_start_after_moving(files);
+        }
 
-        Ok(ExaminationResult { facts, verification, clock })
+        Ok(ExaminationResult { facts, verification, revision_times })
     }
 
     fn verify_db(&self) -> Result<Verification, Error> {
@@ -255,7 +258,7 @@ impl InputExaminer<'_> {
         verification: Option<&Verification>,
     ) -> Result<InitialDiagnosis, AgainstError> {
         let Self { opened, options, progress, .. } = *self;
-        let running = datadir::is_running(files)
+        let is_running_if_known = datadir::is_running(files)
             .map(|is_locked| is_locked && datadir::non_etcd_process_locking_db(files).is_none());
         let dbs_received_from_leader = opened.received(options.access, progress)?;
         let mut unused_files = opened.strays(options.access)?;
@@ -276,16 +279,16 @@ impl InputExaminer<'_> {
             opened,
             verification,
             store,
-            running,
+            running: is_running_if_known,
             against: wal_comparison.as_ref(),
             received: &dbs_received_from_leader,
             strays: &unused_files,
         };
         let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
 
-        // For an empty member, the diagnosis uses the received db.
-        let does_diagnosis_cover_received_dbs = diagnosis.verdict == Verdict::Empty;
-        if !does_diagnosis_cover_received_dbs {
+        // An empty member has nothing else to recover from.
+        let recovers_from_received_db = diagnosis.verdict == Verdict::Empty;
+        if !recovers_from_received_db {
             let newer_dbs = dbs_received_from_leader.iter().filter(|db| db.is_newer);
             unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_unused_file));
         }
@@ -293,7 +296,7 @@ impl InputExaminer<'_> {
         Ok(InitialDiagnosis {
             diagnosis,
             unused_files,
-            is_running: running == Some(true),
+            is_running: is_running_if_known == Some(true),
             prefetched_revision_times,
         })
     }
@@ -313,7 +316,13 @@ impl InputExaminer<'_> {
         if verification.is_usable() {
             let recovery_method = match self.opened.member_files() {
                 Some(files) if is_wal_replayed => {
-                    Way::LogOf { wal_dir: files.wal_dir.clone(), after_own: false, to: None }
+                    let applies_own_wal_first = false;
+                    let last_index_to_replay = None;
+                    Way::LogOf {
+                        wal_dir: files.wal_dir.clone(),
+                        after_own: applies_own_wal_first,
+                        to: last_index_to_replay,
+                    }
                 }
                 _ => Way::Plain,
             };
@@ -381,10 +390,10 @@ fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<Path
 
     let recovery_methods = facts.recovery_methods();
     let is_rebuilt_from_wal = recovery_methods.first() == Some(&Way::FromWal);
-    let is_correct_state_known = recovery_methods.len() == 1;
-    let would_serve_wrong_values =
-        facts.differs_from_log() && !is_rebuilt_from_wal && is_correct_state_known;
-    if would_serve_wrong_values {
+    // With several methods, the files do not show whether the db or the WAL is wrong.
+    let is_recovery_unambiguous = recovery_methods.len() == 1;
+    let is_db_proven_wrong = facts.db_contradicts_wal() && is_recovery_unambiguous;
+    if is_db_proven_wrong && !is_rebuilt_from_wal {
         return None;
     }
 

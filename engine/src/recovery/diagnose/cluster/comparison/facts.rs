@@ -127,6 +127,14 @@ impl Facts {
         self.judged.as_ref().ok().map(|diagnosis| diagnosis.verdict)
     }
 
+    pub(super) fn diagnosis_mut(&mut self) -> Option<&mut Diagnosis> {
+        self.judged.as_mut().ok()
+    }
+
+    pub(super) fn has_usable_db(&self) -> bool {
+        self.state.is_some()
+    }
+
     /// The findings about this path alone.
     pub(crate) fn findings(&self) -> &[Finding] {
         self.judged.as_ref().map_or(&[], |diagnosis| &diagnosis.findings)
@@ -156,6 +164,10 @@ impl Facts {
         self.files_to_move_before_start().is_some()
     }
 
+    pub(super) fn mark_able_to_start_after_moving(&mut self, files: Vec<PathBuf>) {
+        self.starts = Some(files);
+    }
+
     pub(super) fn mark_unable_to_start(&mut self) {
         self.starts = None;
     }
@@ -176,6 +188,10 @@ impl Facts {
     /// Returns whether the diagnosis found that the db contradicts the member's own WAL, through
     /// changed values or missing writes. Differences that were not rated as damage do not count.
     pub fn differs_from_log(&self) -> bool {
+        self.db_contradicts_wal()
+    }
+
+    pub(crate) fn db_contradicts_wal(&self) -> bool {
         self.findings().iter().any(|finding| {
             let is_db_wal_mismatch = matches!(
                 finding.code,

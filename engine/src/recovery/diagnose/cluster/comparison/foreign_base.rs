@@ -89,7 +89,8 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
 
     let can_replay_from = |applied_index: u64| {
         wal_continues_from(applied_index)
-            && relate(wal_input, db_input).is_some_and(|logs| logs.agrees_up_to(applied_index))
+            && relate(wal_input, db_input)
+                .is_some_and(|logs| logs.is_one_history_agreeing_up_to(applied_index))
     };
     if let Some(log) = &db_input.log
         && can_replay_from(log.db.index)

@@ -31,10 +31,10 @@ impl Relation {
     }
 
     /// Whether the logs have one history, and no known difference at or below `raft_index`.
-    pub(super) fn agrees_up_to(self, raft_index: u64) -> bool {
+    pub(super) fn is_one_history_agreeing_up_to(self, raft_index: u64) -> bool {
         match self {
-            Self::Same { differ_from, .. } => {
-                differ_from.is_none_or(|first_difference| first_difference > raft_index)
+            Self::Same { differ_from: first_overwritten_index, .. } => {
+                first_overwritten_index.is_none_or(|index| index > raft_index)
             }
             Self::Split { .. } => false,
         }
@@ -135,9 +135,9 @@ fn terms_agree(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
 fn indexes_to_compare(a: &LogFacts, b: &LogFacts) -> Vec<u64> {
     let overlap = overlapping_indexes(a, b);
     let indexes_of = |log: &LogFacts| {
-        let entry_count = log.marks.len() as u64;
-        let first_index = log.first.max(*overlap.start());
-        let end_index = log.first.saturating_add(entry_count).min(overlap.end().saturating_add(1));
+        let wal_indexes = log.wal_entry_indexes();
+        let first_index = wal_indexes.start.max(*overlap.start());
+        let end_index = wal_indexes.end.min(overlap.end().saturating_add(1));
         let raft_snapshot_index = log.start.index;
         let db_applied_index = log.db.index;
         (first_index..end_index).chain([raft_snapshot_index, db_applied_index])

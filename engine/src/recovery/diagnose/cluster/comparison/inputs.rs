@@ -22,7 +22,7 @@ pub(crate) struct RecoveryInputs<'i> {
     pub progress: &'i dyn Progress,
     /// One finding for each db that a replay shows to be damaged.
     pub lost_write_findings: Vec<Finding>,
-    pub unattributed_mismatches: Vec<UnattributedMismatch>,
+    pub unexplained_db_mismatches: Vec<UnexplainedDbMismatch>,
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +34,7 @@ pub(crate) struct OpenedInput<'f, 'i> {
 
 /// The WALs do not lead from the older db to the newer one, and nothing shows which is wrong.
 #[derive(Clone)]
-pub(crate) struct UnattributedMismatch {
+pub(crate) struct UnexplainedDbMismatch {
     pub older_input: InputIndex,
     pub newer_input: InputIndex,
     pub finding: Finding,
@@ -55,7 +55,7 @@ impl<'i> RecoveryInputs<'i> {
             settings,
             progress,
             lost_write_findings: Vec::new(),
-            unattributed_mismatches: Vec::new(),
+            unexplained_db_mismatches: Vec::new(),
         }
     }
 
@@ -96,14 +96,15 @@ impl<'i> RecoveryInputs<'i> {
         copies
     }
 
-    pub fn to_ledger_inputs(&self) -> Vec<ledger::RecoveryInput<'i>> {
+    pub fn to_loss_check_inputs(&self) -> Vec<ledger::RecoveryInput<'i>> {
         let mut ledger_inputs = Vec::new();
         for (input, examined) in self.examined.with_input_indexes() {
             let Examined { opened, facts, verification, .. } = examined;
 
-            let cross_checked_facts = self.facts.for_input(input);
-            let is_contradicted_by_wal = cross_checked_facts.is_some_and(Facts::differs_from_log);
-            let has_intact_state = facts.state.is_some() && !is_contradicted_by_wal;
+            let facts_after_comparing_inputs = self.facts.for_input(input);
+            let is_contradicted_by_wal =
+                facts_after_comparing_inputs.is_some_and(Facts::db_contradicts_wal);
+            let has_intact_db = facts.has_usable_db() && !is_contradicted_by_wal;
             let is_intact_and_empty =
                 facts.is_wiped() && verification.as_ref().is_some_and(Verification::is_usable);
             let open_error = facts.open_error().unwrap_or_default();
@@ -111,7 +112,7 @@ impl<'i> RecoveryInputs<'i> {
             ledger_inputs.push(ledger::RecoveryInput {
                 path: &facts.path,
                 opened: opened.as_ref().ok_or(open_error),
-                is_intact: has_intact_state || is_intact_and_empty,
+                is_intact: has_intact_db || is_intact_and_empty,
                 unchosen_files_in_backup_folder: self
                     .settings
                     .unselected_backups

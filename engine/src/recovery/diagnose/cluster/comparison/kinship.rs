@@ -44,7 +44,10 @@ impl Parting {
     }
 }
 
-pub(super) fn group_by_cluster_and_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
+pub(super) fn group_by_cluster_and_history(
+    facts: &[Facts],
+    keyspace_comparison: &Contents,
+) -> Kinship {
     let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<usize>> = BTreeMap::new();
     for (input_index, input) in facts.iter().enumerate() {
         if let Some(cluster) = input.cluster {
@@ -52,7 +55,7 @@ pub(super) fn group_by_cluster_and_history(facts: &[Facts], data_groups: &Conten
         }
     }
     if inputs_by_cluster.len() <= 1 {
-        return group_by_history(facts, data_groups);
+        return group_by_raft_history(facts, keyspace_comparison);
     }
 
     // Keep the order of the paths.
@@ -62,7 +65,7 @@ pub(super) fn group_by_cluster_and_history(facts: &[Facts], data_groups: &Conten
 }
 
 /// Each input joins the first group from which it has not split, or starts a new one.
-fn group_by_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
+fn group_by_raft_history(facts: &[Facts], keyspace_comparison: &Contents) -> Kinship {
     let mut groups: Vec<Vec<InputIndex>> = Vec::new();
     let mut splits = Vec::new();
 
@@ -74,7 +77,8 @@ fn group_by_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
 
         let mut splits_of_input = Vec::new();
         for group in &mut groups {
-            let Some(split) = find_history_split_from_group(facts, data_groups, group, input)
+            let Some(split) =
+                find_history_split_from_group(facts, keyspace_comparison, group, input)
             else {
                 group.push(input);
                 continue 'inputs;
@@ -90,57 +94,58 @@ fn group_by_history(facts: &[Facts], data_groups: &Contents) -> Kinship {
         return Kinship::One;
     }
 
-    add_inputs_to_every_compatible_history(facts, data_groups, &mut groups);
+    add_inputs_to_every_compatible_history(facts, keyspace_comparison, &mut groups);
     Kinship::from_histories(&groups, splits)
 }
 
 /// A log that ends before a split belongs to both sides.
 fn add_inputs_to_every_compatible_history(
     facts: &[Facts],
-    data_groups: &Contents,
-    groups: &mut [Vec<InputIndex>],
+    keyspace_comparison: &Contents,
+    histories: &mut [Vec<InputIndex>],
 ) {
-    let all_inputs = groups.concat();
-
-    for group in groups {
+    let all_inputs = histories.concat();
+    for history in histories {
         let mut additions = all_inputs.clone();
         additions.retain(|&input| {
-            !group.contains(&input)
-                && find_history_split_from_group(facts, data_groups, group, input).is_none()
+            !history.contains(&input)
+                && find_history_split_from_group(facts, keyspace_comparison, history, input)
+                    .is_none()
         });
-
-        group.extend(additions);
-        group.stable_sort();
+        history.extend(additions);
+        history.stable_sort();
     }
 }
 
 fn find_history_split_from_group(
     facts: &[Facts],
-    data_groups: &Contents,
+    keyspace_comparison: &Contents,
     group: &[InputIndex],
     input: InputIndex,
 ) -> Option<Parting> {
-    group
-        .iter()
-        .find_map(|&grouped_input| find_history_split(facts, data_groups, grouped_input, input))
+    group.iter().find_map(|&grouped_input| {
+        find_history_split(facts, keyspace_comparison, grouped_input, input)
+    })
 }
 
 /// Either the logs show the split, or they share no entry and the data differs by more than one
 /// damaged value. In that case the raft index of the split is unknown.
 fn find_history_split(
     facts: &[Facts],
-    data_groups: &Contents,
+    keyspace_comparison: &Contents,
     input_a: InputIndex,
     input_b: InputIndex,
 ) -> Option<Parting> {
     let facts_a = facts.for_input(input_a)?;
     let facts_b = facts.for_input(input_b)?;
-    if let Relation::Split { at: split_index } = relate(facts_a, facts_b)? {
+    let log_a = facts_a.log.as_ref()?;
+    let log_b = facts_b.log.as_ref()?;
+    if let Some(Relation::Split { at: split_index }) = relate(facts_a, facts_b) {
         return Some(Parting::between(input_a, input_b, split_index));
     }
 
-    let difference = data_groups.difference_between(input_a, input_b)?;
-    let data_shows_split =
-        !difference.may_be_damage() && !share_entries(facts_a.log.as_ref()?, facts_b.log.as_ref()?);
+    let difference = keyspace_comparison.difference_between(input_a, input_b)?;
+    let do_logs_prove_one_history = || share_entries(log_a, log_b);
+    let data_shows_split = !difference.may_be_damage() && !do_logs_prove_one_history();
     data_shows_split.then(|| Parting::between(input_a, input_b, Parting::UNKNOWN_RAFT_INDEX))
 }

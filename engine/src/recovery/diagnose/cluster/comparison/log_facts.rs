@@ -1,6 +1,6 @@
 //! Summarizes a member's raft log, so that it can be compared with those of other members.
 
-use std::{cell::LazyCell, collections::BTreeMap, hash::Hasher as _};
+use std::{cell::LazyCell, collections::BTreeMap, hash::Hasher as _, ops::Range};
 
 use serde::Serialize;
 use siphasher::sip::SipHasher13;
@@ -123,11 +123,14 @@ impl Proposer {
         let request_id = request_origin.request_id;
         if publishes_member_attributes {
             self.last_publication = Some(AttributePublication { raft_index, request_id });
-        } else if let Some(publication) = self.last_publication
-            && publication.request_id < request_id
-        {
-            let index_applied_before_serving_clients = publication.raft_index;
-            self.applied = index_applied_before_serving_clients;
+            return;
+        }
+
+        let Some(publication) = self.last_publication else { return };
+        let has_served_client_since_publication = request_id > publication.request_id;
+        if has_served_client_since_publication {
+            let min_applied_index = publication.raft_index;
+            self.applied = min_applied_index;
         }
     }
 }
@@ -187,7 +190,7 @@ impl LogFacts {
         let start = Position { term: raft_snapshot.term, index: raft_snapshot.index };
         let EffectiveEntries { first_index, entries } = effective_entries(&log.entries, start);
         let membership = replay_membership_changes(log, &raft_snapshot, &entries);
-        let (marks, request_origins): (Vec<_>, Vec<_>) =
+        let (entry_terms_and_hashes, request_origins): (Vec<_>, Vec<_>) =
             parallel::map(&entries, |logged| (hash_entry(logged), request_origin_of(logged)))
                 .into_iter()
                 .unzip();
@@ -195,18 +198,18 @@ impl LogFacts {
         let is_damaged =
             matches!(log.end, LogEnd::Damaged(..)) || log.has_reattached_records_after_gap();
         let has_first_segment = log.segments.first().is_some_and(|segment| segment.sequence == 0);
-        let has_records_after_end = log.behind.is_some();
+        let has_records_after_gap = log.detached_records_after_gap().is_some();
         let commit_index_in_wal = log.hard_state.commit().max(start.index);
         let mut facts = Self {
             start,
             first: first_index,
-            marks,
+            marks: entry_terms_and_hashes,
             db: last_db_entry,
             conf: membership.final_conf,
             change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
-            from_start: has_first_segment && !has_records_after_end && !is_damaged,
+            from_start: has_first_segment && !has_records_after_gap && !is_damaged,
             proposers: collect_proposers(&entries, request_origins),
             starts_at: commit_index_in_wal,
             ..Self::default()
@@ -227,12 +230,13 @@ impl LogFacts {
     /// It counts the requests whose outcome depends on the restored data, which the WAL does not
     /// contain. The text is empty if there are none.
     pub fn lacks_dependent(&self) -> String {
-        if self.dependent == 0 {
+        let writes_depending_on_backup = self.dependent;
+        if writes_depending_on_backup == 0 {
             return String::new();
         }
 
         let dependent_writes = counted(
-            self.dependent,
+            writes_depending_on_backup,
             "conditional update or deletion is",
             "conditional updates and deletions are",
         );
@@ -380,7 +384,16 @@ impl LogFacts {
         first_entry_index <= FIRST_RAFT_INDEX && self.has_entries()
     }
 
-    fn has_entries(&self) -> bool {
+    pub(super) fn wal_entry_indexes(&self) -> Range<u64> {
+        let Self { first: first_entry_index, marks: entries, .. } = self;
+        *first_entry_index..first_entry_index.saturating_add(entries.len() as u64)
+    }
+
+    pub(crate) fn begins_with_restore(&self) -> bool {
+        self.restored.is_some()
+    }
+
+    pub(super) fn has_entries(&self) -> bool {
         !self.marks.is_empty()
     }
 
@@ -477,12 +490,17 @@ struct MembershipHistory {
     last_forced_removal_index: Option<u64>,
 }
 
+pub(super) fn infer_etcd_release_from_wal(wal: &Log<'_>) -> Line {
+    let no_db_metadata = MetaRecords::default();
+    Line::detect(&no_db_metadata, wal)
+}
+
 fn replay_membership_changes(
     log: &Log<'_>,
     raft_snapshot: &Start<'_>,
     entries: &[&LoggedEntry<'_>],
 ) -> MembershipHistory {
-    let etcd_release = LazyCell::new(|| Line::detect(&MetaRecords::default(), log));
+    let etcd_release = LazyCell::new(|| infer_etcd_release_from_wal(log));
     let mut membership = Membership::default();
     let own_member_id = None;
     membership.begin(own_member_id, &raft_snapshot.conf);
@@ -506,8 +524,10 @@ fn replay_membership_changes(
         }
 
         // Only a request has an id. Source: etcd `createConfChangeEnts`.
-        let is_without_request_id = change.id() == 0;
-        if is_without_request_id && change.r#type() == ConfChangeType::RemoveNode {
+        let is_requested_by_client = change.id() != 0;
+        let is_removal_by_force_new_cluster =
+            !is_requested_by_client && change.r#type() == ConfChangeType::RemoveNode;
+        if is_removal_by_force_new_cluster {
             last_forced_removal_index = Some(entry.index);
         }
         membership.note_applied(*etcd_release, &change);

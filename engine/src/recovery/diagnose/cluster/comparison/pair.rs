@@ -36,6 +36,10 @@ pub struct Pair {
 }
 
 impl Pair {
+    pub(crate) fn applies_own_wal_first(self) -> bool {
+        self.after_own
+    }
+
     pub(crate) fn wal_input(self) -> InputIndex {
         InputIndex::new(self.log)
     }

@@ -18,7 +18,7 @@ pub(super) fn assess_quorum(
     newest_input: &Facts,
     newest_log: &LogFacts,
 ) -> Quorum {
-    let trusted_dirs = DirsWithTrustedWal::select(facts, log_statuses);
+    let complete_dirs = DirsWithCompleteWal::select(facts, log_statuses);
     let conf = &newest_log.conf;
     let commit_indexes = facts.iter().filter_map(Facts::proven_commit_index);
     let commit_index = commit_indexes.max().unwrap_or_default();
@@ -30,11 +30,11 @@ pub(super) fn assess_quorum(
     let mut required_confs = vec![conf];
     required_confs.extend(pending_change.map(|change| &change.before));
 
-    let blocking_change = trusted_dirs.find_change_that_blocks_election(newest_log);
-    let can_elect_leader = blocking_change.is_none()
-        && required_confs.iter().all(|conf| trusted_dirs.can_elect_leader(conf));
+    let stuck_conf_change = complete_dirs.find_conf_change_stuck_without_old_quorum(newest_log);
+    let can_elect_leader = stuck_conf_change.is_none()
+        && required_confs.iter().all(|conf| complete_dirs.can_elect_leader(conf));
     let has_all_acknowledged_entries =
-        required_confs.iter().all(|conf| trusted_dirs.overlaps_every_quorum(conf));
+        required_confs.iter().all(|conf| complete_dirs.overlaps_every_quorum(conf));
 
     let inputs_with_log = facts.iter().filter(|input| input.log.is_some());
     let last_index_in_all_logs =
@@ -44,23 +44,23 @@ pub(super) fn assess_quorum(
     Quorum {
         conf: conf.clone(),
         pending: pending_change.map(|change| (change.index, change.before.clone())),
-        outvoted: blocking_change.map(|change| (change.index, change.before.clone())),
+        outvoted: stuck_conf_change.map(|change| (change.index, change.before.clone())),
         here: conf.voter_ids().filter(has_dir).collect(),
-        intact: conf.voter_ids().filter(|&voter| trusted_dirs.can_start(voter)).collect(),
+        intact: conf.voter_ids().filter(|&voter| complete_dirs.can_start(voter)).collect(),
         majority: can_elect_leader,
         complete: has_all_acknowledged_entries,
         agreed: last_index_in_all_logs,
-        held: trusted_dirs.last_index_held_by_quorum(conf, newest_input),
+        held: complete_dirs.last_index_held_by_quorum(conf, newest_input),
         committed: commit_index,
     }
 }
 
 /// The inputs whose WAL counts towards a quorum.
-struct DirsWithTrustedWal<'a> {
+struct DirsWithCompleteWal<'a> {
     dirs: Vec<&'a Facts>,
 }
 
-impl<'a> DirsWithTrustedWal<'a> {
+impl<'a> DirsWithCompleteWal<'a> {
     fn select(facts: &'a [Facts], log_statuses: &[Standing]) -> Self {
         let trusted =
             facts.iter().zip(log_statuses).filter(|(_, log_status)| log_status.is_wal_trusted());
@@ -89,7 +89,7 @@ impl<'a> DirsWithTrustedWal<'a> {
 
     /// The last membership change, if servers would start with the membership before it, and lack a
     /// quorum in that.
-    fn find_change_that_blocks_election<'l>(
+    fn find_conf_change_stuck_without_old_quorum<'l>(
         &self,
         newest_log: &'l LogFacts,
     ) -> Option<&'l LastChange> {

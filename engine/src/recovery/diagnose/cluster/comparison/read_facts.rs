@@ -46,6 +46,7 @@ pub(super) fn read_raft_facts(
         None => None,
     };
     let last_replayed_index = opened.wal_replay().map_or(0, Report::applied_to);
+    // Entries after a gap count if the db contains those that the gap has lost.
     let wal = raft_files.log().bridged(last_replayed_index);
 
     let is_wal_unusable = wal.metadata.is_none() && (wal.entries.is_empty() || db_state.is_none());
@@ -59,7 +60,9 @@ pub(super) fn read_raft_facts(
     let last_db_entry = db_state.as_ref().map(|db| db.last_entry).unwrap_or_default();
     let mut log = LogFacts::of(&wal, &raft_files.snapfiles(), last_db_entry);
     log.restored = opened.wal().and_then(|summary| summary.restored);
-    log.dependent = log.restored.map_or(0, |restore_index| wal.dependent_after(restore_index));
+    let writes_depending_on_backup =
+        log.restored.map_or(0, |restore_index| wal.dependent_after(restore_index));
+    log.dependent = writes_depending_on_backup;
 
     // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
     let wal_contradicts_intact_db =
@@ -100,21 +103,24 @@ fn read_db_raft_state(
     }
 
     let (meta, _) = MetaRecords::read(store)?;
-    let stored_index = meta.consistent_index.unwrap_or_default();
-    let index = match wal_replay {
-        Some(replay) => replay.consistent_index,
-        // Such a WAL contradicts nothing.
-        None if is_wal_missing_or_behind(opened) => stored_index,
-        None => return Ok(None),
-    };
+    let index_in_store = meta.consistent_index.unwrap_or_default();
+    // A WAL that is missing or behind contradicts nothing.
+    let may_db_and_wal_be_unrelated = wal_replay.is_none() && !is_wal_missing_or_behind(opened);
+    if may_db_and_wal_be_unrelated {
+        return Ok(None);
+    }
+    let index_before_replay = wal_replay.map_or(index_in_store, |replay| replay.consistent_index);
 
-    // The shown state can contain more than the db file, and its term belongs to its own last
-    // entry.
+    // `store` can contain more than the db file, and its term belongs to its own last entry.
     let unknown_term = 0;
-    let term = if index == stored_index { meta.term.unwrap_or_default() } else { unknown_term };
+    let term = if index_before_replay == index_in_store {
+        meta.term.unwrap_or_default()
+    } else {
+        unknown_term
+    };
     let conf = split_voters_and_learners(&members(store)?.records);
 
-    Ok(Some(DbRaftState { last_entry: Position { term, index }, conf }))
+    Ok(Some(DbRaftState { last_entry: Position { term, index: index_before_replay }, conf }))
 }
 
 fn is_wal_missing_or_behind(opened: &Opened) -> bool {
@@ -144,26 +150,26 @@ pub(crate) fn read_state_facts(
     store: &Store<'_>,
     opened: &Opened,
     live_keys: Option<u64>,
-    clock: &Clock,
+    revision_times: &Clock,
 ) -> Result<StateFacts, Error> {
     let key_space = KeySpace::open(store)?;
     let (meta, _) = MetaRecords::read(store)?;
     let alarms = small::alarms(store)?.records;
     let committed = opened.committed();
 
-    let has_member_files = opened.member_files().is_some();
+    let is_snapshot_file = opened.member_files().is_none();
     let applied_index = match opened.wal_replay() {
         Some(replay) => Some(replay.applied_to()),
         None => meta.consistent_index,
     };
 
     Ok(StateFacts {
-        applied: if has_member_files { applied_index } else { None },
+        applied: if is_snapshot_file { None } else { applied_index },
         term: meta.term,
         bytes: opened.uncompressed_size(),
         contained: meta.consistent_index.unwrap_or_default(),
         revision: key_space.current_revision(),
-        written: clock.written(key_space.current_revision()),
+        written: revision_times.written(key_space.current_revision()),
         revision_committed: committed.revision_committed,
         entries_uncommitted: committed.entries_uncommitted,
         compact_revision: key_space.compact_revision(),

@@ -40,14 +40,14 @@ impl Examined {
                  tested with"
             );
             self.add_finding(Finding::note(Code::UntestedRelease, Place::File, message));
-            let is_target_untested = requested_release.is_none();
-            if is_target_untested {
+            let defaults_to_that_untested_release = requested_release.is_none();
+            if defaults_to_that_untested_release {
                 return;
             }
         }
 
         let Some(incompatibility) = self.find_incompatibility(requested_release) else { return };
-        let Ok(diagnosis) = &mut self.facts.judged else { return };
+        let Some(diagnosis) = self.facts.diagnosis_mut() else { return };
         diagnosis.verdict = diagnosis.verdict.max(Verdict::Recoverable);
         self.add_finding(incompatibility);
 
@@ -57,7 +57,7 @@ impl Examined {
     }
 
     fn add_finding(&mut self, new_finding: Finding) {
-        if let Ok(diagnosis) = &mut self.facts.judged {
+        if let Some(diagnosis) = self.facts.diagnosis_mut() {
             diagnosis.findings.push(new_finding);
             finding::sort(&mut diagnosis.findings);
         }
@@ -133,7 +133,7 @@ impl Examined {
     /// Returns the etcd releases that would refuse this data dir, each with its reason, to warn
     /// before an upgrade or downgrade. Only releases within one minor version of the one that wrote
     /// the files are considered. The list is empty if that one is unknown or untested.
-    pub(crate) fn refusals_by_adjacent_releases(&self) -> Vec<Refusal> {
+    pub(crate) fn adjacent_releases_that_refuse_to_start(&self) -> Vec<Refusal> {
         let is_untested = self.opened.as_ref().and_then(Opened::newer_release).is_some();
         if is_untested {
             return Vec::new();

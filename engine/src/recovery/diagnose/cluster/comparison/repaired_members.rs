@@ -24,10 +24,14 @@ pub(crate) struct RepairedMembers {
 struct DirToCompare {
     input: InputIndex,
     /// The member without its last entries, if a later leader may have replaced them.
-    without_unconfirmed_entries: Option<Opened>,
+    rewound_to_last_shared_entry: Option<Opened>,
 }
 
 impl RepairedMembers {
+    pub fn none() -> Self {
+        Self::default()
+    }
+
     /// The members' files are not changed.
     pub fn repair_from_wals(inputs: &RecoveryInputs<'_>) -> Result<Self, AgainstError> {
         let mut by_input = BTreeMap::new();
@@ -57,59 +61,6 @@ impl RepairedMembers {
         self.by_input.remove(&input)
     }
 
-    /// A member that was repaired from its WAL is compared in its repaired state.
-    pub fn group_dirs_by_data(
-        &self,
-        inputs: &RecoveryInputs<'_>,
-        log_comparison: &Survey,
-    ) -> Result<Contents, AgainstError> {
-        let no_snapshots = [];
-        self.group_dirs_and_snapshots_by_data(
-            inputs,
-            log_comparison,
-            &no_snapshots,
-            |newer, older| older.compare_with_newer(newer, inputs.progress),
-        )
-    }
-
-    pub fn group_dirs_and_snapshots_by_data(
-        &self,
-        inputs: &RecoveryInputs<'_>,
-        log_comparison: &Survey,
-        snapshots: &[Content<'_>],
-        compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
-    ) -> Result<Contents, AgainstError> {
-        let dirs = self.open_dirs_to_compare(inputs, log_comparison)?;
-        let mut dir_dbs = Vec::new();
-        for dir in &dirs {
-            let repaired = self.by_input.get(&dir.input).map(|repaired| &repaired.opened);
-            if let Some(opened) =
-                dir.without_unconfirmed_entries.as_ref().or(repaired).or(inputs.opened(dir.input))
-            {
-                dir_dbs.extend(Content::open(
-                    dir.input,
-                    opened,
-                    index_at_which_members_must_agree(opened),
-                )?);
-            }
-        }
-
-        let mut dirs_and_snapshots = newest_first(&dir_dbs);
-        dirs_and_snapshots.extend(snapshots);
-        let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
-
-        // If the files changed, an error may only be a consequence of that.
-        for reopened in dirs.iter().filter_map(|dir| dir.without_unconfirmed_entries.as_ref()) {
-            fail_if_files_changed(reopened)?;
-        }
-
-        let mut data_groups = grouping_result?;
-        data_groups.mark_contradicted_by_wal(
-            inputs.indexes().filter(|&input| self.still_contradicts_wal(inputs, input)),
-        );
-        Ok(data_groups)
-    }
-
     fn open_dirs_to_compare(
         &self,
         inputs: &RecoveryInputs<'_>,
@@ -120,13 +71,13 @@ impl RepairedMembers {
             log_comparison.dirs_expected_to_hold_equal_data(&inputs.facts)
         {
             let input = InputIndex::new(input_index);
-            let without_unconfirmed_entries = match replay_limit {
+            let rewound_to_last_shared_entry = match replay_limit {
                 Some(last_index_shared_with_recovery_source) => {
                     self.reopen_up_to(inputs, input, last_index_shared_with_recovery_source)?
                 }
                 None => None,
             };
-            dirs.push(DirToCompare { input, without_unconfirmed_entries });
+            dirs.push(DirToCompare { input, rewound_to_last_shared_entry });
         }
 
         Ok(dirs)
@@ -153,21 +104,73 @@ impl RepairedMembers {
     fn still_contradicts_wal(&self, inputs: &RecoveryInputs<'_>, input: InputIndex) -> bool {
         match self.by_input.get(&input) {
             Some(repaired) => !repaired.remaining_differences.is_empty(),
-            None => inputs.facts.for_input(input).is_some_and(Facts::differs_from_log),
+            None => inputs.facts.for_input(input).is_some_and(Facts::db_contradicts_wal),
         }
     }
+}
+
+/// A member that was repaired from its WAL is compared in its repaired state.
+pub(crate) fn group_dirs_by_data(
+    inputs: &RecoveryInputs<'_>,
+    repaired_members: &RepairedMembers,
+    log_comparison: &Survey,
+) -> Result<Contents, AgainstError> {
+    let no_snapshots = [];
+    group_dirs_and_snapshots_by_data(
+        inputs,
+        repaired_members,
+        log_comparison,
+        &no_snapshots,
+        |newer, older| older.compare_with_newer(newer, inputs.progress),
+    )
+}
+
+pub(super) fn group_dirs_and_snapshots_by_data(
+    inputs: &RecoveryInputs<'_>,
+    repaired_members: &RepairedMembers,
+    log_comparison: &Survey,
+    snapshots: &[Content<'_>],
+    compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
+) -> Result<Contents, AgainstError> {
+    let dirs = repaired_members.open_dirs_to_compare(inputs, log_comparison)?;
+    let mut dir_dbs = Vec::new();
+    for dir in &dirs {
+        let repaired = repaired_members.by_input.get(&dir.input).map(|repaired| &repaired.opened);
+        let fully_replayed = repaired.or(inputs.opened(dir.input));
+        if let Some(opened) = dir.rewound_to_last_shared_entry.as_ref().or(fully_replayed) {
+            dir_dbs.extend(Content::open(
+                dir.input,
+                opened,
+                applied_index_if_replay_is_deterministic(opened),
+            )?);
+        }
+    }
+
+    let mut dirs_and_snapshots = newest_first(&dir_dbs);
+    dirs_and_snapshots.extend(snapshots);
+    let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
+    // If the files changed, an error may only be a consequence of that.
+    for reopened in dirs.iter().filter_map(|dir| dir.rewound_to_last_shared_entry.as_ref()) {
+        fail_if_files_changed(reopened)?;
+    }
+
+    let mut data_groups = grouping_result?;
+    data_groups.mark_contradicted_by_wal(
+        inputs.indexes().filter(|&input| repaired_members.still_contradicts_wal(inputs, input)),
+    );
+    Ok(data_groups)
 }
 
 /// With two ways to read the member, the files do not show which is right.
 fn is_repairable_from_wal(input: &Facts) -> bool {
     let only_way_uses_own_wal =
         matches!(input.recovery_methods(), [Way::Plain | Way::FromWal | Way::To(_)]);
-    input.differs_from_log() && input.recoverable_state().is_some() && only_way_uses_own_wal
+    input.db_contradicts_wal() && input.recoverable_state().is_some() && only_way_uses_own_wal
 }
 
 /// The index of the last raft entry applied to `opened`, provided that every member must hold the
 /// same data at that index. Returns `None` if no WAL was replayed.
-fn index_at_which_members_must_agree(opened: &Opened) -> Option<u64> {
+fn applied_index_if_replay_is_deterministic(opened: &Opened) -> Option<u64> {
     let replay = opened.wal_replay()?;
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing

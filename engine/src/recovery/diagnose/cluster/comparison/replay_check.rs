@@ -4,7 +4,7 @@ use super::{
     facts::Facts,
     history::relate_inputs,
     inputs::RecoveryInputs,
-    replay_route::{ConsecutiveWalEntries, IndexedDb},
+    replay_route::{ConsecutiveWalEntries, DbAtRaftIndex},
 };
 use crate::{
     base::limits::Limits,
@@ -47,7 +47,7 @@ pub(super) enum DbAtFault {
     Older,
     Newer,
     /// Only follows if a backup is more likely to be right than a member.
-    NewerIfBackupIsRight,
+    NewerUnlessOlderBackupIsStale,
     Unknown,
 }
 
@@ -55,7 +55,7 @@ impl ReplayConflict {
     pub fn damaged_input(&self) -> Option<InputIndex> {
         match self.db_at_fault {
             DbAtFault::Older => Some(self.older_input),
-            DbAtFault::Newer | DbAtFault::NewerIfBackupIsRight => Some(self.newer_input),
+            DbAtFault::Newer | DbAtFault::NewerUnlessOlderBackupIsStale => Some(self.newer_input),
             DbAtFault::Unknown => None,
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn compare_by_wal_replay(
 ) -> Result<ReplayOutcome<ReplayConflict>, AgainstError> {
     let Some(older) = inputs.opened(older_input) else { return Ok(ReplayOutcome::Inconclusive) };
     let Some(newer) = inputs.opened(newer_input) else { return Ok(ReplayOutcome::Inconclusive) };
-    let newer_db = IndexedDb::open(newer, newer.database().map_err(mvcc::Error::from)?)?;
+    let newer_db = DbAtRaftIndex::open(newer, newer.database().map_err(mvcc::Error::from)?)?;
 
     // The last entries of a member's WAL may have been overruled, but not those in its db. So the
     // replay starts from the db file as it is on disk.
@@ -93,7 +93,7 @@ pub(super) fn compare_by_wal_replay(
         None => older.database(),
     };
     let outcome = older_bolt_db.map_err(mvcc::Error::from).and_then(|bolt_db| {
-        let older_db = IndexedDb::open(older, bolt_db)?;
+        let older_db = DbAtRaftIndex::open(older, bolt_db)?;
         let check = ReplayCheck {
             inputs,
             older_input,
@@ -134,8 +134,8 @@ struct ReplayCheck<'a> {
     newer_input: InputIndex,
     older: &'a Opened,
     newer: &'a Opened,
-    older_db: &'a IndexedDb<'a>,
-    newer_db: &'a IndexedDb<'a>,
+    older_db: &'a DbAtRaftIndex<'a>,
+    newer_db: &'a DbAtRaftIndex<'a>,
     wal_entries: &'a ConsecutiveWalEntries<'a>,
 }
 
@@ -144,9 +144,9 @@ impl ReplayCheck<'_> {
         &self,
     ) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
         let outcome = self.compare_within_one_raft_log()?;
-
-        if matches!(outcome, ReplayOutcome::Inconclusive)
-            && let Some(mismatch) = self.find_writes_lost_since_restore()?
+        let may_newer_be_restored_from_older = matches!(outcome, ReplayOutcome::Inconclusive);
+        if may_newer_be_restored_from_older
+            && let Some(mismatch) = self.find_writes_newer_db_lost_since_restore()?
         {
             return Ok(ReplayOutcome::Differs(self.conflict(mismatch, DbAtFault::Newer)));
         }
@@ -158,7 +158,8 @@ impl ReplayCheck<'_> {
     fn compare_within_one_raft_log(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
         let start_index = self.older_db.applied_index;
         let log_relation = relate_inputs(&self.inputs.facts, self.older_input, self.newer_input);
-        if log_relation.is_some_and(|relation| !relation.agrees_up_to(start_index)) {
+        if log_relation.is_some_and(|relation| !relation.is_one_history_agreeing_up_to(start_index))
+        {
             return Ok(ReplayOutcome::Inconclusive);
         }
         let Some(entries) = self.wal_entries.entries_to_replay_after(start_index) else {
@@ -184,14 +185,14 @@ impl ReplayCheck<'_> {
         let is_wal_replayed_on_newer = self.newer.wal_replay().is_some();
 
         Ok(wal_entries.can_lead_from_older_to_newer_db(older_db, newer_db)?
-            && self.has_values_written_by_wal(older_db, wal_entries.first_wal)?
+            && self.has_values_written_by_wal(older_db, wal_entries.oldest_wal)?
             && (is_wal_replayed_on_newer
-                || self.has_values_written_by_wal(newer_db, wal_entries.last_wal)?))
+                || self.has_values_written_by_wal(newer_db, wal_entries.newest_wal)?))
     }
 
     fn has_values_written_by_wal(
         &self,
-        indexed: &IndexedDb<'_>,
+        indexed: &DbAtRaftIndex<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
         let same_history_check = require_kin(&indexed.db, wal, self.inputs.progress);
@@ -217,8 +218,8 @@ impl ReplayCheck<'_> {
 
         // Our own commands make a snapshot of some keys or of an earlier revision, and leave its
         // index.
-        let may_omit_keys_on_purpose = self.newer.is_snapshot();
-        if may_omit_keys_on_purpose {
+        let may_be_filtered_export = self.newer.is_snapshot();
+        if may_be_filtered_export {
             return Ok(DbAtFault::Unknown);
         }
 
@@ -230,7 +231,7 @@ impl ReplayCheck<'_> {
         {
             Ok(DbAtFault::Newer)
         } else if self.older.is_snapshot() && !older_may_lack_records {
-            Ok(DbAtFault::NewerIfBackupIsRight)
+            Ok(DbAtFault::NewerUnlessOlderBackupIsStale)
         } else {
             Ok(DbAtFault::Unknown)
         }
@@ -239,33 +240,36 @@ impl ReplayCheck<'_> {
     fn can_loss_in_older_db_explain(&self, mismatch: &ReplayMismatch) -> bool {
         let older_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
         let older_revision = self.older_db.key_space.current_revision();
-        let shares_older_revisions = mismatch
-            .first_unexpected_revision
-            .is_none_or(|unexpected_revision| unexpected_revision > older_revision);
+        let first_revision_only_in_newer_db = mismatch.first_unexpected_revision;
+        let shares_older_revisions =
+            first_revision_only_in_newer_db.is_none_or(|revision| revision > older_revision);
 
         let older_state =
             self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
-        let does_older_wal_reach_past_newer_db =
+        let is_older_input_ahead_after_own_replay =
             older_state.is_some_and(|state| state.consistent_index() > self.newer_db.applied_index);
 
-        older_may_lack_records && shares_older_revisions && !does_older_wal_reach_past_newer_db
+        older_may_lack_records && shares_older_revisions && !is_older_input_ahead_after_own_replay
     }
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
     /// have been restored from. Returns `None` if no loss is proven.
-    fn find_writes_lost_since_restore(&self) -> Result<Option<ReplayMismatch>, mvcc::Error> {
+    fn find_writes_newer_db_lost_since_restore(
+        &self,
+    ) -> Result<Option<ReplayMismatch>, mvcc::Error> {
         let is_older_a_backup = self.older.wal_replay().is_none();
         if !is_older_a_backup {
             return Ok(None);
         }
         let Some(member_replay) = self.newer.wal_replay() else { return Ok(None) };
-        let Some(restore_index) = self.wal_entries.first_wal.restored() else { return Ok(None) };
+        let Some(restore_index) = self.wal_entries.oldest_wal.restored() else { return Ok(None) };
         let Some(entries) = self.wal_entries.entries_to_replay_after(restore_index) else {
             return Ok(None);
         };
 
         // A restore can leave keys out, so the member must also show damage of its own.
-        if !self.newer_db_shows_damage()? {
+        let may_restore_have_filtered_keys = !self.newer_db_shows_damage()?;
+        if may_restore_have_filtered_keys {
             return Ok(None);
         }
 
@@ -312,10 +316,10 @@ impl ReplayCheck<'_> {
         let newer_wal_replay = self.newer.wal_replay();
         let etcd_release = match newer_wal_replay {
             Some(replay) => replay.etcd_release_line(),
-            None => Line::detect(&newer_db.meta, wal_entries.last_wal),
+            None => Line::detect(&newer_db.meta, wal_entries.newest_wal),
         };
         let revision_in_db_file = match newer_wal_replay {
-            Some(replay) if replay.base != Base::Empty => replay.revision_before_replay,
+            Some(replay) if !is_rebuilt_from_wal(self.newer) => replay.revision_before_replay,
             _ => newer_db.key_space.current_revision(),
         };
 
@@ -331,7 +335,7 @@ impl ReplayCheck<'_> {
             base: &older_db.store,
             restored_start_revision: revision_after_restore,
             entries,
-            log: wal_entries.last_wal,
+            log: wal_entries.newest_wal,
             line: etcd_release,
             keeps_values_in_memory: false,
         };
@@ -348,7 +352,7 @@ impl ReplayCheck<'_> {
     /// the index of its entry.
     fn are_leases_comparable(&self, etcd_release: Line) -> bool {
         let Self { older_db, newer_db, .. } = *self;
-        let both_store_exact_index = etcd_release > Line::V3_4
+        let both_update_index_on_lease_changes = etcd_release > Line::V3_4
             && newer_db.meta.term.is_some()
             && older_db.meta.term.is_some();
         let is_newer_wal_fully_applied =
@@ -356,15 +360,17 @@ impl ReplayCheck<'_> {
         let has_later_writes =
             newer_db.key_space.current_revision() > older_db.key_space.current_revision();
 
-        let replay_covers_leases_stored_without_index =
+        // The older db may have leases from entries after its index, but none from after the next
+        // write.
+        let has_newer_db_passed_all_lease_changes_in_older =
             is_newer_wal_fully_applied && has_later_writes;
-        both_store_exact_index || replay_covers_leases_stored_without_index
+        both_update_index_on_lease_changes || has_newer_db_passed_all_lease_changes_in_older
     }
 
     /// Needs no comparison with the older db. bbolt never keeps an empty leaf page.
     fn newer_db_shows_damage(&self) -> Result<bool, mvcc::Error> {
         let contradicts_own_wal =
-            self.inputs.facts.for_input(self.newer_input).is_some_and(Facts::differs_from_log);
+            self.inputs.facts.for_input(self.newer_input).is_some_and(Facts::db_contradicts_wal);
         Ok(contradicts_own_wal || has_emptied_leaf(&self.newer_db.store)?)
     }
 

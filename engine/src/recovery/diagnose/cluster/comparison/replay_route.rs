@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A db with the raft index of the last entry applied to it.
-pub(super) struct IndexedDb<'a> {
+pub(super) struct DbAtRaftIndex<'a> {
     pub db: Db<'a>,
     pub store: Store<'a>,
     pub key_space: KeySpace<'a>,
@@ -27,7 +27,7 @@ pub(super) struct IndexedDb<'a> {
     pub applied_index: u64,
 }
 
-impl<'a> IndexedDb<'a> {
+impl<'a> DbAtRaftIndex<'a> {
     pub fn open(input: &Opened, db: Db<'a>) -> Result<Self, mvcc::Error> {
         let store = Store::new(db);
         let key_space = KeySpace::open(&store)?;
@@ -45,7 +45,7 @@ impl<'a> IndexedDb<'a> {
     /// Whether `entry` can be from this db's history. Only the entry at the db's applied index can
     /// contradict it, by a term below the db's. A higher term is accepted, because etcd 3.5
     /// sometimes stored the index without updating the term.
-    fn accepts_term_of(&self, entry: &EntryRef<'_>) -> bool {
+    fn is_term_consistent_with(&self, entry: &EntryRef<'_>) -> bool {
         let is_last_applied_entry = entry.index == self.applied_index;
         !is_last_applied_entry
             || self
@@ -58,8 +58,8 @@ impl<'a> IndexedDb<'a> {
 /// The entries up to a db, without a gap, as far back as the WALs reach.
 pub(super) struct ConsecutiveWalEntries<'a> {
     entries: Vec<EntryRef<'a>>,
-    pub first_wal: &'a Log<'a>,
-    pub last_wal: &'a Log<'a>,
+    pub oldest_wal: &'a Log<'a>,
+    pub newest_wal: &'a Log<'a>,
     /// Whether it begins after entries that `--force-new-cluster` overwrote. Nothing is added
     /// before these.
     begins_after_force_new_cluster: bool,
@@ -73,7 +73,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
     pub fn find_leading_to(
         inputs: &RecoveryInputs<'a>,
         target_input: &'a Opened,
-        target_db: &IndexedDb<'_>,
+        target_db: &DbAtRaftIndex<'_>,
     ) -> Option<Self> {
         let mut inputs_by_path = Vec::from_iter(inputs.all_opened());
         inputs_by_path.stable_sort_by_key(|input| &input.facts.path);
@@ -86,7 +86,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
                 .iter()
                 .filter_map(|input| Self::within_one_wal(input.opened, target_db.applied_index))
                 .find(|wal_entries| {
-                    wal_entries.entries.iter().all(|entry| target_db.accepts_term_of(entry))
+                    wal_entries.entries.iter().all(|entry| target_db.is_term_consistent_with(entry))
                 })?
         };
         if wal_entries.begins_after_force_new_cluster {
@@ -96,11 +96,11 @@ impl<'a> ConsecutiveWalEntries<'a> {
         for input in inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input))
         {
             // Only a request has an id that no other history repeats.
-            let Some(first_entry_with_request_id) = wal_entries.first_entry_with_request_id()
+            let Some(first_globally_unique_entry) = wal_entries.first_globally_unique_entry()
             else {
                 break;
             };
-            wal_entries.prepend_earlier_entries(input.opened, first_entry_with_request_id);
+            wal_entries.prepend_earlier_entries(input.opened, first_globally_unique_entry);
         }
 
         Some(wal_entries)
@@ -113,21 +113,23 @@ impl<'a> ConsecutiveWalEntries<'a> {
             Vec::from_iter(consecutive_entries.into_iter().map(|logged| logged.entry));
 
         let is_only_voter = input.wal_replay().is_some_and(|replay| replay.is_member_only_voter());
-        let last_overridden_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
-        entries.retain(|entry| Some(entry.index) > last_overridden_index);
+        // `--force-new-cluster` reused the indexes that it discarded, and a server may have skipped
+        // the new entries there. So no replay can cross them.
+        let last_ambiguous_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
+        entries.retain(|entry| Some(entry.index) > last_ambiguous_index);
         if entries.is_empty() {
             return None;
         }
 
         Some(Self {
             entries,
-            first_wal: wal,
-            last_wal: wal,
-            begins_after_force_new_cluster: last_overridden_index.is_some(),
+            oldest_wal: wal,
+            newest_wal: wal,
+            begins_after_force_new_cluster: last_ambiguous_index.is_some(),
         })
     }
 
-    fn first_entry_with_request_id(&self) -> Option<EntryRef<'a>> {
+    fn first_globally_unique_entry(&self) -> Option<EntryRef<'a>> {
         self.entries
             .iter()
             .find(|entry| matches!(decode_entry(entry), Decoded::Request(_)))
@@ -141,24 +143,24 @@ impl<'a> ConsecutiveWalEntries<'a> {
     fn prepend_earlier_entries(
         &mut self,
         other_input: &'a Opened,
-        first_entry_with_request_id: EntryRef<'a>,
+        first_globally_unique_entry: EntryRef<'a>,
     ) {
         let Some(mut earlier) =
-            Self::within_one_wal(other_input, first_entry_with_request_id.index)
+            Self::within_one_wal(other_input, first_globally_unique_entry.index)
         else {
             return;
         };
         let has_same_request = earlier.entries.last().is_some_and(|entry| {
-            entry.term == first_entry_with_request_id.term
-                && entry.data == first_entry_with_request_id.data
+            entry.term == first_globally_unique_entry.term
+                && entry.data == first_globally_unique_entry.data
         });
 
         if has_same_request && earlier.first_index() < self.first_index() {
             earlier
                 .entries
-                .extend_from_slice(self.entries_after(first_entry_with_request_id.index));
+                .extend_from_slice(self.entries_after(first_globally_unique_entry.index));
             self.entries = earlier.entries;
-            self.first_wal = earlier.first_wal;
+            self.oldest_wal = earlier.oldest_wal;
         }
     }
 
@@ -183,13 +185,14 @@ impl<'a> ConsecutiveWalEntries<'a> {
     /// replay means damage.
     pub fn can_lead_from_older_to_newer_db(
         &self,
-        older_db: &IndexedDb<'_>,
-        newer_db: &IndexedDb<'_>,
+        older_db: &DbAtRaftIndex<'_>,
+        newer_db: &DbAtRaftIndex<'_>,
     ) -> Result<bool, mvcc::Error> {
         let membership_fits = self.explains_membership_changes(older_db, newer_db)?;
-        let is_ahead_of_its_index = self.is_last_put_after_applied_index(older_db)?;
+        let is_ahead_of_its_index = self.is_newest_record_from_unapplied_entry(older_db)?;
         let last_applied_entry = self.entries_up_to(older_db.applied_index).last();
-        let term_fits = last_applied_entry.is_none_or(|entry| older_db.accepts_term_of(entry));
+        let term_fits =
+            last_applied_entry.is_none_or(|entry| older_db.is_term_consistent_with(entry));
 
         Ok(membership_fits && !is_ahead_of_its_index && term_fits)
     }
@@ -197,8 +200,8 @@ impl<'a> ConsecutiveWalEntries<'a> {
     /// If not, a restore or a forced start lies between the dbs.
     fn explains_membership_changes(
         &self,
-        older_db: &IndexedDb<'_>,
-        newer_db: &IndexedDb<'_>,
+        older_db: &DbAtRaftIndex<'_>,
+        newer_db: &DbAtRaftIndex<'_>,
     ) -> Result<bool, mvcc::Error> {
         let mut expected_removals = members::removed(&older_db.store)?.records;
         expected_removals.extend(
@@ -218,7 +221,10 @@ impl<'a> ConsecutiveWalEntries<'a> {
     }
 
     /// A program can add revisions to a db, and leave its index.
-    fn is_last_put_after_applied_index(&self, db: &IndexedDb<'_>) -> Result<bool, mvcc::Error> {
+    fn is_newest_record_from_unapplied_entry(
+        &self,
+        db: &DbAtRaftIndex<'_>,
+    ) -> Result<bool, mvcc::Error> {
         let Some(key_bucket) = db.key_space.bucket() else { return Ok(false) };
         let Some(last_item) = key_bucket.last()? else { return Ok(false) };
         let last_record = Record::decode(&last_item)?;
@@ -228,6 +234,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
 
         let is_last_put = |write: KeyWrite<'_>| {
             let KeyWrite::Put(put) = write else { return false };
+            // In a compressed snapshot, a record may not hold the value itself.
             put.key == last_record.kv.key
                 && db
                     .key_space

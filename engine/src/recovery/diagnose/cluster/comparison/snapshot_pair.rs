@@ -37,9 +37,8 @@ pub(crate) struct PositionInRaftLog {
     pub members: BTreeSet<MemberId>,
     /// The revision at which the log began, or a lower one. It is above 1 only after a restore.
     pub min_revision_at_log_start: i64,
-    /// Whether the db has no free page, as after a rewrite by this library. The db of a server
-    /// always has some.
-    pub is_rewritten_by_etcdsnap: bool,
+    /// This is so after a rewrite by this library.
+    pub has_no_free_page: bool,
 }
 
 impl PositionInRaftLog {
@@ -50,7 +49,7 @@ impl PositionInRaftLog {
 
     /// Whether two dbs can have been captured at about the same time. As a heuristic, their
     /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
-    pub fn is_at_similar_raft_index(&self, other: &Self) -> bool {
+    pub fn is_at_nearby_raft_index(&self, other: &Self) -> bool {
         let min_tolerated_entries = 64;
         let tenth_of_shorter_log = self.index.min(other.index) / 10;
         self.index.abs_diff(other.index) <= min_tolerated_entries + tenth_of_shorter_log
@@ -61,7 +60,7 @@ impl PositionInRaftLog {
     ///
     /// Both must list the same members, and at least two, since a single member cannot diverge.
     /// Without a term, as in etcd 3.4, the index is unreliable too, so the members alone decide.
-    fn may_be_from_peers_at_similar_time(&self, later: &Self) -> bool {
+    fn may_be_from_peers_at_nearby_index(&self, later: &Self) -> bool {
         let has_no_peers = self.members.len() < 2;
         if self.members != later.members || has_no_peers {
             return false;
@@ -72,7 +71,7 @@ impl PositionInRaftLog {
         if self.index == later.index {
             earlier_term == later_term
         } else {
-            earlier_term <= later_term && self.is_at_similar_raft_index(later)
+            earlier_term <= later_term && self.is_at_nearby_raft_index(later)
         }
     }
 }
@@ -97,13 +96,13 @@ pub(super) fn compare_without_wal(
 ) -> Result<DataComparison, Error> {
     let recency = |db: ComparedDb<'_, '_>| (db.raft.index, db.content.space.current_revision());
     let [earlier, later] = if recency(a) <= recency(b) { [a, b] } else { [b, a] };
-    if !earlier.raft.may_be_from_peers_at_similar_time(later.raft)
-        || is_rewritten_copy(earlier, later)
+    if !earlier.raft.may_be_from_peers_at_nearby_index(later.raft)
+        || is_one_exported_from_other(earlier, later)
     {
         return Ok(DataComparison::Unknown);
     }
 
-    let Some(difference) = find_unexplained_difference(earlier, later, progress)? else {
+    let Some(difference) = find_difference_not_due_to_lag(earlier, later, progress)? else {
         return Ok(DataComparison::Equal);
     };
 
@@ -117,9 +116,10 @@ pub(super) fn compare_without_wal(
 /// Whether this library made one of the two dbs from the other, possibly with only some keys or
 /// revisions, so that a difference does not show divergence. Such a copy keeps the consistent index
 /// and the bbolt transaction id.
-fn is_rewritten_copy(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
+fn is_one_exported_from_other(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
     let bolt_txid = |db: ComparedDb<'_, '_>| db.content.store.db().meta().txid;
-    let is_either_rewritten = a.raft.is_rewritten_by_etcdsnap || b.raft.is_rewritten_by_etcdsnap;
+    // The db of a server always has free pages.
+    let is_either_rewritten = a.raft.has_no_free_page || b.raft.has_no_free_page;
     is_either_rewritten && a.raft.index == b.raft.index && bolt_txid(a) == bolt_txid(b)
 }
 
@@ -130,7 +130,7 @@ fn is_rewritten_copy(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
 /// more new revisions than entries. At the same index it then compares the other buckets, unless
 /// there is no term (etcd 3.4), where the index is unreliable. If compaction left no shared
 /// revision, it compares the keys' create revisions.
-fn find_unexplained_difference(
+fn find_difference_not_due_to_lag(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
     progress: &dyn Progress,
@@ -229,26 +229,38 @@ fn shared_raft_log_before_difference(
             || (may_compaction_hide_shared_writes && has_same_last_write(earlier, later)?));
     }
 
-    // Each entry without a write makes `min_revision_at_log_start` too low by one. If only one
-    // input looks restored, it may instead have applied a few entries twice.
-    let only_one_looks_restored = earlier.raft.min_revision_at_log_start == EMPTY_STORE_REVISION
-        || later.raft.min_revision_at_log_start == EMPTY_STORE_REVISION;
-    let estimated_max_revision_at_log_start = if only_one_looks_restored {
-        let safety_factor = 3;
-        min_revision_at_log_start
-            .saturating_mul(safety_factor)
-            .saturating_add(LOG_START_REVISION_MARGIN)
-    } else {
-        let estimated_entries_without_write = 8 + later.raft.index / 8;
-        min_revision_at_log_start.saturating_add_unsigned(estimated_entries_without_write)
-    };
-    if shared_revision > estimated_max_revision_at_log_start {
+    if shared_revision > estimate_max_revision_at_log_start(earlier.raft, later.raft) {
         return Ok(true);
     }
 
     let may_share_writes_since_restore =
         shared_revision > min_revision_at_log_start.saturating_add(LOG_START_REVISION_MARGIN);
     Ok(may_share_writes_since_restore && has_same_last_write(earlier, later)?)
+}
+
+/// For two dbs of which at least one looks restored.
+fn estimate_max_revision_at_log_start(
+    earlier: &PositionInRaftLog,
+    later: &PositionInRaftLog,
+) -> i64 {
+    const HEURISTIC_SAFETY_FACTOR: i64 = 3;
+    const ASSUMED_INITIAL_NON_WRITE_ENTRIES: u64 = 8;
+    const ASSUMED_ENTRIES_PER_NON_WRITE: u64 = 8;
+
+    let lower_bound = earlier.min_revision_at_log_start.max(later.min_revision_at_log_start);
+    let may_be_double_apply_rather_than_restore = earlier.min_revision_at_log_start
+        == EMPTY_STORE_REVISION
+        || later.min_revision_at_log_start == EMPTY_STORE_REVISION;
+    if may_be_double_apply_rather_than_restore {
+        return lower_bound
+            .saturating_mul(HEURISTIC_SAFETY_FACTOR)
+            .saturating_add(LOG_START_REVISION_MARGIN);
+    }
+
+    // Each entry without a write makes the lower bound too low by one.
+    let non_write_entries =
+        ASSUMED_INITIAL_NON_WRITE_ENTRIES + later.index / ASSUMED_ENTRIES_PER_NON_WRITE;
+    lower_bound.saturating_add_unsigned(non_write_entries)
 }
 
 /// The highest revision at which the live keys show that both dbs made the same write, or 1 if they

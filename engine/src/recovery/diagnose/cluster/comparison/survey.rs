@@ -10,7 +10,10 @@ use super::{
     kinship::group_by_cluster_and_history,
     pair::Pair,
     quorum::assess_quorum,
-    unreliable_dirs::{mark_rolled_back_leaders, mark_rolled_back_voters, mark_unreliable_dirs},
+    unreliable_dirs::{
+        distrust_leaders_that_lost_committed_entries, distrust_voters_that_lost_committed_entries,
+        mark_unreliable_dirs,
+    },
 };
 use crate::{
     base::ids::{ClusterId, MemberId},
@@ -108,7 +111,7 @@ impl Standing {
         reason_to_distrust.is_none()
     }
 
-    pub(crate) fn exclude_from_quorum(&mut self, reason: Discount) {
+    pub(crate) fn distrust_wal(&mut self, reason: Discount) {
         self.discount = Some(reason);
     }
 
@@ -213,7 +216,7 @@ impl Floor {
 
         input == input_proving_commit
             || relate_inputs(facts, input_proving_commit, input)
-                .is_some_and(|relation| relation.agrees_up_to(commit_index))
+                .is_some_and(|relation| relation.is_one_history_agreeing_up_to(commit_index))
     }
 }
 
@@ -230,7 +233,7 @@ pub(super) struct LogRank {
 struct RecoveryRank {
     has_all_committed: bool,
     /// If intact WALs contain every acknowledged entry, a damaged WAL cannot be better.
-    is_intact_while_intact_wals_suffice: bool,
+    is_among_wals_holding_all_acknowledged_entries: bool,
     last_applied: Position,
     is_current_copy: bool,
     is_wal_intact: bool,
@@ -269,28 +272,29 @@ impl Survey {
         Self::from_logs_and_data(facts, &no_known_data_differences)
     }
 
-    /// Repeats the comparison of the raft logs with `data_groups`, the differences in the inputs'
+    /// Repeats the comparison of the raft logs with `dirs_by_data`, the differences in the inputs'
     /// keys and values. These can reveal separate histories where the logs do not overlap. Returns
     /// the new survey if it groups the inputs differently, or else `self`.
-    pub fn corrected(self, facts: &[Facts], data_groups: &Contents) -> Self {
-        self.with_histories_split_by_data(facts, data_groups)
+    pub fn corrected(self, facts: &[Facts], dirs_by_data: &Contents) -> Self {
+        self.with_histories_split_by_data(facts, dirs_by_data)
     }
 
     pub(crate) fn with_histories_split_by_data(
         self,
         facts: &[Facts],
-        data_groups: &Contents,
+        dirs_by_data: &Contents,
     ) -> Self {
-        let with_data = Self::from_logs_and_data(facts, data_groups);
-        let finds_same_histories = with_data.kinship == self.kinship;
-        if finds_same_histories { self } else { with_data }
+        let regrouped = Self::from_logs_and_data(facts, dirs_by_data);
+        let does_data_reveal_other_histories = regrouped.kinship != self.kinship;
+        // `self` may hold a choice of the recovery source that the caller has made since.
+        if does_data_reveal_other_histories { regrouped } else { self }
     }
 
-    /// Groups the inputs by cluster and history, using their raft logs and `data_groups`, the known
-    /// differences in their keys and values. Only if all share one history does it go on to
+    /// Groups the inputs by cluster and history, using their raft logs and `dirs_by_data`, the
+    /// known differences in their keys and values. Only if all share one history does it go on to
     /// determine the quorum and choose the input to recover from.
-    fn from_logs_and_data(facts: &[Facts], data_groups: &Contents) -> Self {
-        let kinship = group_by_cluster_and_history(facts, data_groups);
+    fn from_logs_and_data(facts: &[Facts], dirs_by_data: &Contents) -> Self {
+        let kinship = group_by_cluster_and_history(facts, dirs_by_data);
         let mut log_comparison = Self::with_history_groups_only(kinship, facts.len());
 
         if log_comparison.has_single_history() {
@@ -341,23 +345,15 @@ impl Survey {
         self.floor
     }
 
-    pub(crate) fn compare_logs_with_proposed_source(
-        &mut self,
-        facts: &[Facts],
-        proposed_source: InputIndex,
-        db_with_other_wal: Option<Pair>,
-    ) {
-        match db_with_other_wal {
-            Some(db_and_wal) => self.use_pair(facts, db_and_wal),
-            None => self.choose_recovery_source_among(facts, |input| input == proposed_source),
-        }
+    pub(super) fn log_status_per_input(&self) -> &[Standing] {
+        &self.standings
     }
 
     fn has_all_acknowledged_entries(&self) -> bool {
         self.quorum.as_ref().is_some_and(|quorum| quorum.complete)
     }
 
-    /// Fills in the survey for inputs that share one raft history.
+    /// Completes the comparison for inputs that share one raft history.
     fn assess_quorum_and_choose_recovery_source(&mut self, facts: &[Facts]) {
         mark_unreliable_dirs(facts, &mut self.standings);
         self.floor = Floor::highest_proven_commit(facts);
@@ -367,8 +363,17 @@ impl Survey {
             && let Some(newest_log) = &newest_input.log
         {
             self.assign_roles(facts, &newest_log.conf);
-            mark_rolled_back_leaders(facts, &mut self.standings, &newest_log.conf);
-            mark_rolled_back_voters(facts, &mut self.standings, self.floor, newest_log);
+            distrust_leaders_that_lost_committed_entries(
+                facts,
+                &mut self.standings,
+                &newest_log.conf,
+            );
+            distrust_voters_that_lost_committed_entries(
+                facts,
+                &mut self.standings,
+                self.floor,
+                newest_log,
+            );
             self.quorum = Some(assess_quorum(facts, &self.standings, newest_input, newest_log));
         }
 
@@ -420,9 +425,10 @@ impl Survey {
     fn rank_for_recovery(&self, facts: &[Facts], input: InputIndex) -> Option<RecoveryRank> {
         let dir = facts.for_input(input)?;
         let last_applied = dir.last_recoverable_entry()?;
-        let is_outdated_copy = self.standings.for_input(input).is_some_and(|log_status| {
-            log_status.has_lost_raft_state() || log_status.has_newer_dir_of_same_member()
-        });
+        let is_outdated_copy =
+            self.log_status_per_input().for_input(input).is_some_and(|log_status| {
+                log_status.has_lost_raft_state() || log_status.has_newer_dir_of_same_member()
+            });
 
         let verdict_counting_healthy_as_recoverable = dir.verdict().max(Some(Verdict::Recoverable));
 
@@ -432,12 +438,12 @@ impl Survey {
                 input,
                 last_applied.index,
             ),
-            is_intact_while_intact_wals_suffice: self.has_all_acknowledged_entries()
+            is_among_wals_holding_all_acknowledged_entries: self.has_all_acknowledged_entries()
                 && dir.is_wal_intact(),
             last_applied,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
-            replays_normally: dir.is_recovered_from_own_db_and_wal() && !dir.differs_from_log(),
+            replays_normally: dir.is_recovered_from_own_db_and_wal() && !dir.db_contradicts_wal(),
             verdict: Reverse(verdict_counting_healthy_as_recoverable),
         })
     }
@@ -525,7 +531,9 @@ impl Survey {
         }
 
         let mut comparable_dirs = Vec::new();
-        for ((input, dir), log_status) in facts.with_input_indexes().zip(&self.standings) {
+        for ((input, dir), log_status) in
+            facts.with_input_indexes().zip(self.log_status_per_input())
+        {
             if log_status.has_newer_dir_of_same_member() || dir.is_backup_file() {
                 continue;
             }
@@ -537,11 +545,12 @@ impl Survey {
 
             // If the logs do not overlap, it is unknown whether the end of the shorter one was
             // overruled.
-            let replay_limit =
-                log_status.last_index_shared_with_recovery_source().filter(|&agreed_index| {
-                    agreed_index < last_entry.index && agreed_index < applied_index
-                });
-            comparable_dirs.push(Comparable { place: input.as_usize(), to: replay_limit });
+            let last_applied_wal_index = applied_index.min(last_entry.index);
+            let shared_index_to_rewind_to = log_status
+                .last_index_shared_with_recovery_source()
+                .filter(|&shared_index| shared_index < last_applied_wal_index);
+            comparable_dirs
+                .push(Comparable { place: input.as_usize(), to: shared_index_to_rewind_to });
         }
 
         comparable_dirs
@@ -555,23 +564,25 @@ impl Survey {
     }
 
     /// Revises the choice of the input to recover from, if members of one raft history hold
-    /// different data. It chooses again among the inputs that `data_groups` takes to be correct, or
-    /// chooses none if it cannot tell.
-    pub fn apply_contents(&mut self, facts: &[Facts], data_groups: &Contents) {
-        self.restrict_recovery_source_to_correct_data(facts, data_groups)
+    /// different data. It chooses again among the inputs that `dirs_by_data` takes to be correct,
+    /// or chooses none if it cannot tell.
+    pub fn apply_contents(&mut self, facts: &[Facts], dirs_by_data: &Contents) {
+        self.restrict_recovery_source_to_correct_data(facts, dirs_by_data)
     }
 
     pub(crate) fn restrict_recovery_source_to_correct_data(
         &mut self,
         facts: &[Facts],
-        data_groups: &Contents,
+        dirs_by_data: &Contents,
     ) {
-        if !data_groups.do_inputs_hold_different_data() || !self.has_single_history() {
+        if !dirs_by_data.do_inputs_hold_different_data() || !self.has_single_history() {
             return;
         }
 
-        match data_groups.inputs_with_correct_data() {
-            Some(correct_inputs) => self.choose(facts, |input| correct_inputs.contains(&input)),
+        match dirs_by_data.inputs_with_correct_data() {
+            Some(correct_inputs) => self.choose_recovery_source_among(facts, |input| {
+                correct_inputs.contains(&input.as_usize())
+            }),
             None => self.undecide(),
         }
     }
@@ -608,11 +619,21 @@ impl Survey {
         self.pair
     }
 
+    /// Also records how each log relates to that of `input`, if it has one.
     pub(crate) fn set_recovery_source(
         &mut self,
+        facts: &[Facts],
         input: InputIndex,
         db_with_other_wal: Option<Pair>,
     ) {
+        let last_recovered_entry = match db_with_other_wal {
+            Some(db_and_wal) => last_log_entry(facts, db_and_wal.wal_input()),
+            None => facts.for_input(input).and_then(Facts::last_recoverable_entry),
+        };
+        if let Some(last_recovered_entry) = last_recovered_entry {
+            self.compare_logs_with_recovery_source(facts, input, last_recovered_entry);
+        }
+
         self.chosen = Some(input.as_usize());
         self.pair = db_with_other_wal;
         self.undecided = false;
@@ -628,10 +649,10 @@ impl Standing {
     /// The initial result for an input whose raft log has not been compared yet: its role is
     /// unknown, and it does not count towards a majority, as if its log were unreadable.
     fn before_log_comparison() -> Self {
-        let distrusted_as_unreadable = Some(Discount::Log);
+        let distrusted_until_checked = Some(Discount::Log);
         Self {
             role: Role::Unknown,
-            discount: distrusted_as_unreadable,
+            discount: distrusted_until_checked,
             agrees_to: None,
             diverged: None,
             overruled: None,

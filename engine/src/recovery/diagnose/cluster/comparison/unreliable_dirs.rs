@@ -28,8 +28,8 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
         }
 
         // If two dirs are equal, use the first one.
-        let is_other_preferred = recency(other_dir) > recency(dir)
-            || (recency(other_dir) == recency(dir) && other_input < input);
+        let is_other_preferred = raft_progress(other_dir) > raft_progress(dir)
+            || (raft_progress(other_dir) == raft_progress(dir) && other_input < input);
         let may_damage_hide_that_other_is_newer =
             other_dir.log.is_some() && !other_dir.is_wal_intact();
         if is_other_preferred {
@@ -42,10 +42,12 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
     if reason.is_none()
         && let Some(member) = dir.member
         && let Some(wal) = dir.wal_facts()
-        && (has_lost_own_proposals(facts, member, wal) || has_lost_own_vote(facts, member, wal))
+        && (do_member_requests_prove_wal_incomplete(facts, member, wal)
+            || has_lost_own_vote(facts, member, wal))
         && !has_caught_up_with_intact_quorum(facts, member, wal)
     {
-        reason = Some(Discount::Forgetful);
+        let wiped_or_rolled_back = Discount::Forgetful;
+        reason = Some(wiped_or_rolled_back);
     }
 
     reason
@@ -53,18 +55,18 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
 
 /// Orders the copies of one member's data dir. Higher is newer.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct DirRecency {
+struct RaftProgress {
     term: u64,
     last_entry: Position,
     commit_index: u64,
     applied_index: Option<u64>,
 }
 
-fn recency(dir: &Facts) -> Option<DirRecency> {
+fn raft_progress(dir: &Facts) -> Option<RaftProgress> {
     let log = dir.log.as_ref()?;
     let last_entry = log.last_entry_in_wal_or_db();
 
-    Some(DirRecency {
+    Some(RaftProgress {
         term: log.term.max(last_entry.term),
         last_entry,
         commit_index: log.recorded_commit_index(),
@@ -92,7 +94,11 @@ fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -
 
 /// To propose an entry, a member must know a leader, whose term it writes before. And a server only
 /// accepts clients after it has applied the entry that publishes its attributes.
-fn has_lost_own_proposals(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
+fn do_member_requests_prove_wal_incomplete(
+    facts: &[Facts],
+    member: MemberId,
+    member_wal: &LogFacts,
+) -> bool {
     // A request id names its proposer only by the low 16 bits of the member id.
     let id_in_requests = member.0 as u16;
     let member_ids = member_wal.conf.sorted_member_ids();
@@ -108,11 +114,12 @@ fn has_lost_own_proposals(facts: &[Facts], member: MemberId, member_wal: &LogFac
     all_logs(facts).filter_map(|log| log.proposers.get(&id_in_requests)).any(|proposer| {
         let Proposer { term: first_proposal_term, applied: proven_applied_index, .. } = *proposer;
         let has_all_records_since_first_start = member_wal.from_start;
-        let proposed_before_first_election = has_all_records_since_first_start
+        let wal_lacks_term_of_first_proposal = has_all_records_since_first_start
             && first_proposal_term > BOOTSTRAP_TERM
             && first_election_term.is_none_or(|term| first_proposal_term < term);
-        let applied_beyond_wal = proven_applied_index > member_wal.last_entry_in_wal_or_db().index;
-        proposed_before_first_election || applied_beyond_wal
+        let wal_lacks_applied_entry =
+            proven_applied_index > member_wal.last_entry_in_wal_or_db().index;
+        wal_lacks_term_of_first_proposal || wal_lacks_applied_entry
     })
 }
 
@@ -138,7 +145,7 @@ fn has_caught_up_with_intact_quorum(
 
 /// Marks the data dir of a leader that lacks an entry of its own term which another log knows to be
 /// committed. A leader sends a commit index only after it has written the entries up to there.
-pub(super) fn mark_rolled_back_leaders(
+pub(super) fn distrust_leaders_that_lost_committed_entries(
     facts: &[Facts],
     log_statuses: &mut [Standing],
     conf: &Conf,
@@ -158,7 +165,7 @@ pub(super) fn mark_rolled_back_leaders(
         };
 
         if log_status.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
-            log_status.exclude_from_quorum(Discount::RolledBack);
+            log_status.distrust_wal(Discount::RolledBack);
         }
     }
 }
@@ -173,7 +180,7 @@ fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize 
 /// Marks the voters that lack committed entries, if the other voters are too few to have committed
 /// them. At least one of these dirs must then be an older copy or have lost the end of its WAL, so
 /// none of them counts.
-pub(super) fn mark_rolled_back_voters(
+pub(super) fn distrust_voters_that_lost_committed_entries(
     facts: &[Facts],
     log_statuses: &mut [Standing],
     proven_commit: Floor,
@@ -208,7 +215,7 @@ pub(super) fn mark_rolled_back_voters(
 
     for dir in lagging_dirs {
         if dir.facts.is_voter_in(conf) {
-            dir.log_status.exclude_from_quorum(Discount::RolledBack);
+            dir.log_status.distrust_wal(Discount::RolledBack);
         }
     }
 }

@@ -41,7 +41,7 @@ impl Survey {
                 facts.for_input(recovery_source).is_some_and(Facts::is_backup_file);
             if is_backup_chosen {
                 unshared_entries
-                    .extend(entry_ranges_of_restored_members_without_db(facts, recovery_source));
+                    .extend(post_restore_entries_missing_from_backup(facts, recovery_source));
             }
             unshared_entries
                 .extend(self.entry_ranges_missing_from_recovery_source(facts, recovery_source));
@@ -59,7 +59,7 @@ impl Survey {
                 // Without a common beginning, each may lack all that clients wrote to the other.
                 let known_split_index = split.at;
                 let first_index = known_split_index
-                    .or_else(|| first_index_not_written_by_restore(facts, holding_input))?;
+                    .or_else(|| first_index_that_clients_may_have_written(facts, holding_input))?;
                 log_tail_missing_from_other_input(facts, holding_input, lacking_input, first_index)
             };
 
@@ -84,7 +84,7 @@ impl Survey {
         let Some(last_recovered_entry) = last_recovered_entry else { return Vec::new() };
 
         let mut ranges = Vec::new();
-        for (input, log_status) in self.standings.with_input_indexes() {
+        for (input, log_status) in self.log_status_per_input().with_input_indexes() {
             let Some(last_agreed_index) = log_status.last_index_shared_with_recovery_source()
             else {
                 continue;
@@ -103,15 +103,14 @@ impl Survey {
     }
 }
 
-fn first_index_not_written_by_restore(facts: &[Facts], input: InputIndex) -> Option<u64> {
+fn first_index_that_clients_may_have_written(facts: &[Facts], input: InputIndex) -> Option<u64> {
     let log = facts.for_input(input)?.log.as_ref()?;
-    let has_entries = !log.marks.is_empty();
     let index_after_restore = log.restored.map_or(0, |index| index.saturating_add(1));
-    has_entries.then_some(log.first.max(index_after_restore))
+    log.has_entries().then_some(log.first.max(index_after_restore))
 }
 
 /// The WAL of a restored member has what was written since the restore, even if its db is lost.
-fn entry_ranges_of_restored_members_without_db(
+fn post_restore_entries_missing_from_backup(
     facts: &[Facts],
     chosen_backup: InputIndex,
 ) -> Vec<Alone> {
