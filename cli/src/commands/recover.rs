@@ -225,7 +225,7 @@ impl Recovering<'_> {
             let planned = found.plan_nodes(cluster, manifests, &context.ui)?;
             // Each node derives the token from the state that it finds, so different states cannot join.
             let flags = [
-                ("--manifest", &nodes::manifest_path_on_node(&planned)),
+                ("--manifest", &nodes::unit_or_manifest_path_on_node(&planned)),
                 ("--initial-cluster", &planned.initial_cluster),
             ];
             let command = suggest::on_node(&flags);

@@ -85,6 +85,11 @@ pub fn run(
 }
 
 impl SaveStatistics {
+    fn record_pruning(&mut self, pruned: &Pruned) {
+        self.revision_drops = Some(pruned.falls.len());
+        self.backups_outside_retention_rules = Some(pruned.uncounted().count());
+    }
+
     fn write_metrics(&self, mut metrics: Metrics, is_success: bool) -> Result<()> {
         metrics.folder(self.revision_drops, self.backups_outside_retention_rules);
         Ok(metrics.finish_save(self.saved.as_ref(), is_success)?)
@@ -121,7 +126,7 @@ impl SaveCommand<'_> {
                 saved.committed,
             ));
             let json_body = &saved;
-            return self.prune_and_answer(&options, &saved, json_body, wal_facts);
+            return self.prune_and_render_output(&options, &saved, json_body, wal_facts);
         }
 
         match connection {
@@ -131,7 +136,7 @@ impl SaveCommand<'_> {
             #[cfg(feature = "live")]
             Some(connection) => {
                 crate::live::save(context, args, connection, &options, |received, member_facts| {
-                    self.prune_and_answer(&options, &received.saved, received, member_facts)
+                    self.prune_and_render_output(&options, &received.saved, received, member_facts)
                 })
             }
             _ => bail!(
@@ -140,25 +145,27 @@ impl SaveCommand<'_> {
         }
     }
 
-    fn prune_and_answer(
+    fn prune_and_render_output(
         &mut self,
         options: &Options,
         saved: &Saved,
         json_body: impl Serialize,
-        source_facts: Vec<Fact<'_>>,
+        summary_lines_about_source: Vec<Fact<'_>>,
     ) -> Result<Answer> {
         let context = self.context;
         self.statistics.saved = Some(saved.clone());
         let mut summary = summarize_snapshot(saved);
-        summary.facts.extend(source_facts);
+        summary.facts.extend(summary_lines_about_source);
 
         if let Some(suspect) = saved.suspect {
             let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
             let exit = report_backup_of_unhealthy_member(saved, suspect);
             return Ok(Answer { exit, ..answer });
         }
+
+        // An error skips the usual warnings, but this one must not get lost.
         node_files::require_certificate_bundle_saved(saved)
-            .inspect_err(|_| warn_if_previous_backup_was_kept(saved))?;
+            .inspect_err(|_| warn_if_revision_went_backwards(saved))?;
 
         let json = match self.apply_retention_policy(options, saved)? {
             Some(pruned) => {
@@ -181,14 +188,7 @@ impl SaveCommand<'_> {
         options.policy = self.args.keep.policy();
 
         if options.policy.is_empty() {
-            // A job that does not prune may lack the right to list.
-            let saves_into_directory = is_shelf(self.args.out());
-            if saves_into_directory
-                && let Ok(drops_in_directory) = prune::falls_beside(saved, &options.reading)
-            {
-                warn_of_revision_drops(&drops_in_directory);
-                self.statistics.revision_drops = Some(drops_in_directory.len());
-            }
+            self.check_backup_dir_for_revision_drops(saved, &options);
             return Ok(None);
         }
 
@@ -196,11 +196,25 @@ impl SaveCommand<'_> {
         let pruned = prune::prune_beside(saved, &options, &self.context.ui).with_context(|| {
             format!("{path} was saved, but its backup directory was not pruned")
         })?;
-        self.statistics.revision_drops = Some(pruned.falls.len());
-        self.statistics.backups_outside_retention_rules = Some(pruned.uncounted().count());
+        self.statistics.record_pruning(&pruned);
 
         print_pruning_warnings(self.context, saved, &pruned);
         Ok(Some(pruned))
+    }
+
+    fn check_backup_dir_for_revision_drops(
+        &mut self,
+        new_backup: &Saved,
+        options: &prune::Options,
+    ) {
+        let saves_into_backup_dir = is_shelf(self.args.out());
+        // A job that does not prune may lack the right to list.
+        if saves_into_backup_dir
+            && let Ok(drops_between_backups) = prune::falls_beside(new_backup, &options.reading)
+        {
+            warn_of_revision_drops(&drops_between_backups);
+            self.statistics.revision_drops = Some(drops_between_backups.len());
+        }
     }
 }
 
@@ -330,11 +344,11 @@ fn print_save_warnings(context: &Context, saved: &Saved) {
     }
 
     context.warn_if_file_replaced(&saved.output);
-    warn_if_previous_backup_was_kept(saved);
+    warn_if_revision_went_backwards(saved);
 }
 
 /// Nightly jobs pass `--quiet`, so that does not hide this warning.
-fn warn_if_previous_backup_was_kept(saved: &Saved) {
+fn warn_if_revision_went_backwards(saved: &Saved) {
     let Some(previous_backup) = &saved.kept_backup else { return };
 
     let verb = if saved.output.dry_run { "would be" } else { "is" };

@@ -26,7 +26,7 @@ pub use certificate::outdated_file;
 pub use client::Denial;
 pub use kubeconfig::Credential;
 pub use monitor::listen;
-pub use rehearse::Server;
+pub use rehearse::{Server, TestRestoreOutcome};
 pub use remote::{CallError, Dialer, ProbeError, Remote, Whose};
 pub use save::save;
 pub use session::Session;

@@ -45,6 +45,13 @@ pub struct Server {
     pub version: String,
 }
 
+pub struct TestRestoreOutcome {
+    /// What the server had to answer.
+    pub expected_hash: HashKv,
+    /// Or why the server failed.
+    pub time_to_first_write: Result<Duration>,
+}
+
 impl Server {
     /// Takes a path, or a name on `PATH`.
     pub fn find(given: &Path) -> Result<Self> {
@@ -69,14 +76,13 @@ impl Server {
         Ok(Self { path, version: version.unwrap_or("of an unknown version").to_owned() })
     }
 
-    /// Returns what the server had to answer, and either the time until its first write or why it failed. An error means that the
-    /// server got no chance.
+    /// An error means that the test could not be run.
     pub fn test_restore(
         &self,
         path: &Path,
         reading: &member::Options,
         progress: &dyn Progress,
-    ) -> Result<(HashKv, Result<Duration>)> {
+    ) -> Result<TestRestoreOutcome> {
         let started = Instant::now();
         let backup = Rehearsal::open(path, reading, progress)?;
         let opening = started.elapsed();
@@ -106,7 +112,8 @@ impl Server {
             Etcd::spawn(command, NAME, &data, [&format!("unix://{CLIENT}"), PEER_URL], 2 * bytes)?;
         let served = Running { etcd, runtime, endpoint, settings, progress }.examine(expected);
         progress.go_on()?;
-        Ok((expected, served.map(|()| opening + started.elapsed())))
+        let time_to_first_write = served.map(|()| opening + started.elapsed());
+        Ok(TestRestoreOutcome { expected_hash: expected, time_to_first_write })
     }
 }
 

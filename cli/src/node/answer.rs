@@ -41,7 +41,7 @@ struct Json<'j> {
 impl PlanExecutor<'_> {
     pub(super) fn aside(&self) -> Option<&Path> {
         self.plan
-            .data_swap
+            .data_dir_swap
             .as_ref()
             .map(|it| it.dir_for_old_data.as_path())
             .filter(|aside| aside.join("member").exists())
@@ -51,7 +51,7 @@ impl PlanExecutor<'_> {
     pub(super) fn back(&self) -> Option<Request> {
         let journal = self
             .plan
-            .data_swap
+            .data_dir_swap
             .as_ref()
             .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
         let back =
@@ -64,9 +64,9 @@ impl PlanExecutor<'_> {
     }
 
     pub(super) fn answer(&self) -> Result<()> {
-        let (host, journal) = (self.host, self.plan.data_swap.as_ref());
+        let (host, journal) = (self.host, self.plan.data_dir_swap.as_ref());
         let name = for_terminal(host.node.name.as_bytes());
-        let losses = journal.map_or(&[][..], |it| &it.losses);
+        let losses = journal.map_or(&[][..], |it| &it.accepted_data_losses);
         let word = match journal.map(|it| it.goal) {
             Some(Goal::Rejoin) => "REJOINED: ",
             Some(_) if losses.is_empty() => "RESTORED: ",

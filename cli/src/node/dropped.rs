@@ -11,25 +11,25 @@ use super::{files, journal};
 /// Identifies a directory by its content, so that a rename changes nothing, and a later write makes it count again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct AbandonedDir {
+pub struct IgnoredDir {
     cluster_id: Option<ClusterId>,
     last_index: u64,
     /// In Unix seconds.
     modified: i64,
 }
 
-impl AbandonedDir {
+impl IgnoredDir {
     pub fn of(dir: &OldDir) -> Self {
         Self { cluster_id: dir.cluster, last_index: dir.last_index, modified: dir.modified }
     }
 }
 
 /// Without a readable list, every directory counts.
-pub(super) fn read() -> Vec<AbandonedDir> {
+pub(super) fn read() -> Vec<IgnoredDir> {
     fs::read(path()).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-pub(super) fn add(dirs: &[AbandonedDir]) -> Result<()> {
+pub(super) fn add(dirs: &[IgnoredDir]) -> Result<()> {
     let mut all = read();
     let new = Vec::from_iter(dirs.iter().filter(|dir| !all.contains(dir)).cloned());
     if new.is_empty() {

@@ -56,7 +56,8 @@ pub struct Journal {
     #[serde(rename = "others")]
     pub other_member_urls: Vec<String>,
     /// What the next data lacks or may lack.
-    pub losses: Vec<String>,
+    #[serde(rename = "losses")]
+    pub accepted_data_losses: Vec<String>,
     /// What each input held, as far as that can be told. Journals of 0.1.4 have only the paths.
     #[serde(default)]
     pub contents: Vec<Option<String>>,
@@ -112,7 +113,7 @@ impl Journal {
 
     /// Plans an exchange.
     pub fn new(seen: &Observation, goal: Goal, request: &NodeRequest) -> Self {
-        let (last, data) = (seen.last_swap.as_ref(), &seen.data);
+        let (last, data) = (seen.last_data_dir_swap.as_ref(), &seen.data);
         let earlier = last
             .map(|last| last.highest_old_revision.max(last.new_revision))
             .or(seen.earlier_revision);
@@ -145,11 +146,19 @@ impl Journal {
                 .max()
                 .unwrap_or_default(),
             other_member_urls: Vec::new(),
-            losses: Vec::new(),
+            accepted_data_losses: Vec::new(),
             contents: seen.inputs.fingerprints.clone(),
             vanishing_nodes: Vec::new(),
             abandonment: None,
         }
+    }
+
+    pub fn is_old_data_untouched(&self) -> bool {
+        self.phase == Phase::Planned
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.phase == Phase::Finished
     }
 
     pub fn is_new_data_installed(&self) -> bool {

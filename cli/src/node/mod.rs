@@ -29,7 +29,7 @@ mod systemd;
 mod waiting;
 
 pub use console::Console;
-pub use dropped::AbandonedDir;
+pub use dropped::IgnoredDir;
 pub use files::{Staging, fingerprint};
 pub use host::Host;
 pub use journal::Journal;

@@ -13,7 +13,7 @@ use etcdsnap_engine::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{AbandonedDir, Journal};
+use super::{IgnoredDir, Journal};
 pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
 use crate::live::ProbeError;
 
@@ -39,7 +39,7 @@ pub struct Observation {
     pub is_kept_stopped: bool,
     /// Whether manifests or units still wait for the end of a start.
     #[serde(rename = "has_waiting_clients")]
-    pub has_components_awaiting_start: bool,
+    pub has_pods_or_units_awaiting_start: bool,
     pub kubelet_runs: Probed<bool>,
     /// The restore that began the WAL, if it ran after the start of the kubelet.
     pub restore_after_kubelet: Probed<Option<LastRestore>>,
@@ -56,7 +56,7 @@ pub struct Observation {
     pub old_dirs: Vec<OldDir>,
     /// The old dirs whose writes the user has given up.
     #[serde(rename = "dropped_dirs")]
-    pub abandoned_dirs: Vec<AbandonedDir>,
+    pub ignored_dirs: Vec<IgnoredDir>,
     /// The directories that may contain an old dir.
     #[serde(rename = "unlisted_dirs")]
     pub unlistable_dirs: Vec<PathBuf>,
@@ -67,7 +67,7 @@ pub struct Observation {
     /// How etcd has failed, if it does not serve now.
     pub last_exit: Option<ProcessExit>,
     #[serde(rename = "journal")]
-    pub last_swap: Option<Journal>,
+    pub last_data_dir_swap: Option<Journal>,
     /// Without one, the highest revision in those of other data dirs. The settings may have named one of them before.
     pub earlier_revision: Option<i64>,
     #[serde(rename = "leftovers")]
@@ -140,7 +140,7 @@ pub enum FaultKind {
     WrongDataOwner,
     /// A client of etcd would not come back after a stop.
     #[serde(rename = "Manifest")]
-    BrokenClientManifest,
+    BrokenControlPlaneManifest,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -260,7 +260,7 @@ pub struct ClientEnvironment {
     pub has_playbook: bool,
     /// The revision of the snapshot that `doctor` advises, if that has just been saved.
     #[serde(rename = "rescued_revision")]
-    pub saved_snapshot_revision: Option<i64>,
+    pub rescue_snapshot_revision: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -514,7 +514,7 @@ impl Reply {
             || details.is_some_and(|details| details.is_learner)
     }
 
-    pub fn refused_certificates(&self) -> Option<&str> {
+    pub fn certificate_error(&self) -> Option<&str> {
         if let Self::Silent(ProbeError::Certificates(why)) = self { Some(why) } else { None }
     }
 }
@@ -583,7 +583,7 @@ impl Peer {
 
     /// Why it could not be asked, although it runs.
     pub fn query_error(&self) -> Option<String> {
-        if let Some(tls_error) = self.reply.refused_certificates() {
+        if let Some(tls_error) = self.reply.certificate_error() {
             return Some(tls_error.to_owned());
         }
 

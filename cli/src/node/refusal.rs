@@ -15,10 +15,12 @@ const REMEMBERED_SECONDS: i64 = 600;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LastRefusal {
     /// The command, its inputs, and the flags that select the data.
-    pub words: Vec<String>,
+    #[serde(rename = "words")]
+    pub command_words: Vec<String>,
     pub message: String,
     /// A command that makes progress and needs no decision.
-    pub next: Option<String>,
+    #[serde(rename = "next")]
+    pub suggested_command: Option<String>,
     /// In Unix seconds.
     pub time: i64,
     /// The refusal holds only while this stays the same.
@@ -33,7 +35,13 @@ impl LastRefusal {
 
         let words = host.request.command_line.identity();
         let situation = describe_situation(seen, &words);
-        let refusal = Self { words, message, next, time: seen.now, situation };
+        let refusal = Self {
+            command_words: words,
+            message,
+            suggested_command: next,
+            time: seen.now,
+            situation,
+        };
 
         // Without the file, `doctor` only repeats itself.
         let text = serde_json::json!(refusal).to_string();
@@ -43,7 +51,8 @@ impl LastRefusal {
     pub(super) fn load(seen: &Observation) -> Option<Self> {
         let last: Self = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
         let is_recent = seen.now - last.time < REMEMBERED_SECONDS;
-        (is_recent && last.situation == describe_situation(seen, &last.words)).then_some(last)
+        (is_recent && last.situation == describe_situation(seen, &last.command_words))
+            .then_some(last)
     }
 
     /// Whether `advised` is the refused command. Its placeholder BACKUP stands for any path.
@@ -54,7 +63,8 @@ impl LastRefusal {
             _ => advised == typed,
         };
         let advised = advised.identity();
-        advised.len() == self.words.len() && advised.iter().zip(&self.words).all(matches)
+        advised.len() == self.command_words.len()
+            && advised.iter().zip(&self.command_words).all(matches)
     }
 }
 
@@ -63,7 +73,7 @@ fn describe_situation(seen: &Observation, words: &[String]) -> String {
     let paths = words.iter().map(Path::new).filter(|path| path.is_absolute());
     let input_times =
         Vec::from_iter(paths.filter_map(|path| path.metadata().ok()?.modified().ok()));
-    let old_dirs = Vec::from_iter(seen.old_dirs_not_abandoned().map(|dir| &dir.path));
+    let old_dirs = Vec::from_iter(seen.old_dirs_not_ignored_by_user().map(|dir| &dir.path));
 
     // The revision of a serving member grows all the time.
     let revision = seen.data.revision.filter(|_| seen.local_etcd.status_if_serving().is_none());

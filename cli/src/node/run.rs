@@ -96,7 +96,7 @@ impl<'h> PlanExecutor<'h> {
             Action::AddLearner => "add this node as a learner".to_owned(),
             Action::SetAside => format!(
                 "move the old data to {}",
-                self.plan.data_swap.as_ref().map_or(&member, |it| &it.dir_for_old_data).display()
+                self.plan.data_dir_swap.as_ref().map_or(&member, |it| &it.dir_for_old_data).display()
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
             Action::WithholdPods => {
@@ -148,15 +148,18 @@ impl<'h> PlanExecutor<'h> {
         let node = &self.host.node;
         if let Some(ended) = self.plan.abandoned_journal.take() {
             // On a full disk, only this makes room for the journal.
-            let discarded =
-                if self.plan.data_swap.is_none() { files::discard_staged(node) } else { Ok(()) };
+            let discarded = if self.plan.data_dir_swap.is_none() {
+                files::discard_staged(node)
+            } else {
+                Ok(())
+            };
             let kept = discarded.and_then(|()| ended.keep_record(node));
             self.insist(kept)?;
         }
-        if let Some(journal) = &mut self.plan.data_swap {
+        if let Some(journal) = &mut self.plan.data_dir_swap {
             journal.enter(node, journal.phase)?;
         }
-        dropped::add(&self.plan.abandoned_dirs)?;
+        dropped::add(&self.plan.dirs_to_ignore_from_now_on)?;
         failure::note(node, None);
         self.note_containers()?;
         self.execute().map_err(|error| self.failure(error))?;
@@ -167,7 +170,7 @@ impl<'h> PlanExecutor<'h> {
     pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
         outcome
             .map(|line| self.report(&line))
-            .and_then(|()| dropped::add(&self.plan.abandoned_dirs))
+            .and_then(|()| dropped::add(&self.plan.dirs_to_ignore_from_now_on))
             .and_then(|()| self.execute())
             .map_err(|error| self.failure(error))
     }
@@ -175,11 +178,14 @@ impl<'h> PlanExecutor<'h> {
     pub fn finish(mut self) -> Result<Answer> {
         // Whoever has not seen the answer repeats the command, and that must not exchange the data again.
         self.answer()?;
-        let Some(journal) = &mut self.plan.data_swap else { return Ok(Answer::success("")) };
+        let Some(journal) = &mut self.plan.data_dir_swap else { return Ok(Answer::success("")) };
         if !self.console.is_dry_run {
             journal.enter(&self.host.node, Phase::Finished)?;
         }
-        Ok(Answer::new("", if journal.losses.is_empty() { Exit::Success } else { Exit::Damage }))
+        Ok(Answer::new(
+            "",
+            if journal.accepted_data_losses.is_empty() { Exit::Success } else { Exit::Damage },
+        ))
     }
 
     /// The line of the plan for the action that is under way.
@@ -237,7 +243,7 @@ impl<'h> PlanExecutor<'h> {
     /// Returns the outcome, which does not repeat the plan.
     fn perform(&mut self, action: &Action) -> Result<String> {
         let (host, node) = (self.host, &self.host.node);
-        Ok(match (action, &mut self.plan.data_swap, &node.kubelet) {
+        Ok(match (action, &mut self.plan.data_dir_swap, &node.kubelet) {
             (Action::Hold(unit), ..) => {
                 // Once the hold is in place, a unit that keeps restarting fails, and would not be noted.
                 if node.unit.as_ref() == Some(unit) {
@@ -361,7 +367,7 @@ impl<'h> PlanExecutor<'h> {
     }
 
     fn check_etcd(&mut self) -> Result<String> {
-        let (cluster, revision) = match &self.plan.data_swap {
+        let (cluster, revision) = match &self.plan.data_dir_swap {
             Some(journal) => (journal.new_cluster_id, journal.new_revision),
             None => {
                 self.host.data().map(|data| (data.cluster, data.revision.unwrap_or_default()))?
@@ -420,7 +426,7 @@ impl<'h> PlanExecutor<'h> {
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let (ended, node) = (
             self.plan
-                .data_swap
+                .data_dir_swap
                 .take()
                 .map(|it| it.abandoned("the command failed before making any changes")),
             &self.host.node,
@@ -482,7 +488,7 @@ impl<'h> PlanExecutor<'h> {
             }
         }
         let doctor = host.request.with_command("doctor").to_string();
-        let Some(journal) = &self.plan.data_swap else {
+        let Some(journal) = &self.plan.data_dir_swap else {
             return Next {
                 message,
                 command: error.downcast_ref::<Next>().map_or(doctor, |next| next.command.clone()),

@@ -77,7 +77,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     executor.placement =
         placement.as_ref().filter(|_| executor.plan.actions.contains(&Action::PlaceFiles));
     let mut order = Order::default();
-    if let Some(journal) = &executor.plan.data_swap {
+    if let Some(journal) = &executor.plan.data_dir_swap {
         (executor.undo, order.earlier_revision) =
             (plan::actions_to_undo_stop(&seen, journal), journal.highest_old_revision);
     }
@@ -106,7 +106,7 @@ impl Applying<'_> {
         staging.into_iter().for_each(Staging::keep);
         let rescues = is_new
             && !self.console.is_dry_run
-            && staged::recovers_from_deleted_db(seen, &host.request);
+            && staged::reads_deleted_db_through_etcd_process(seen, &host.request);
         let rescued = self.executor.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
         if self.executor.begin()? {
             let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
@@ -124,7 +124,7 @@ impl Applying<'_> {
     fn preview(&mut self, seen: &Observation, uses_own: bool) -> Result<()> {
         let request = &self.host.request;
         let has_no_backup = request.inputs.iter().all(|path| self.host.node.is_own(path));
-        if has_no_backup && staged::recovers_from_deleted_db(seen, request) {
+        if has_no_backup && staged::reads_deleted_db_through_etcd_process(seen, request) {
             self.console
                 .say("new data: ", "will be recovered from the deleted db after etcd has stopped");
             return Ok(());
@@ -154,7 +154,7 @@ impl Applying<'_> {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
-        if staged::recovers_from_deleted_db(seen, request) {
+        if staged::reads_deleted_db_through_etcd_process(seen, request) {
             self.console.say(
                 "later writes: ",
                 "will be recovered from the deleted db file after etcd has stopped",
@@ -213,7 +213,7 @@ impl Applying<'_> {
                 }
             };
             let mut assessment = staged::assess_losses(&seen, &host.request, &next.facts)?;
-            let is_worse = assessment.needs_new_consent(losses.as_deref(), &host.request);
+            let is_worse = assessment.has_new_losses_to_show(losses.as_deref(), &host.request);
             if losses.is_none() || !matches!(is_worse, Ok(false)) {
                 self.show(&next, &assessment);
             }
@@ -238,20 +238,20 @@ impl Applying<'_> {
         Ok(plan::recheck_after_stop(
             &seen,
             &host.request,
-            self.executor.plan.data_swap.as_mut().context("no journal")?,
+            self.executor.plan.data_dir_swap.as_mut().context("no journal")?,
         )?)
     }
 
     fn adopt(
         &mut self,
         next: NextData,
-        LossAssessment { losses, abandoned_dirs: dropped_dirs, .. }: LossAssessment,
+        LossAssessment { losses, dirs_to_ignore_from_now_on: dropped_dirs, .. }: LossAssessment,
     ) {
-        self.executor.plan.abandoned_dirs = dropped_dirs;
-        if let Some(journal) = &mut self.executor.plan.data_swap {
+        self.executor.plan.dirs_to_ignore_from_now_on = dropped_dirs;
+        if let Some(journal) = &mut self.executor.plan.data_dir_swap {
             (journal.new_cluster_id, journal.new_revision) =
                 (Some(next.staged.restored.cluster_id), next.staged.restored.revision);
-            journal.losses = losses.iter().map(|it| it.text.clone()).collect();
+            journal.accepted_data_losses = losses.iter().map(|it| it.text.clone()).collect();
         }
         self.shown = Some((next, losses));
     }

@@ -231,7 +231,7 @@ impl Report<'_> {
                 matches!(
                     it.kind,
                     FaultKind::UnitCannotStart
-                        | FaultKind::BrokenClientManifest
+                        | FaultKind::BrokenControlPlaneManifest
                         | FaultKind::WrongDataOwner
                 )
             });
@@ -266,7 +266,9 @@ impl Report<'_> {
         let Self { seen, advice, .. } = self;
         let journal = match JournalStatus::of(seen) {
             JournalStatus::Abandoned { journal, reason } => Some(journal.abandoned(reason)),
-            JournalStatus::Unfinished(_) | JournalStatus::NothingPending => seen.last_swap.clone(),
+            JournalStatus::Unfinished(_) | JournalStatus::NothingPending => {
+                seen.last_data_dir_swap.clone()
+            }
         };
         json!({
             "state": advice.state,

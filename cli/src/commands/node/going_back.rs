@@ -78,7 +78,7 @@ pub(super) fn show(
         say_some(console, "volumes that return: ", &returning.volumes, NAMED);
         executor
             .plan
-            .data_swap
+            .data_dir_swap
             .iter_mut()
             .for_each(|journal| journal.vanishing_nodes.clone_from(&vanishing.nodes));
     } else {

@@ -56,7 +56,7 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     }
     executor.undo = executor
         .plan
-        .data_swap
+        .data_dir_swap
         .as_ref()
         .map(|journal| actions_to_undo_stop(&seen, journal))
         .unwrap_or_default();
@@ -79,7 +79,7 @@ fn plan_again(host: &Host<'_>, agreed: &NodePlan) -> Result<NodePlan> {
     let now = plan_request(&observe(host, None)?, &host.request)?;
     let [was, is] = [agreed, &now].map(|it| {
         (
-            it.data_swap.as_ref().map(|it| it.new_cluster_id),
+            it.data_dir_swap.as_ref().map(|it| it.new_cluster_id),
             it.is_resumed,
             it.members_to_remove.clone(),
         )

@@ -95,17 +95,21 @@ pub fn owner_from_systemd_units(context: &Context, cluster: &Nodes) -> Option<Ow
     owner.ok()
 }
 
-pub fn manifest_path_on_node(cluster: &Nodes) -> String {
-    let Some(node) = cluster.nodes.first() else { return KUBEADM_MANIFEST_PATH.to_owned() };
+pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
+    let Some(Node { manifest: local_copy, installed: service_config_on_node, .. }) =
+        cluster.nodes.first()
+    else {
+        return KUBEADM_MANIFEST_PATH.to_owned();
+    };
 
     // The unit of a package has no file in /etc.
-    let local_path = node.manifest.display().to_string();
+    let local_path = local_copy.display().to_string();
     if let Some((_, packaged_unit_name)) = local_path.rsplit_once("lib/systemd/system/") {
         return format!("/lib/systemd/system/{packaged_unit_name}");
     }
 
-    match &node.installed {
-        Some(service_config_path) => service_config_path.display().to_string(),
+    match service_config_on_node {
+        Some(path) => path.display().to_string(),
         None => KUBEADM_MANIFEST_PATH.to_owned(),
     }
 }
@@ -145,7 +149,7 @@ fn manifest_overrides_from_args(args: &args::Restore) -> Given {
 
 /// Returns this command line, changed so that it restores the node on which it runs.
 fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
-    let manifest = manifest_path_on_node(cluster);
+    let manifest = unit_or_manifest_path_on_node(cluster);
     let mut flags =
         vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
     if args.membership.initial_cluster_token.is_none() {
@@ -166,8 +170,8 @@ impl PerNodePlan<'_> {
         restore_step.commands = vec![self.command.to_owned()];
 
         // Only the node knows its mount points and drop-ins, so the later steps come from there.
-        let mut steps = steps_until_all_nodes_are_stopped(cluster);
-        steps.push(restore_step);
+        let stop_steps = steps_until_each_node_is_visited_once(&cluster.next, cluster.nodes.len());
+        let steps = [stop_steps, vec![restore_step]].concat();
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
         let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();
@@ -175,18 +179,17 @@ impl PerNodePlan<'_> {
     }
 }
 
-fn steps_until_all_nodes_are_stopped(cluster: &Nodes) -> Vec<Step> {
-    let steps_beginning_with_stops = &cluster.next;
-    let mut stop_steps = Vec::new();
-    let mut stopped_node_count = 0;
-    for step @ Step { on: node_names, .. } in steps_beginning_with_stops {
-        stopped_node_count += node_names.len();
-        if stopped_node_count > cluster.nodes.len() {
+fn steps_until_each_node_is_visited_once(steps: &[Step], node_count: usize) -> Vec<Step> {
+    let mut first_steps = Vec::new();
+    let mut visit_count = 0;
+    for step @ Step { on: visited_nodes, .. } in steps {
+        visit_count += visited_nodes.len();
+        if visit_count > node_count {
             break;
         }
-        stop_steps.push(step.clone());
+        first_steps.push(step.clone());
     }
-    stop_steps
+    first_steps
 }
 
 fn render_manifest_changes(node: &Node) -> String {

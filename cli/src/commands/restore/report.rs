@@ -91,15 +91,15 @@ pub fn render_bump_warning(lacks_revision_bump: bool) -> String {
 
 /// The findings about the new cluster. Those about the input are on standard error already.
 fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Finding> {
-    let mut already_reported = restored.state.findings();
-    let is_at_most_noted_on_stderr =
-        |code| matches!(code, Code::TornWal | Code::NextSegmentMissing);
-    already_reported.retain(|finding| !is_at_most_noted_on_stderr(finding.code));
+    let input_findings = restored.state.findings();
 
-    restored
-        .findings
-        .iter()
-        .filter(move |finding| !is_missing_checksum(finding) && !already_reported.contains(finding))
+    restored.findings.iter().filter(move |finding| {
+        // While the input is read, these get a note at most.
+        let is_about_cut_off_wal = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
+        let was_printed_while_reading = input_findings.contains(finding) && !is_about_cut_off_wal;
+        let has_dedicated_warning = is_missing_checksum(finding);
+        !was_printed_while_reading && !has_dedicated_warning
+    })
 }
 
 /// The user must choose what happens to these keys.
@@ -163,10 +163,14 @@ fn render_removed_counts(restored: &Restored) -> String {
 }
 
 fn describe_new_data_dirs(restored: &Restored) -> Vec<Fact<'static>> {
-    let mut facts = vec![("verified", restored.verified.clone())];
-    let was_only_history_removed = restored.removed.keys == 0 && restored.removed.records > 0;
+    let Restored { verified: description_of_checks, removed, .. } = restored;
+    let mut facts = vec![("verified", description_of_checks.clone())];
+
+    // `render_removed_counts` reports the records of a partial restore.
+    let is_partial_restore = removed.keys > 0;
+    let was_only_history_removed = !is_partial_restore && removed.records > 0;
     if was_only_history_removed {
-        let records = counted(restored.removed.records, "record", "records");
+        let records = counted(removed.records, "record", "records");
         facts.push(("history", format!("removed {records} containing other key versions")));
     }
 

@@ -20,7 +20,7 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use self::series::{SeriesChecker, SeriesReport};
-use super::{Context, measured};
+use super::{Context, measured, shelf::report_non_backup_files};
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit, fail_code, say_error, sentence},
@@ -90,7 +90,8 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
 fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> {
     let args::Verify {
         state: resume_file,
-        subset: fraction_of_chunks,
+        subset: fraction_of_each_file_to_check,
+        shard: share_of_backup_series,
         rehearse: etcd_for_test_restore,
         node_files: requires_certificate_bundle,
         ..
@@ -99,12 +100,14 @@ fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> 
         args.max_age.is_some() || etcd_for_test_restore.is_some();
 
     let mut options = Options::default();
-    options.each.reading = input::options(context, &args.inputs.reading)?;
-    options.each.against_log = args.against_wal;
+    let per_input_options = &mut options.each;
+    per_input_options.reading = input::options(context, &args.inputs.reading)?;
+    per_input_options.against_log = args.against_wal;
+
     options.state.clone_from(resume_file);
-    options.subset = *fraction_of_chunks;
+    options.subset = *fraction_of_each_file_to_check;
     options.max_duration = args.max_duration;
-    options.shard = args.shard;
+    options.shard = *share_of_backup_series;
     options.with_jobs = needs_newest_backup_of_each_series;
     options.needs_node_files = *requires_certificate_bundle;
     Ok(options)
@@ -128,8 +131,9 @@ fn verify_inputs(
 
     let run_exit = match run_result {
         Ok(summary) => {
-            super::shelf::report_non_backup_files(context, &summary.companions);
-            let series_exit = check_backup_series(&series_checker, summary.jobs, &mut reports);
+            report_non_backup_files(context, &summary.companions);
+            let all_backup_series = summary.jobs;
+            let series_exit = check_backup_series(&series_checker, all_backup_series, &mut reports);
             if reports.is_empty() {
                 context.warn("note: this shard contains no backups");
             }

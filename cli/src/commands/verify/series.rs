@@ -8,7 +8,7 @@ use etcdsnap_engine::shelf::Suspect;
 use serde::Serialize;
 
 #[cfg(feature = "live")]
-use crate::live::Server;
+use crate::live::{Server, TestRestoreOutcome};
 use crate::{
     args::{self, Format},
     context::Context,
@@ -39,7 +39,7 @@ struct TestRestore {
     passed: Option<bool>,
     etcd_version: String,
     #[serde(flatten)]
-    expected_hash: Option<HashKv>,
+    expected_hash_if_run: Option<HashKv>,
     /// From the opening of the backup to the first write.
     #[serde(rename = "seconds")]
     seconds_to_first_write: Option<f64>,
@@ -48,7 +48,7 @@ struct TestRestore {
 
 struct VerdictLine {
     /// The released name, for `-w fields`.
-    key_in_fields_format: &'static str,
+    machine_readable_key: &'static str,
     title: &'static str,
     tone: Tone,
     detail: String,
@@ -75,10 +75,10 @@ impl<'c> SeriesChecker<'c> {
         let etcd_version = server.version.clone();
 
         match server.test_restore(&series.newest, &series.reading, &self.context.ui) {
-            Ok((expected_hash, time_to_first_write)) => TestRestore {
+            Ok(TestRestoreOutcome { expected_hash, time_to_first_write }) => TestRestore {
                 passed: Some(time_to_first_write.is_ok()),
                 etcd_version,
-                expected_hash: Some(expected_hash),
+                expected_hash_if_run: Some(expected_hash),
                 seconds_to_first_write: time_to_first_write
                     .as_ref()
                     .ok()
@@ -90,7 +90,7 @@ impl<'c> SeriesChecker<'c> {
                 TestRestore {
                     passed: None,
                     etcd_version,
-                    expected_hash: None,
+                    expected_hash_if_run: None,
                     seconds_to_first_write: None,
                     reason: Some(format!("{setup_error:#}")),
                 }
@@ -132,7 +132,7 @@ impl SeriesReport {
         let title = if is_fresh { "fresh" } else { "STALE" };
         let tone = if is_fresh { Tone::Good } else { Tone::Bad };
         Some(VerdictLine {
-            key_in_fields_format: title,
+            machine_readable_key: title,
             title,
             tone,
             detail: describe_age_of_newest_backup(&self.series),
@@ -143,9 +143,9 @@ impl SeriesReport {
         let test = self.test_restore.as_ref()?;
         let subject = format!("{} with etcd {}", self.series.newest.display(), test.etcd_version);
 
-        let Some(HashKv { hash, hash_revision, .. }) = test.expected_hash else {
+        let Some(HashKv { hash, hash_revision, .. }) = test.expected_hash_if_run else {
             return Some(VerdictLine {
-                key_in_fields_format: "NOT REHEARSED",
+                machine_readable_key: "NOT REHEARSED",
                 title: "TEST RESTORE NOT RUN",
                 tone: Tone::Bad,
                 detail: subject,
@@ -154,7 +154,7 @@ impl SeriesReport {
 
         let Some(seconds) = test.seconds_to_first_write else {
             return Some(VerdictLine {
-                key_in_fields_format: "REHEARSAL FAILED",
+                machine_readable_key: "REHEARSAL FAILED",
                 title: "TEST RESTORE FAILED",
                 tone: Tone::Bad,
                 detail: format!("{subject}: {}", test.reason.as_ref()?),
@@ -165,7 +165,7 @@ impl SeriesReport {
             "{subject}: revision {hash_revision}, HashKV {hash}, first write after {seconds:.1} s"
         );
         Some(VerdictLine {
-            key_in_fields_format: "rehearsed",
+            machine_readable_key: "rehearsed",
             title: "test restore passed",
             tone: Tone::Good,
             detail,
@@ -178,7 +178,7 @@ impl VerdictLine {
         let detail = escape(&self.detail);
         match format {
             Format::Json => String::new(),
-            Format::Fields => output::fields(&[(self.key_in_fields_format, detail)]),
+            Format::Fields => output::fields(&[(self.machine_readable_key, detail)]),
             Format::Simple | Format::Table => output::verdict_line(self.title, self.tone, &detail),
         }
     }
@@ -225,11 +225,17 @@ struct Server {
 }
 
 #[cfg(not(feature = "live"))]
+struct TestRestoreOutcome {
+    expected_hash: HashKv,
+    time_to_first_write: Result<Duration>,
+}
+
+#[cfg(not(feature = "live"))]
 impl Server {
-    const MISSING_FEATURE: &str = "--rehearse requires a build with the `live` feature";
+    const BUILT_WITHOUT_ETCD_CLIENT: &str = "--rehearse requires a build with the `live` feature";
 
     fn find(_: &std::path::Path) -> Result<Self> {
-        anyhow::bail!(Self::MISSING_FEATURE)
+        anyhow::bail!(Self::BUILT_WITHOUT_ETCD_CLIENT)
     }
 
     fn test_restore(
@@ -237,7 +243,7 @@ impl Server {
         _: &std::path::Path,
         _: &etcdsnap_engine::member::Options,
         _: &dyn etcdsnap_engine::progress::Progress,
-    ) -> Result<(HashKv, Result<Duration>)> {
-        anyhow::bail!(Self::MISSING_FEATURE)
+    ) -> Result<TestRestoreOutcome> {
+        anyhow::bail!(Self::BUILT_WITHOUT_ETCD_CLIENT)
     }
 }

@@ -15,7 +15,9 @@ use crate::{
 
 const CHECKSUM_CHECK: &str = "trailer";
 const UNUSED_FILES_CHECK: &str = "strays";
-const ARCHIVE_TIMES_CHECK: &str = "moments";
+const REVISION_TIMESTAMPS_CHECK: &str = "moments";
+/// Checks the files of a continuous archive, or the compression of a single backup.
+const CONTAINER_FORMAT_CHECK: &str = "archive";
 const SNAP_FILES_CHECK: &str = "snap";
 const CHECKS_THAT_ONLY_SHOW_COUNTS: [&str; 2] = ["records", "members"];
 const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
@@ -63,13 +65,13 @@ pub fn render_findings(verified: &Verified, indent: &str) -> String {
 
 /// JSON and `-w fields` have the released names instead.
 pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
-    let is_continuous_archive = status_of_check(verified, ARCHIVE_TIMES_CHECK).is_some();
+    let is_multi_file_archive = status_of_check(verified, REVISION_TIMESTAMPS_CHECK).is_some();
     match check.name {
         CHECKSUM_CHECK => "checksum",
         UNUSED_FILES_CHECK => "unused",
-        ARCHIVE_TIMES_CHECK => "times",
-        "archive" if is_continuous_archive => "files",
-        "archive" => "compression",
+        REVISION_TIMESTAMPS_CHECK => "times",
+        CONTAINER_FORMAT_CHECK if is_multi_file_archive => "files",
+        CONTAINER_FORMAT_CHECK => "compression",
         name => name,
     }
 }
@@ -144,16 +146,19 @@ fn should_show_check(verified: &Verified, check: &Check) -> bool {
         return true;
     }
 
-    let is_input_intact = verified.sound;
+    let would_distract_from_damage = !verified.sound;
     let is_data_dir = status_of_check(verified, "wal").is_some();
-    let db_matches_wal = status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
+    let is_db_verified_by_wal_instead =
+        status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
 
     match (verified.status(check), check.name) {
         (CheckStatus::Passed, name) if CHECKS_THAT_ONLY_SHOW_COUNTS.contains(&name) => false,
         (CheckStatus::Skipped, SNAP_FILES_CHECK) => false,
-        (CheckStatus::Passed, name) if DB_CHECKS.contains(&name) => is_input_intact,
+        (CheckStatus::Passed, name) if DB_CHECKS.contains(&name) => !would_distract_from_damage,
         // The db of a data dir never has a checksum.
-        (CheckStatus::Skipped, CHECKSUM_CHECK) if is_data_dir => is_input_intact && !db_matches_wal,
+        (CheckStatus::Skipped, CHECKSUM_CHECK) if is_data_dir => {
+            !would_distract_from_damage && !is_db_verified_by_wal_instead
+        }
         _ => true,
     }
 }

@@ -53,7 +53,7 @@ pub struct OldWrites(Vec<(OldDir, History)>);
 impl OldWrites {
     pub fn read(host: &Host<'_>, seen: &Observation) -> Self {
         let history = |dir: &OldDir| host.node.history_of(dir, &host.reading, &host.context.ui);
-        Self(seen.old_dirs_not_abandoned().map(|dir| (dir.clone(), history(dir))).collect())
+        Self(seen.old_dirs_not_ignored_by_user().map(|dir| (dir.clone(), history(dir))).collect())
     }
 
     /// The keys that a comparison asks for.

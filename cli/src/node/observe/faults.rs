@@ -158,7 +158,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
     }
     for (name, trouble) in control_plane::of_manifests(host, kubelet) {
         if running.contains(&name) {
-            add(FaultKind::BrokenClientManifest, trouble.cause, trouble.remedy);
+            add(FaultKind::BrokenControlPlaneManifest, trouble.cause, trouble.remedy);
         }
     }
     for pod in &kubelet.clients {
@@ -167,7 +167,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         if let Some(copy) = copies.find(|it| fs::read(&it.file).ok() != fs::read(&pod.file).ok()) {
             let (one, other) = (pod.file.display(), copy.file.display());
             add(
-                FaultKind::BrokenClientManifest,
+                FaultKind::BrokenControlPlaneManifest,
                 format!(
                     "{one} and {other} define the same pod differently, and the kubelet may run either: keep only one of them in the manifest directory"
                 ),

@@ -51,7 +51,7 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
         now: Time::from(SystemTime::now()).seconds(),
         settings: settings(node),
         is_kept_stopped: host.is_held(),
-        has_components_awaiting_start: node
+        has_pods_or_units_awaiting_start: node
             .unit
             .as_deref()
             .is_some_and(systemd::has_stopped_dependents)
@@ -72,11 +72,11 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
         Err(error) if verb == Verb::Stop => seen.file_diagnosis = Err(error).into(),
         data => seen.data = data?,
     }
-    seen.last_swap = match Journal::read(node) {
+    seen.last_data_dir_swap = match Journal::read(node) {
         Err(_) if verb == Verb::Stop => None,
         journal => journal?,
     };
-    if seen.last_swap.is_none() {
+    if seen.last_data_dir_swap.is_none() {
         seen.earlier_revision = Journal::highest_of_all();
     }
     if node.kubelet.is_some() {
@@ -95,8 +95,10 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
     if verb == Verb::Doctor && !seen.local_etcd.is_port_closed() && !seen.data.is_running {
         seen.settings_changed_since_etcd_start = has_newer_settings(node);
     }
-    let is_resumable =
-        seen.last_swap.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
+    let is_resumable = seen
+        .last_data_dir_swap
+        .iter()
+        .any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
         seen.file_diagnosis = diagnosis.files(host, &seen.data);
     } else if verb == Verb::Rejoin
@@ -185,7 +187,7 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
         )
         .join(" "),
         etcdctl: etcdctl(&host.node),
-        saved_snapshot_revision: rescued_revision(host),
+        rescue_snapshot_revision: rescued_revision(host),
         has_playbook: Path::new(PLAYBOOK_PATH).exists(),
     }
 }

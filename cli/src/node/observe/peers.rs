@@ -38,7 +38,7 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
         local.as_ref().map(|it| it.member).or(seen.data.member),
     );
     ask(host, seen, PeerDiscovery::LocalVoterList, voters);
-    if let Some(last) = seen.last_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
+    if let Some(last) = seen.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
         let of_peer = |url: &String| Voter::new(None, url.clone(), vec![url.clone()], Vec::new());
         let others = last
             .other_member_urls

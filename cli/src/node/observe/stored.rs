@@ -122,7 +122,7 @@ impl Diagnosis {
 
 pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
     let (node, request, verb) = (&host.node, &host.request, host.request.verb);
-    if let Some(last) = seen.last_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
+    if let Some(last) = seen.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
         let now = request
             .command_line
             .command_to_resume(last)
@@ -143,7 +143,7 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
     if verb == Verb::Stop && (seen.data.has_db || seen.local_etcd.is_port_closed()) {
         return;
     }
-    (seen.old_dirs, seen.abandoned_dirs) = (node.old_dirs(&host.reading), dropped::read());
+    (seen.old_dirs, seen.ignored_dirs) = (node.old_dirs(&host.reading), dropped::read());
     if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover | Verb::Restore)
         || !seen.old_dirs.is_empty()
     {

@@ -8,7 +8,7 @@ use super::{
     advice::{NodeAdvice, NodeState},
     facts::ServingPeer,
     planner::plan_request,
-    types::{NextStep, PlanRefusal, RefusalKind},
+    types::{NextStep, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::{
     node::{
@@ -27,6 +27,14 @@ pub(super) struct NodeAdviser<'a> {
     pub request: &'a NodeRequest,
 }
 
+/// Such a plan changes nothing that could remove the cause of the last failure.
+fn only_retries_last_attempt(plan: &NodePlan, verb: Verb) -> bool {
+    let starts_etcd_on_same_data = verb == Verb::Start;
+    let waits_for_same_blocking_member =
+        plan.add_learner_blocker.is_some() && plan.members_to_remove.is_empty();
+    plan.is_resumed || starts_etcd_on_same_data || waits_for_same_blocking_member
+}
+
 impl NodeAdviser<'_> {
     /// Advises `command`, or else what its refusal asks for.
     pub fn advise_command(&self, state: NodeState, cause: &str, command: Request) -> NodeAdvice {
@@ -41,19 +49,16 @@ impl NodeAdviser<'_> {
         {
             let task = format!(
                 "`etcdsnap {}` was refused: {}",
-                shell::line(&refusal.words),
+                shell::line(&refusal.command_words),
                 refusal.message
             );
-            let step = NextStep::shell_or_manual(refusal.next.as_deref(), &task);
+            let step = NextStep::shell_or_manual(refusal.suggested_command.as_deref(), &task);
             return NodeAdvice::new(state, cause, step);
         }
 
-        let can_only_wait_to_add_learner =
-            plan.add_learner_blocker.is_some() && plan.members_to_remove.is_empty();
-        let only_starts_unchanged_node = request.verb == Verb::Start;
-        let would_fail_again =
-            plan.is_resumed || only_starts_unchanged_node || can_only_wait_to_add_learner;
-        if would_fail_again && let Some(error) = &self.node.last_start_failure {
+        if only_retries_last_attempt(&plan, request.verb)
+            && let Some(error) = &self.node.last_start_failure
+        {
             let task =
                 format!("the last attempt failed: {error}. Fix the error and run `{command}`");
             return NodeAdvice::manual(state, cause, task);
@@ -70,6 +75,7 @@ impl NodeAdviser<'_> {
         refusal: PlanRefusal,
     ) -> NodeAdvice {
         let state = match refusal.kind {
+            // Two copies of the data disagree, and only the user can choose between them.
             RefusalKind::DataLoss => NodeState::ConflictingClusters,
             RefusalKind::Fault(FaultKind::Certificate) => NodeState::Certificate,
             _ => state,
@@ -85,11 +91,11 @@ impl NodeAdviser<'_> {
                 return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_user));
             }
 
-            // A caller gets the password only once the user has named it.
-            let doctor = refused_command.with_command("doctor");
-            let inherits_new_connection_flags = doctor != self.request.with_command("doctor");
-            if inherits_new_connection_flags {
-                return NodeAdvice::new(state, cause, NextStep::Run(doctor));
+            // A peer that has only connected to this node gets the password once the user names it.
+            let doctor_as_typed = self.request.with_command("doctor");
+            let doctor_with_advised_endpoint = refused_command.with_command("doctor");
+            if doctor_with_advised_endpoint != doctor_as_typed {
+                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_advised_endpoint));
             }
         }
 
@@ -113,7 +119,7 @@ impl NodeAdviser<'_> {
         )
     }
 
-    pub fn advise_rebuilding_own_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
+    pub fn advise_recover_from_own_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
         let inputs_besides_own_data_dir = Vec::new();
         self.advise_recover(state, cause, inputs_besides_own_data_dir)
     }
@@ -136,18 +142,18 @@ impl NodeAdviser<'_> {
             return self.advise_rejoin(state, cause);
         }
 
-        // Beside the remains of lost data, etcd may have begun a new history.
-        let may_have_lost_earlier_history =
+        // The earlier history is then only in a backup.
+        let may_have_bootstrapped_over_damaged_data =
             state == NodeState::Damaged && self.node.fresh_bootstrap.is_some();
-        if may_have_lost_earlier_history {
+        if may_have_bootstrapped_over_damaged_data {
             self.advise_recover(state, cause, vec![BACKUP_PLACEHOLDER.into()])
         } else {
-            self.advise_rebuilding_own_data(state, cause)
+            self.advise_recover_from_own_data(state, cause)
         }
     }
 
-    /// A lone member that has just bootstrapped an empty cluster is none to join.
-    pub fn peers_of_established_clusters(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+    /// A lone member that has just bootstrapped an empty cluster is not worth joining.
+    pub fn peers_in_joinable_clusters(&self) -> impl Iterator<Item = ServingPeer<'_>> {
         self.node.serving_peers().filter(|ServingPeer { status, .. }| {
             let is_empty = status.revision <= 1
                 || (self.node.settings.is_kubeadm && status.lacks_kubeadm_config);
@@ -155,18 +161,19 @@ impl NodeAdviser<'_> {
         })
     }
 
-    pub fn has_peer_of_established_cluster(&self) -> bool {
-        self.peers_of_established_clusters().next().is_some()
+    pub fn do_peers_serve_joinable_cluster(&self) -> bool {
+        self.peers_in_joinable_clusters().next().is_some()
     }
 
     fn build_rejoin_command(&self) -> Request {
         let node = self.node;
         let mut command = self.request.with_command("node rejoin");
 
-        // Of several clusters, only one that lists this node can be meant.
-        let mut candidates = Vec::from_iter(self.peers_of_established_clusters());
+        // Of several clusters, only one that lists this node is a reason to leave a working one.
+        let mut candidates = Vec::from_iter(self.peers_in_joinable_clusters());
         let lists_node = |candidate: &ServingPeer<'_>| self.is_address_listed_in(candidate.status);
-        if candidates.iter().any(lists_node) && node.local_etcd.status_if_serving().is_some() {
+        let would_leave_working_cluster = node.local_etcd.status_if_serving().is_some();
+        if would_leave_working_cluster && candidates.iter().any(lists_node) {
             candidates.retain(lists_node);
         }
 

@@ -229,9 +229,11 @@ fn is_known_to_be_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
         peer.discovered_via,
         PeerDiscovery::LocalVoterList | PeerDiscovery::PeerMemberList
     );
-    let is_queried_directly =
+    let has_client_url_on_peer_host =
         peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.client_url));
-    is_from_member_list && (local.is_single_member_cluster() || is_queried_directly)
+    let may_be_load_balancer_of_own_cluster =
+        !has_client_url_on_peer_host && !local.is_single_member_cluster();
+    is_from_member_list && !may_be_load_balancer_of_own_cluster
 }
 
 fn advise_on_duplicate_id(local: &MemberStatus, id: MemberId, nodes: &str) -> NodeAdvice {

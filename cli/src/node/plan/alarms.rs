@@ -10,8 +10,9 @@ use super::{
 };
 use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails};
 
-/// Stands for etcdctl in an advised script.
-const ETCDCTL: &str = "$e";
+/// Clients write a little between a compaction and the next NOSPACE alarm. Compacting so few
+/// revisions would not help.
+const NEGLIGIBLE_REVISION_COUNT: i64 = 3;
 
 /// Members with equal fingerprints have the same keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,17 +41,15 @@ impl NodeAdviser<'_> {
     }
 
     fn advise_on_nospace_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
-        /// Clients write a little between the end of an alarm and the next one.
-        const TOLERATED_WRITES_BETWEEN_ALARMS: i64 = 3;
-
         let cause = "a db has reached its quota, and the NOSPACE alarm blocks all writes";
         if self.node.is_only_voter() {
-            return self.advise_rebuilding_own_data(NodeState::Alarm, cause);
+            return self.advise_recover_from_own_data(NodeState::Alarm, cause);
         }
 
-        let is_compacted = fingerprint_of(local).is_some_and(|data| {
-            data.compact_revision >= data.revision - TOLERATED_WRITES_BETWEEN_ALARMS
-        });
+        let is_compacted =
+            details.hash.is_some_and(|HashSinceCompaction { compact_revision, .. }| {
+                compact_revision >= local.revision - NEGLIGIBLE_REVISION_COUNT
+            });
         let is_near_quota = details.used_bytes > self.node.settings.quota_bytes / 10 * 9;
         if is_compacted && is_near_quota {
             let task = format!(
@@ -62,11 +61,11 @@ impl NodeAdviser<'_> {
 
         let cause =
             format!("{cause}. The next command compacts the history without deleting any keys");
-        let script = format!(
-            "{ETCDCTL} compact --physical {}; {ETCDCTL} defrag --cluster && {ETCDCTL} alarm disarm",
+        let etcdctl_script = format!(
+            "$e compact --physical {}; $e defrag --cluster && $e alarm disarm",
             local.revision
         );
-        NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&script))
+        NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&etcdctl_script))
     }
 
     fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
@@ -98,7 +97,7 @@ impl NodeAdviser<'_> {
 
         if count_identical_copies(local) == voter_count {
             let cause = format!("{cause}, but all members now have the same keys");
-            let disarm = self.step_to_run_etcdctl(&format!("{ETCDCTL} alarm disarm"));
+            let disarm = self.step_to_run_etcdctl("$e alarm disarm");
             return NodeAdvice::new(NodeState::Alarm, cause, disarm);
         }
 
@@ -116,12 +115,13 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(NodeState::Alarm, cause, task)
     }
 
+    /// In `script`, `$e` stands for etcdctl.
     fn step_to_run_etcdctl(&self, script: &str) -> NextStep {
         let client = &self.node.client;
         let Some(etcdctl_path) = &client.etcdctl else {
             return NextStep::Manual(format!(
                 "install etcdctl, or run this on a machine that has it: {}",
-                script.replace(ETCDCTL, "etcdctl")
+                script.replace("$e", "etcdctl")
             ));
         };
 

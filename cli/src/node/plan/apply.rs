@@ -4,7 +4,7 @@ use etcdsnap_engine::jobs::node::Goal;
 
 use super::{
     facts::join_with_commas,
-    start::plan_data_swap,
+    start::plan_data_dir_swap,
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
@@ -17,21 +17,22 @@ pub(super) fn plan_new_cluster(
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
     // This program must be able to query etcd after its start.
-    let installs_certificates = node.settings.layout.gets_files;
-    if !installs_certificates && let Some(tls_error) = node.local_etcd.refused_certificates() {
+    if !node.will_get_certificates_from_backup()
+        && let Some(tls_error) = node.local_etcd.certificate_error()
+    {
         return Err(PlanRefusal::for_rejected_certificates(tls_error));
     }
     require_other_members_stopped(node, request)?;
 
     let mut journal = Journal::new(node, Goal::NewCluster, request);
     record_other_member_urls(node, &mut journal);
-    let earlier_identical_run = node.last_swap.as_ref().filter(|earlier| {
+    let earlier_identical_run = node.last_data_dir_swap.as_ref().filter(|earlier| {
         earlier.request == journal.request
             && !earlier.was_abandoned()
             && earlier.is_new_data_installed()
     });
 
-    let mut plan = plan_data_swap(node, journal);
+    let mut plan = plan_data_dir_swap(node, journal);
     if let Some(earlier) = earlier_identical_run {
         let warning = format!(
             "the same command was run at {} and has already replaced this node's data. This run will replace the data again",
@@ -40,7 +41,8 @@ pub(super) fn plan_new_cluster(
         plan.add_warning(warning);
     }
 
-    let is_membership_unknown = node.data.others.is_none() && node.local_etcd.status().is_none();
+    let is_membership_unknown =
+        node.other_voters_in_data_dir().is_none() && node.local_etcd.status().is_none();
     if is_membership_unknown && !request.are_others_stopped {
         plan.add_warning("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead");
     }
@@ -75,8 +77,7 @@ fn require_other_members_stopped(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<(), PlanRefusal> {
-    let is_data_swapped = false;
-    require_no_member_of_replaced_cluster_running(node, is_data_swapped)?;
+    require_old_cluster_stopped(&node.peers)?;
 
     let voters =
         node.peers.iter().filter(|peer| peer.discovered_via == PeerDiscovery::LocalVoterList);
@@ -103,17 +104,11 @@ fn record_other_member_urls(node: &Observation, journal: &mut Journal) {
     journal.other_member_urls.dedup();
 }
 
-/// Once the data is swapped, the members that it lists have rejoined.
-pub(super) fn require_no_member_of_replaced_cluster_running(
-    node: &Observation,
-    is_data_swapped: bool,
+pub(super) fn require_old_cluster_stopped<'p>(
+    old_members: impl IntoIterator<Item = &'p Peer>,
 ) -> Result<(), PlanRefusal> {
-    for peer in node.peers.iter().filter(|peer| is_running_member(peer)) {
-        let has_same_cluster_id =
-            peer.reply.status().is_some_and(|status| Some(status.cluster) == node.data.cluster);
-        let has_rejoined =
-            is_data_swapped && (node.data_dir_lists_voter(peer) || has_same_cluster_id);
-        if !has_rejoined {
+    for peer in old_members {
+        if is_running_member(peer) {
             let message = format!(
                 "another member answers at {}, and this command would create a second cluster. Run `etcdsnap node stop` on every other \
              node. Or, if the other nodes have the right data and quorum, run `etcdsnap node rejoin` here",
@@ -126,7 +121,7 @@ pub(super) fn require_no_member_of_replaced_cluster_running(
 }
 
 fn is_running_member(peer: &Peer) -> bool {
-    // Anybody can call, so a caller counts only if it answers as etcd.
+    // Anybody can connect to this node, so such a peer counts only if it answers as etcd.
     if peer.discovered_via == PeerDiscovery::IncomingConnection {
         peer.reply.status().is_some()
     } else {
@@ -146,7 +141,7 @@ pub(super) fn require_others_stopped_flag(
     }
 
     let names = join_with_commas(other_voters);
-    let message = if node.has_lost_data() && node.old_dirs_not_abandoned().next().is_none() {
+    let message = if node.has_lost_data() && node.old_dirs_not_ignored_by_user().next().is_none() {
         format!(
             "{listed_by} lists other voting members ({names}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )

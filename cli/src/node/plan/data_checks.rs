@@ -8,7 +8,7 @@ use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
     old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, is_recent_at},
-    only_copy::{RESCUED_SNAPSHOT, is_etcd_unable_to_snapshot_deleted_db, step_to_save_live_data},
+    only_copy::{RESCUED_SNAPSHOT, may_snapshot_of_deleted_db_fail, step_to_save_live_data},
 };
 use crate::node::observation::{MemberStatus, Probed};
 
@@ -21,7 +21,7 @@ impl NodeAdviser<'_> {
         let node = self.node;
         let configured_dir = node.settings.data_dir.display();
         if !node.data.is_running
-            && let Some(dir) = node.old_dir_in_use()
+            && let Some(dir) = node.other_dir_used_by_etcd()
         {
             let used_dir = data_dir_of(dir).display();
             let cause = format!(
@@ -62,15 +62,16 @@ impl NodeAdviser<'_> {
     fn have_files_vanished(&self) -> bool {
         let node = self.node;
         let runs_in_other_data_dir =
-            node.old_dir_in_use().is_some_and(|dir| dir.path.ends_with("member"));
+            node.other_dir_used_by_etcd().is_some_and(OldDir::has_data_dir_layout);
         let was_data_dir_reconfigured =
             node.settings_changed_since_etcd_start && runs_in_other_data_dir;
         if was_data_dir_reconfigured {
             return false;
         }
 
-        let is_db_replaced = node.has_deleted_db_open && node.data.is_running;
-        !node.data.has_db || !node.data.has_log || is_db_replaced
+        let runs_in_configured_dir = node.data.is_running;
+        let was_db_replaced_under_etcd = runs_in_configured_dir && node.has_deleted_db_open;
+        !node.data.has_db || !node.data.has_log || was_db_replaced_under_etcd
     }
 
     fn advise_on_vanished_files(&self) -> NodeAdvice {
@@ -86,7 +87,7 @@ impl NodeAdviser<'_> {
         }
 
         if !node.has_deleted_db_open
-            && let Some(moved_dir) = node.old_dir_in_use()
+            && let Some(moved_dir) = node.other_dir_used_by_etcd()
         {
             let cause = format!(
                 "etcd is still using {}, but will not use that directory after a restart. Stop etcd and run doctor again",
@@ -95,11 +96,11 @@ impl NodeAdviser<'_> {
             return self.advise_command(state, &cause, self.request.with_command("node stop"));
         }
 
-        if is_etcd_unable_to_snapshot_deleted_db(node) {
-            return self.advise_rebuilding_own_data(state, cause);
+        if may_snapshot_of_deleted_db_fail(node) {
+            return self.advise_recover_from_own_data(state, cause);
         }
 
-        let Some(saved_revision) = node.client.saved_snapshot_revision else {
+        let Some(saved_revision) = node.client.rescue_snapshot_revision else {
             let cause = format!("{cause}. Save the data before etcd stops");
             return NodeAdvice::new(state, cause, step_to_save_live_data(node, self.request));
         };
@@ -142,7 +143,7 @@ impl NodeAdviser<'_> {
     /// the copy lacks.
     pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
         let node = self.node;
-        let recently_diverged_dir = node.old_dirs_not_abandoned().find(|dir| {
+        let recently_diverged_dir = node.old_dirs_not_ignored_by_user().find(|dir| {
             dir.relation_to_current_data() == Relation::Forked && is_recent_at(dir, node.now)
         });
         if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {

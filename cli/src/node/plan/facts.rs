@@ -62,6 +62,10 @@ impl Observation {
         self.data.others.as_deref()
     }
 
+    pub(super) fn will_get_certificates_from_backup(&self) -> bool {
+        self.settings.layout.gets_files
+    }
+
     pub(super) fn etcd_minor_version(&self) -> Option<Server> {
         self.settings.etcd_version.as_deref().and_then(Server::of_version)
     }
@@ -100,28 +104,31 @@ impl Observation {
     /// Whether etcd has bootstrapped its cluster because it found no data, and not because somebody
     /// wanted one.
     pub fn was_bootstrapped_by_accident(&self) -> bool {
-        let last_swap = self.last_swap.as_ref().filter(|swap| !swap.was_abandoned());
-        let has_data_of_last_swap = last_swap.is_some_and(|swap| {
+        let last_data_dir_swap =
+            self.last_data_dir_swap.as_ref().filter(|swap| !swap.was_abandoned());
+        let has_deliberately_installed_data = last_data_dir_swap.is_some_and(|swap| {
             swap.new_cluster_id == self.cluster() && Some(swap.new_revision) <= self.revision()
         });
-        if has_data_of_last_swap {
+        if has_deliberately_installed_data {
             return false;
         }
 
         let bootstrap = self.fresh_bootstrap.as_ref();
         if self.settings.is_kubeadm {
             // kubeadm stores its configuration in every cluster that it bootstraps.
-            let lacks_config =
+            let lacks_key_written_by_kubeadm_init =
                 self.local_etcd.status_if_serving().is_some_and(|local| local.lacks_kubeadm_config)
                     || bootstrap.is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config);
-            return lacks_config && self.is_only_voter();
+            return lacks_key_written_by_kubeadm_init && self.is_only_voter();
         }
 
-        let Some(bootstrap) = bootstrap else { return false };
+        let Some(&Founding { follows_old_dir: had_other_data_until_recently, .. }) = bootstrap
+        else {
+            return false;
+        };
         let revision_went_backwards =
-            last_swap.is_some_and(|swap| Some(swap.new_revision) > self.revision());
-        let recently_displaced_older_data = bootstrap.follows_old_dir;
-        recently_displaced_older_data
+            last_data_dir_swap.is_some_and(|swap| Some(swap.new_revision) > self.revision());
+        had_other_data_until_recently
             || (revision_went_backwards && self.is_new_cluster_without_client_writes())
     }
 
@@ -173,6 +180,12 @@ impl Observation {
             .iter()
             .flatten()
             .any(|voter| have_common_url(&voter.peer_urls, &peer.peer_urls))
+    }
+
+    pub(super) fn is_peer_in_cluster_of_data_dir(&self, peer: &Peer) -> bool {
+        let has_same_cluster_id =
+            peer.reply.status().is_some_and(|status| Some(status.cluster) == self.data.cluster);
+        has_same_cluster_id || self.data_dir_lists_voter(peer)
     }
 
     /// Goes by the ids in this node's data dir.
@@ -250,7 +263,7 @@ impl Observation {
 
     pub fn failed_queries(&self) -> Vec<FailedQuery<'_>> {
         let mut failures = Vec::new();
-        if let Some(tls_error) = self.local_etcd.refused_certificates() {
+        if let Some(tls_error) = self.local_etcd.certificate_error() {
             failures.push(FailedQuery { target: &self.settings.name, error: tls_error.to_owned() });
         }
 
@@ -279,6 +292,14 @@ impl Observation {
         let key_count = served_key_count.or_else(|| self.file_diagnosis.known()?.keys);
 
         format!("{cluster}, {revision}, {}", describe_key_count(key_count))
+    }
+}
+
+impl ServingPeer<'_> {
+    /// A peer that has only connected to this node is not examined fully. `doctor` advises a
+    /// command that names it with `--endpoints`, and that command makes the remaining checks.
+    pub(super) fn is_unverified_until_user_names_it(&self) -> bool {
+        self.peer.discovered_via == PeerDiscovery::IncomingConnection
     }
 }
 

@@ -1,9 +1,6 @@
 //! Whether the last journal still counts, and which request resumes it.
 
-use etcdsnap_engine::{
-    jobs::node::{Goal, Phase},
-    time::Time,
-};
+use etcdsnap_engine::{jobs::node::Goal, time::Time};
 
 use super::types::{PlanRefusal, RefusalKind};
 use crate::{
@@ -29,8 +26,8 @@ pub enum JournalStatus<'o> {
 
 impl<'o> JournalStatus<'o> {
     pub fn of(node: &'o Observation) -> Self {
-        let Some(journal) = &node.last_swap else { return Self::NothingPending };
-        if journal.phase == Phase::Finished {
+        let Some(journal) = &node.last_data_dir_swap else { return Self::NothingPending };
+        if journal.is_finished() {
             return Self::NothingPending;
         }
 
@@ -47,11 +44,10 @@ impl<'o> JournalStatus<'o> {
         request: &NodeRequest,
     ) -> Result<Option<&'o Journal>, PlanRefusal> {
         let Self::Unfinished(journal) = self else {
-            let swap_to_report_again = node
-                .last_swap
-                .as_ref()
-                .filter(|journal| repeats_successful_start_from_dir(node, request, journal));
-            return Ok(swap_to_report_again);
+            // Resuming a finished swap moves no data, which makes the repeated command harmless.
+            let last_journal = node.last_data_dir_swap.as_ref();
+            return Ok(last_journal
+                .filter(|journal| has_already_installed_requested_dir(node, request, journal)));
         };
         if request_resumes_journal(node, request, journal) {
             return Ok(Some(journal));
@@ -63,7 +59,7 @@ impl<'o> JournalStatus<'o> {
                 journal.began
             );
             let refusal = PlanRefusal::new(RefusalKind::InterruptedSwap, message);
-            return Err(refusal.suggest(command_to_finish(node, journal, request)));
+            return Err(refusal.suggest(command_after_interrupted_swap(node, journal, request)));
         }
         Ok(None)
     }
@@ -77,37 +73,38 @@ fn is_same_command_and_input(node: &Observation, request: &NodeRequest, journal:
 }
 
 /// People repeat a printed step, also one that has finished.
-fn repeats_successful_start_from_dir(
+fn has_already_installed_requested_dir(
     node: &Observation,
     request: &NodeRequest,
     journal: &Journal,
 ) -> bool {
-    let has_succeeded = journal.phase == Phase::Finished && !journal.was_abandoned();
-    let reuses_dir_for_old_data = request.dir_for_old_data.is_some();
-    let was_source_already_moved = !node.inputs.source_has_member_dir;
+    let has_succeeded = journal.is_finished() && !journal.was_abandoned();
+    let is_repeated =
+        request.verb == Verb::StartFrom && is_same_command_and_input(node, request, journal);
 
-    request.verb == Verb::StartFrom
-        && is_same_command_and_input(node, request, journal)
-        && has_succeeded
-        && node.data.has_log
-        && (reuses_dir_for_old_data || was_source_already_moved)
+    let would_overwrite_saved_old_data = request.dir_for_old_data.is_some();
+    let was_source_already_moved = !node.inputs.source_has_member_dir;
+    let cannot_be_new_swap = would_overwrite_saved_old_data || was_source_already_moved;
+
+    is_repeated && has_succeeded && node.data.has_log && cannot_be_new_swap
 }
 
 fn request_resumes_journal(node: &Observation, request: &NodeRequest, journal: &Journal) -> bool {
     let is_repeated = is_same_command_and_input(node, request, journal);
-    let is_start = request.verb == Verb::Start;
-
-    if journal.phase == Phase::Planned {
+    if journal.is_old_data_untouched() {
         return is_repeated && should_reuse_staged_data(node, request, journal);
     }
 
-    let is_new_data_installed = journal.phase == Phase::Exchanged;
-    if is_new_data_installed {
-        return is_repeated || (is_start && !has_reached_goal(node, journal));
-    }
+    let can_node_start_take_over = if journal.is_data_half_swapped() {
+        is_original_command_unrepeatable(node)
+    } else {
+        !is_fully_started_on_new_data(node, journal)
+    };
+    is_repeated || (request.verb == Verb::Start && can_node_start_take_over)
+}
 
-    let cannot_repeat_original_command = node.unfinished_swap.has_input_file_changed;
-    is_repeated || (is_start && cannot_repeat_original_command)
+fn is_original_command_unrepeatable(node: &Observation) -> bool {
+    node.unfinished_swap.has_input_file_changed
 }
 
 /// The input may be gone after a power cut. What depends on the node's own data is decided again.
@@ -115,24 +112,24 @@ fn should_reuse_staged_data(node: &Observation, request: &NodeRequest, journal: 
     let restores_backup = request.verb == Verb::Restore && !node.inputs.includes_own_data_dir;
     let is_staged = journal.new_cluster_id.is_some()
         && node.unfinished_swap.staged_cluster_id == journal.new_cluster_id;
-    let is_etcd_down = node.local_etcd.status().is_none();
-    let has_unreadable_input = node.inputs.fingerprints.contains(&None);
+    let may_have_taken_writes_since_staging = node.local_etcd.status().is_some();
+    let can_read_backup_again = node.inputs.fingerprints.iter().all(Option::is_some);
+    let should_stage_again = may_have_taken_writes_since_staging && can_read_backup_again;
 
-    restores_backup && is_staged && (is_etcd_down || has_unreadable_input)
+    restores_backup && is_staged && !should_stage_again
 }
 
 /// The command never takes a node that serves back to a backup, and never reads another input.
-pub(super) fn command_to_finish(
+pub(super) fn command_after_interrupted_swap(
     node: &Observation,
     journal: &Journal,
     request: &NodeRequest,
 ) -> Request {
-    let still_serves_old_data = journal.phase == Phase::Planned
+    let would_roll_back_serving_node = journal.is_old_data_untouched()
         && journal.goal == Goal::NewCluster
         && node.local_etcd.status_if_serving().is_some();
-    let is_unsafe_to_repeat = node.unfinished_swap.has_input_file_changed || still_serves_old_data;
 
-    if is_unsafe_to_repeat {
+    if is_original_command_unrepeatable(node) || would_roll_back_serving_node {
         request.with_command("node start")
     } else {
         request.command_line.command_to_resume(journal)
@@ -141,10 +138,11 @@ pub(super) fn command_to_finish(
 
 /// Whether the node has all that the swap can give it, so that only the command's answer is
 /// missing.
-pub(super) fn has_reached_goal(node: &Observation, journal: &Journal) -> bool {
-    journal.phase == Phase::Exchanged
+pub(super) fn is_fully_started_on_new_data(node: &Observation, journal: &Journal) -> bool {
+    journal.is_new_data_installed()
+        && !journal.is_finished()
         && !node.is_kept_stopped
-        && !node.has_components_awaiting_start
+        && !node.has_pods_or_units_awaiting_start
         && !node.local_etcd.is_learner()
         && node
             .local_etcd
@@ -153,12 +151,12 @@ pub(super) fn has_reached_goal(node: &Observation, journal: &Journal) -> bool {
 }
 
 fn reason_to_abandon(node: &Observation, journal: &Journal) -> Option<&'static str> {
-    if journal.phase == Phase::Planned {
-        let was_started = !node.is_kept_stopped;
-        return was_started.then_some("the node was started before the command finished");
+    if journal.is_old_data_untouched() {
+        let was_stop_undone = !node.is_kept_stopped;
+        return was_stop_undone.then_some("the node was started before the command finished");
     }
     if journal.is_data_half_swapped() {
-        return was_old_data_moved_back(node, journal).then_some("the old data was moved back");
+        return serves_old_data_again(node, journal).then_some("the old data was moved back");
     }
     if node.data.cluster != journal.new_cluster_id || !node.data.has_log {
         return Some("its data is gone");
@@ -174,28 +172,27 @@ fn reason_to_abandon(node: &Observation, journal: &Journal) -> Option<&'static s
         return Some("its data has since been damaged");
     }
 
-    let has_expired = Time::parse(&journal.began)
+    let is_too_old_to_resume = Time::parse(&journal.began)
         .is_some_and(|began| node.now - began.seconds() > RESUME_WINDOW_SECONDS);
-    if has_expired && has_reached_goal(node, journal) {
+    if is_too_old_to_resume && is_fully_started_on_new_data(node, journal) {
         return Some("the node has served requests since then");
     }
     None
 }
 
-fn was_old_data_moved_back(node: &Observation, journal: &Journal) -> bool {
+fn serves_old_data_again(node: &Observation, journal: &Journal) -> bool {
     let Some(local) = node.local_etcd.status_if_serving() else { return false };
     let data = &node.data;
     let serves_data_dir =
         !node.is_kept_stopped && data.has_db && data.has_log && data.cluster == Some(local.cluster);
     let is_new_data = data.cluster == journal.new_cluster_id;
 
-    // On what a move has left, etcd may have bootstrapped an empty cluster.
-    let has_reached_old_revision =
+    // While the old data is away, etcd may bootstrap an empty cluster. The revision rules that out.
+    let was_moved_back = !node.unfinished_swap.is_old_data_still_moved_away;
+    let was_copied_back =
         journal.highest_old_revision > 1 && local.revision >= journal.highest_old_revision;
-    let has_all_old_writes =
-        !node.unfinished_swap.is_old_data_still_moved_away || has_reached_old_revision;
 
-    serves_data_dir && has_all_old_writes && !is_new_data
+    serves_data_dir && (was_moved_back || was_copied_back) && !is_new_data
 }
 
 fn is_listed_as_voter_by_peer(node: &Observation) -> bool {

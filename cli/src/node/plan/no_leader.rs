@@ -22,7 +22,7 @@ const ASK_FOR_OTHER_COPY: &str = "is there a copy of this data dir elsewhere, or
 impl NodeAdviser<'_> {
     pub fn check_leader(&self) -> CheckOutcome {
         let local = &self.node.local_etcd;
-        if local.is_learner() && self.has_peer_of_established_cluster() {
+        if local.is_learner() && self.do_peers_serve_joinable_cluster() {
             let cause = "this member is a learner that has not been promoted";
             CheckOutcome::Failed(self.advise_rejoin(NodeState::Learner, cause))
         } else if local.is_learner() || local.status_if_serving().is_none() {
@@ -112,7 +112,7 @@ impl NodeAdviser<'_> {
     }
 
     fn advise_repair_from_peers(&self, state: NodeState, cause: &str) -> Option<NodeAdvice> {
-        if self.has_peer_of_established_cluster() {
+        if self.do_peers_serve_joinable_cluster() {
             Some(self.advise_rejoin(state, cause))
         } else if self.has_other_members() {
             Some(self.advise_on_lost_quorum(state, cause))
@@ -124,9 +124,9 @@ impl NodeAdviser<'_> {
     fn advise_on_intact_member_without_leader(&self) -> NodeAdvice {
         let node = self.node;
         let others_lack_quorum =
-            self.has_other_members() && !self.has_peer_of_established_cluster();
-        let peer_serves_alone_without_data = others_lack_quorum && node.has_serving_peer();
-        if peer_serves_alone_without_data {
+            self.has_other_members() && !self.do_peers_serve_joinable_cluster();
+        let only_lone_empty_peers_serve = others_lack_quorum && node.has_serving_peer();
+        if only_lone_empty_peers_serve {
             let cause = "one member has bootstrapped an empty cluster";
             return self.advise_on_lost_quorum(NodeState::Down, cause);
         }
@@ -139,7 +139,7 @@ impl NodeAdviser<'_> {
             Some(exit) if exit.was_killed() => format!(". Its last process {exit}"),
             _ => String::new(),
         };
-        if !node.data.is_running && node.old_dir_in_use().is_none() {
+        if !node.data.is_running && node.other_dir_used_by_etcd().is_none() {
             return self.advise_start(NodeState::Down, &format!("etcd is not running{kill_note}"));
         }
         if node.is_kubelet_down() {
@@ -204,7 +204,9 @@ impl NodeAdviser<'_> {
             return NodeAdvice::new(NodeState::NoData, cause, NextStep::Run(doctor));
         }
 
-        if self.has_peer_of_established_cluster() {
+        // An earlier check has advised a rejoin if the peers serve another cluster than this node.
+        let peers_share_empty_cluster = self.do_peers_serve_joinable_cluster();
+        if peers_share_empty_cluster {
             let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
             return NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);
         }

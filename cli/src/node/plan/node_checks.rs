@@ -1,12 +1,12 @@
 //! The checks of what surrounds etcd: the machine, earlier commands, the cluster and Kubernetes.
 
-use etcdsnap_engine::jobs::node::{Goal, Phase};
+use etcdsnap_engine::jobs::node::Goal;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
     facts::ServingPeer,
-    journal_status::{JournalStatus, command_to_finish, has_reached_goal},
+    journal_status::{JournalStatus, command_after_interrupted_swap, is_fully_started_on_new_data},
     types::NextStep,
 };
 use crate::node::{
@@ -30,7 +30,7 @@ impl NodeAdviser<'_> {
             }
         }
 
-        match self.node.local_etcd.refused_certificates() {
+        match self.node.local_etcd.certificate_error() {
             Some(tls_error) => CheckOutcome::Failed(self.advise_on_tls_error(tls_error)),
             None => CheckOutcome::Passed,
         }
@@ -56,33 +56,33 @@ impl NodeAdviser<'_> {
         }
 
         let cause = format!("the command started at {} has not finished", journal.began);
-        let command = command_to_finish(self.node, journal, self.request);
+        let command = command_after_interrupted_swap(self.node, journal, self.request);
         CheckOutcome::Failed(self.advise_command(NodeState::Unfinished, &cause, command))
     }
 
     fn is_pointless_to_resume(&self, journal: &Journal) -> bool {
         let has_no_cluster_to_join =
-            journal.goal == Goal::Rejoin && !self.has_peer_of_established_cluster();
+            journal.goal == Goal::Rejoin && !self.do_peers_serve_joinable_cluster();
         // The others may have been recovered without this node.
         let peers_run_other_cluster = journal.goal == Goal::NewCluster
             && self
-                .peers_of_established_clusters()
+                .peers_in_joinable_clusters()
                 .any(|peer| Some(peer.status.cluster) != journal.new_cluster_id);
-        let must_be_planned_again = journal.phase == Phase::Planned
-            && (self.node.unfinished_swap.has_input_file_changed
-                || journal.installs_user_supplied_dir());
+        let input_may_have_changed = self.node.unfinished_swap.has_input_file_changed
+            || journal.installs_user_supplied_dir();
+        let should_start_over = journal.is_old_data_untouched() && input_may_have_changed;
 
-        has_reached_goal(self.node, journal)
+        is_fully_started_on_new_data(self.node, journal)
             || has_no_cluster_to_join
             || peers_run_other_cluster
-            || must_be_planned_again
+            || should_start_over
     }
 
     pub fn check_node_is_in_running_cluster(&self) -> CheckOutcome {
-        let Some(first_peer) = self.peers_of_established_clusters().next() else {
+        let Some(first_peer) = self.peers_in_joinable_clusters().next() else {
             return CheckOutcome::Passed;
         };
-        if self.peers_of_established_clusters().any(|peer| self.shares_cluster_with(peer)) {
+        if self.peers_in_joinable_clusters().any(|peer| self.shares_cluster_with(peer)) {
             return CheckOutcome::Passed;
         }
 
@@ -122,7 +122,7 @@ impl NodeAdviser<'_> {
     }
 
     pub fn check_no_pending_stop_or_start(&self) -> CheckOutcome {
-        if !self.node.is_kept_stopped && !self.node.has_components_awaiting_start {
+        if !self.node.is_kept_stopped && !self.node.has_pods_or_units_awaiting_start {
             return CheckOutcome::Passed;
         }
 
@@ -167,9 +167,8 @@ impl NodeAdviser<'_> {
                 let step = NextStep::shell_or_manual(trouble.remedy.as_deref(), &trouble.cause);
                 NodeAdvice::new(state, cause, step)
             }
-            // A bump makes every client list again, also on the other nodes.
             ControlPlaneTroubleKind::ApiServerAheadOfEtcd if self.node.is_only_voter() => {
-                self.advise_rebuilding_own_data(state, &cause)
+                self.advise_revision_bump_as_single_member(&cause)
             }
             ControlPlaneTroubleKind::ApiServerAheadOfEtcd => {
                 let cause = format!("{cause}. Restart the kubelets on the worker nodes too");
@@ -177,6 +176,11 @@ impl NodeAdviser<'_> {
             }
             ControlPlaneTroubleKind::ComponentDown => self.advise_restarting_control_plane(&cause),
         }
+    }
+
+    /// A recovery bumps the revision, which makes every client list again, also on other nodes.
+    fn advise_revision_bump_as_single_member(&self, cause: &str) -> NodeAdvice {
+        self.advise_recover_from_own_data(NodeState::ControlPlaneUnhealthy, cause)
     }
 
     /// While etcd serves, `node start` restarts the kubelet, and etcd's clients if necessary.

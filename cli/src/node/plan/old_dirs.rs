@@ -5,12 +5,13 @@ use std::path::Path;
 
 use etcdsnap_engine::{
     finding::counted,
+    ids::ClusterId,
     jobs::node::{Mark, OldDir, Relation},
     time::Time,
 };
 
 use crate::node::{
-    AbandonedDir, Observation,
+    IgnoredDir, Observation,
     observation::{ClusterOrigin, DirComparison, WriteComparison},
 };
 
@@ -40,8 +41,8 @@ pub(super) struct ReplacementData<'d> {
     /// In Unix seconds.
     pub last_write_time: i64,
     pub comparisons: &'d [DirComparison],
-    /// Whether the plan compares the node's current data with it too.
-    pub is_also_compared_with_current_data: bool,
+    /// Whether it has every write of the current data, or the plan lists those that it lacks.
+    pub accounts_for_all_current_writes: bool,
     pub is_deliberate_rollback: bool,
     /// Whether it is a running cluster in which this node has served.
     pub is_running_cluster_that_node_joined: bool,
@@ -49,17 +50,47 @@ pub(super) struct ReplacementData<'d> {
 
 /// Literal names for the released fields of an [`OldDir`].
 pub(super) trait OldDirFacts {
+    fn has_readable_db(&self) -> bool;
+    fn has_readable_wal(&self) -> bool;
+    fn has_data_dir_layout(&self) -> bool;
+    fn is_used_by_running_etcd(&self) -> bool;
+    fn is_earlier_state_of_current_data(&self) -> bool;
+    fn has_writes_missing_from_current_data(&self) -> bool;
     fn has_client_writes(&self) -> bool;
-    fn was_replaced_by_later_restore(&self) -> bool;
+    fn was_replaced_by_another_old_dir(&self) -> bool;
     fn relation_to_current_data(&self) -> Relation;
 }
 
 impl OldDirFacts for OldDir {
+    fn has_readable_db(&self) -> bool {
+        self.revision.is_some()
+    }
+
+    fn has_readable_wal(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    fn has_data_dir_layout(&self) -> bool {
+        self.path.ends_with("member")
+    }
+
+    fn is_used_by_running_etcd(&self) -> bool {
+        self.is_running
+    }
+
+    fn is_earlier_state_of_current_data(&self) -> bool {
+        self.relation == Relation::Behind
+    }
+
+    fn has_writes_missing_from_current_data(&self) -> bool {
+        matches!(self.relation, Relation::Ahead | Relation::Forked)
+    }
+
     fn has_client_writes(&self) -> bool {
         !self.is_unused
     }
 
-    fn was_replaced_by_later_restore(&self) -> bool {
+    fn was_replaced_by_another_old_dir(&self) -> bool {
         self.has_successor
     }
 
@@ -71,7 +102,7 @@ impl OldDirFacts for OldDir {
 /// The path that people know: that of the data dir, unless `member` itself was renamed.
 pub(super) fn data_dir_of(dir: &OldDir) -> &Path {
     match dir.path.parent() {
-        Some(parent) if dir.path.ends_with("member") => parent,
+        Some(parent) if dir.has_data_dir_layout() => parent,
         _ => &dir.path,
     }
 }
@@ -82,18 +113,19 @@ pub(super) fn is_recent_at(dir: &OldDir, unix_time: i64) -> bool {
 
 impl Observation {
     /// The old dirs whose writes the user has not given up, the most promising first.
-    pub fn old_dirs_not_abandoned(&self) -> impl Iterator<Item = &OldDir> {
-        self.old_dirs.iter().filter(|dir| !self.abandoned_dirs.contains(&AbandonedDir::of(dir)))
+    pub fn old_dirs_not_ignored_by_user(&self) -> impl Iterator<Item = &OldDir> {
+        self.old_dirs.iter().filter(|dir| !self.ignored_dirs.contains(&IgnoredDir::of(dir)))
     }
 
-    pub(super) fn old_dir_in_use(&self) -> Option<&OldDir> {
-        self.old_dirs.iter().find(|dir| dir.is_running)
+    pub(super) fn other_dir_used_by_etcd(&self) -> Option<&OldDir> {
+        self.old_dirs.iter().find(|dir| dir.is_used_by_running_etcd())
     }
 
     /// The old dir that continues the history of the current data, if that has taken no writes
     /// since.
     pub(super) fn old_dir_with_newer_writes(&self) -> Option<&OldDir> {
-        self.old_dirs_not_abandoned().find(|dir| dir.relation_to_current_data() == Relation::Ahead)
+        self.old_dirs_not_ignored_by_user()
+            .find(|dir| dir.relation_to_current_data() == Relation::Ahead)
     }
 
     /// The most promising comes first.
@@ -104,18 +136,20 @@ impl Observation {
             return Vec::from_iter(dir);
         }
 
-        let mut candidates = self.old_dirs_not_abandoned();
-        let Some(best_dir) = candidates.next() else { return Vec::new() };
-        let mut chosen_dirs = vec![best_dir];
+        let mut dirs_newest_first = self.old_dirs_not_ignored_by_user();
+        let Some(newest_dir) = dirs_newest_first.next() else { return Vec::new() };
+        let mut inputs = vec![newest_dir];
 
-        // An older dir only helps if the later dbs are unreadable, and if it has the same history.
-        for dir in candidates {
-            let has_readable_db = chosen_dirs.iter().any(|chosen| chosen.revision.is_some());
-            if !has_readable_db && dir.cluster == best_dir.cluster && dir.has_client_writes() {
-                chosen_dirs.push(dir);
+        for older_dir in dirs_newest_first {
+            let still_needs_db = !inputs.iter().any(|input| input.has_readable_db());
+            if still_needs_db
+                && older_dir.cluster == newest_dir.cluster
+                && older_dir.has_client_writes()
+            {
+                inputs.push(older_dir);
             }
         }
-        chosen_dirs
+        inputs
     }
 
     /// If only the data dir was moved, the separate WAL needs the db that has gone with it.
@@ -126,15 +160,15 @@ impl Observation {
             return None;
         }
 
-        self.old_dirs_not_abandoned().find(|dir| {
-            let has_db_without_wal = dir.revision.is_some() && dir.cluster.is_none();
-            has_db_without_wal && dir.relation_to_current_data() == Relation::Behind
+        self.old_dirs_not_ignored_by_user().find(|dir| {
+            let has_db_without_wal = dir.has_readable_db() && !dir.has_readable_wal();
+            has_db_without_wal && dir.is_earlier_state_of_current_data()
         })
     }
 
     pub fn old_dir_warnings(&self) -> Vec<OldDirWarning<'_>> {
         let mut warnings = Vec::new();
-        for dir in self.old_dirs_not_abandoned() {
+        for dir in self.old_dirs_not_ignored_by_user() {
             if let Some(extra_writes) = self.describe_writes_only_in(dir) {
                 let text = format!("{}, and {extra_writes}", describe_dir(dir));
                 warnings.push(OldDirWarning { dir, text });
@@ -167,18 +201,8 @@ impl Observation {
 
     fn was_fully_recovered_from(&self, dir: &OldDir) -> bool {
         let Some(cluster_id) = self.data.cluster else { return false };
-        let Some(old_cluster_id) = dir.cluster else { return false };
-
-        let now = Time::from_seconds(self.now);
-        let unknown_term = 0;
-        let end_of_old_log = (unknown_term, dir.last_index);
-        let origin_encoded_in_id = Mark::of(cluster_id, Some(old_cluster_id), end_of_old_log, now);
-        let Some(Mark::Recovered { index: recovered_index, .. }) = origin_encoded_in_id else {
-            return false;
-        };
-
-        let is_index_from_old_cluster = Mark::names_old_cluster(cluster_id);
-        is_index_from_old_cluster && recovered_index >= dir.last_index
+        recovered_raft_index_encoded_in(cluster_id, dir, Time::from_seconds(self.now))
+            .is_some_and(|recovered_index| recovered_index >= dir.last_index)
     }
 
     pub(super) fn old_dirs_at_risk(
@@ -186,9 +210,8 @@ impl Observation {
         replacement: &ReplacementData<'_>,
     ) -> Vec<OldDirRisk<'_>> {
         let mut risks = Vec::new();
-        for dir in self.old_dirs_not_abandoned() {
-            if dir.relation_to_current_data() == Relation::Behind
-                && replacement.is_also_compared_with_current_data
+        for dir in self.old_dirs_not_ignored_by_user() {
+            if dir.is_earlier_state_of_current_data() && replacement.accounts_for_all_current_writes
             {
                 continue;
             }
@@ -206,28 +229,34 @@ impl Observation {
 
     fn needs_consent_to_discard(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let comparison = replacement.comparison_with(dir);
-        let is_unreadable =
+        let has_nothing_to_recover =
             comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
-        if !dir.has_client_writes() || is_unreadable {
+        if !dir.has_client_writes() || has_nothing_to_recover {
             return false;
         }
 
-        // Whoever has just replaced a damaged db did not want to go back.
-        let is_recent = is_recent_at(dir, replacement.last_write_time);
-        let was_recently_damaged = is_recent && dir.revision.is_none();
-        let was_replaced = dir.was_replaced_by_later_restore()
-            || (dir.relation_to_current_data() == Relation::Replaced && !self.has_lost_data());
-        let was_discarded_on_purpose = replacement.is_deliberate_rollback
-            || (was_replaced && !was_recently_damaged)
-            || replacement.was_restored_after_last_write_to(dir);
-        if was_discarded_on_purpose {
+        if self.was_discarded_on_purpose(dir, replacement) {
             return false;
         }
 
         let is_loss_proven =
             comparison.is_some_and(|comparison| comparison.local_only_key_count > 0);
         let was_given_up_by_earlier_join = replacement.is_running_cluster_that_node_joined;
-        is_recent || (is_loss_proven && !was_given_up_by_earlier_join)
+        is_recent_at(dir, replacement.last_write_time)
+            || (is_loss_proven && !was_given_up_by_earlier_join)
+    }
+
+    fn was_discarded_on_purpose(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
+        let was_replaced_by_current_data =
+            dir.relation_to_current_data() == Relation::Replaced && !self.has_lost_data();
+        let was_replaced = was_replaced_by_current_data || dir.was_replaced_by_another_old_dir();
+        // Whoever has just replaced a damaged db did not want to go back.
+        let was_forced_by_damage =
+            !dir.has_readable_db() && is_recent_at(dir, replacement.last_write_time);
+
+        replacement.is_deliberate_rollback
+            || (was_replaced && !was_forced_by_damage)
+            || replacement.was_restored_after_last_write_to(dir)
     }
 }
 
@@ -286,12 +315,15 @@ impl ReplacementData<'_> {
 
         match comparison.cluster_origin {
             ClusterOrigin::RestoredAfterLocalWrites => true,
-            // A restore by hand leaves no mark, but this node has served its cluster since. If
-            // `dir` is itself a restore, it may be the later one.
+            // Another tool's restore does not show in the cluster id.
             ClusterOrigin::Unknown => {
-                let may_share_history =
-                    comparison.cluster_has_some_local_write || comparison.compacted_key_count > 0;
-                self.is_running_cluster_that_node_joined && may_share_history && !dir.is_restored
+                let compaction_may_hide_shared_writes = comparison.compacted_key_count > 0;
+                let may_be_restored_from_same_history =
+                    comparison.cluster_has_some_local_write || compaction_may_hide_shared_writes;
+                let dir_may_be_later_restore = dir.is_restored;
+                let node_moved_on_from_dir =
+                    self.is_running_cluster_that_node_joined && !dir_may_be_later_restore;
+                may_be_restored_from_same_history && node_moved_on_from_dir
             }
             ClusterOrigin::SameAsLocal
             | ClusterOrigin::RecoveredFromLocalCluster
@@ -300,10 +332,29 @@ impl ReplacementData<'_> {
     }
 }
 
+/// A recovery encodes in the new cluster id which cluster it recovered, and up to which raft index.
+/// It has room only for the low bits of that index, so the end of the old log supplies the rest.
+fn recovered_raft_index_encoded_in(
+    new_cluster_id: ClusterId,
+    old_dir: &OldDir,
+    now: Time,
+) -> Option<u64> {
+    let old_cluster_id = old_dir.cluster?;
+    let unknown_term = 0;
+    let reference_for_truncated_bits = (unknown_term, old_dir.last_index);
+
+    let decoded_origin =
+        Mark::of(new_cluster_id, Some(old_cluster_id), reference_for_truncated_bits, now)?;
+    match decoded_origin {
+        Mark::Recovered { index, .. } if Mark::names_old_cluster(new_cluster_id) => Some(index),
+        _ => None,
+    }
+}
+
 fn describe_dir(dir: &OldDir) -> String {
     let description = if dir.is_file {
         "a copy of this member's db"
-    } else if dir.is_running {
+    } else if dir.is_used_by_running_etcd() {
         "the data dir that etcd uses"
     } else {
         "an old data dir of this member"

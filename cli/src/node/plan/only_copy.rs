@@ -14,7 +14,7 @@ use crate::node::{NodeRequest, Observation, Verb, observation::Probed};
 /// The snapshot of an etcd that serves from deleted files.
 pub const RESCUED_SNAPSHOT: &str = "rescued.db";
 
-const STOP_DESTROYS_DB: &str =
+const STOP_FREES_DELETED_DB: &str =
     "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
 
 /// Refuses a `plan` that would destroy the db, or makes it keep a copy.
@@ -28,38 +28,50 @@ pub(super) fn protect_deleted_db(
     }
 
     if has_copy_on_other_member(node) {
-        plan.add_warning(format!("{STOP_DESTROYS_DB}. Another member is serving the same data"));
+        plan.add_warning(format!(
+            "{STOP_FREES_DELETED_DB}. Another member is serving the same data"
+        ));
         return Ok(());
     }
 
-    // `staged::assess_losses` reports a loss if the new data is older than the deleted db.
-    let is_loss_checked_later =
+    // `staged::assess_losses` makes that comparison.
+    let will_compare_new_data_with_deleted_db =
         matches!(request.verb, Verb::Restore | Verb::Recover) && !plan.is_resumed;
-    if request.accepts_loss && !is_loss_checked_later {
-        plan.add_loss(STOP_DESTROYS_DB.to_owned());
-        return Ok(());
+    if !will_compare_new_data_with_deleted_db {
+        if request.accepts_loss {
+            plan.add_loss(STOP_FREES_DELETED_DB.to_owned());
+            return Ok(());
+        }
+        if must_save_data_before_stop(node, plan) {
+            return Err(refuse_to_lose_deleted_db(node, request));
+        }
     }
 
-    // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-    let snapshot_revision = node.client.saved_snapshot_revision;
-    let needs_no_snapshot =
-        snapshot_revision.is_some() || is_etcd_unable_to_snapshot_deleted_db(node);
-    let should_save_snapshot_first =
-        can_request_snapshot(node) && !(plan.data_swap.is_some() && needs_no_snapshot);
-    let may_stop = is_loss_checked_later || !should_save_snapshot_first;
-    if may_stop && node.has_deleted_db_open {
+    if node.has_deleted_db_open {
         add_copy_of_deleted_db(node, plan);
-        return Ok(());
     }
-
-    let is_snapshot_current = snapshot_revision >= node.revision();
-    if is_loss_checked_later || (may_stop && is_snapshot_current) {
-        return Ok(());
-    }
-    Err(refuse_to_destroy_db(node, request))
+    Ok(())
 }
 
-fn can_request_snapshot(node: &Observation) -> bool {
+fn must_save_data_before_stop(node: &Observation, plan: &NodePlan) -> bool {
+    let snapshot_revision = node.client.rescue_snapshot_revision;
+
+    // A snapshot is safer than a copy that is finished after the stop, so it comes first.
+    if is_responding_sole_voter(node) {
+        let is_snapshot_still_to_take =
+            snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
+        let would_leave_node_without_db = plan.data_dir_swap.is_none();
+        if is_snapshot_still_to_take || would_leave_node_without_db {
+            return true;
+        }
+    }
+
+    let can_copy_deleted_db = node.has_deleted_db_open;
+    let has_current_snapshot = snapshot_revision >= node.revision();
+    !can_copy_deleted_db && !has_current_snapshot
+}
+
+fn is_responding_sole_voter(node: &Observation) -> bool {
     node.is_only_voter() && node.local_etcd.status().is_some()
 }
 
@@ -70,15 +82,15 @@ fn add_copy_of_deleted_db(node: &Observation, plan: &mut NodePlan) {
     plan.db_copy = Some(DbCopy { path, etcd_stop: action_that_stops_etcd(node) });
 }
 
-fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
+fn refuse_to_lose_deleted_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
     let has_a_copy = if node.is_only_voter() { "has a copy" } else { "is known to have a copy" };
     let message = format!(
-        "{STOP_DESTROYS_DB}, and no other member {has_a_copy}. Save the data first, or add --accept-loss to discard it"
+        "{STOP_FREES_DELETED_DB}, and no other member {has_a_copy}. Save the data first, or add --accept-loss to discard it"
     );
 
-    let can_doctor_continue_from_snapshot =
-        node.client.saved_snapshot_revision.is_some() && can_request_snapshot(node);
-    let next_step = if can_doctor_continue_from_snapshot {
+    let will_doctor_advise_using_snapshot =
+        node.client.rescue_snapshot_revision.is_some() && is_responding_sole_voter(node);
+    let next_step = if will_doctor_advise_using_snapshot {
         NextStep::Run(request.with_command("doctor"))
     } else {
         step_to_save_live_data(node, request)
@@ -90,18 +102,18 @@ fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusa
 ///
 /// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
 /// nothing, or the pages of the file that has replaced it.
-pub(super) fn is_etcd_unable_to_snapshot_deleted_db(node: &Observation) -> bool {
-    const FIRST_TESTED_VERSION: &[u32] = &[3, 6, 16];
+pub(super) fn may_snapshot_of_deleted_db_fail(node: &Observation) -> bool {
+    const OLDEST_VERSION_KNOWN_TO_WORK: &[u32] = &[3, 6, 16];
 
     let details = node.local_etcd.status().and_then(|local| local.details.as_ref());
     let version = details.map_or("", |details| &details.version);
-    let can_snapshot_deleted_db = version_numbers(version).as_slice() >= FIRST_TESTED_VERSION;
+    let is_known_to_work = version_numbers(version).as_slice() >= OLDEST_VERSION_KNOWN_TO_WORK;
 
-    node.has_deleted_db_open && !can_snapshot_deleted_db
+    node.has_deleted_db_open && !is_known_to_work
 }
 
 pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) -> NextStep {
-    if is_etcd_unable_to_snapshot_deleted_db(node) {
+    if may_snapshot_of_deleted_db_fail(node) {
         let recover_from_open_file = request.with_command("recover").with_flag("--apply");
         return NextStep::Run(recover_from_open_file);
     }
@@ -116,7 +128,7 @@ pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) 
 /// If etcd's process cannot be examined, a db that is nowhere to be found shows the same.
 fn seems_to_serve_deleted_db(node: &Observation) -> bool {
     let is_db_missing = !node.data.has_db
-        && node.old_dir_in_use().is_none()
+        && node.other_dir_used_by_etcd().is_none()
         && !matches!(node.file_diagnosis, Probed::Unknown(_));
     node.has_deleted_db_open || (is_db_missing && node.local_etcd.status().is_some())
 }

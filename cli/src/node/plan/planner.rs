@@ -10,7 +10,7 @@ use super::{
 };
 use crate::node::{
     Journal, NodeRequest, Observation, Verb,
-    observation::{ControlPlaneTroubleKind, FaultKind},
+    observation::{ControlPlaneTroubleKind, FaultKind, Peer},
 };
 
 /// For a new `--apply`, `staged::assess_losses` completes the plan.
@@ -39,51 +39,48 @@ pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePla
     only_copy::protect_deleted_db(node, request, &mut plan)?;
     require_no_blocking_fault(node, &plan)?;
 
-    if should_check_control_plane(node, &plan) {
+    if must_end_with_healthy_control_plane(node, &plan) {
         plan.actions.push(Action::CheckControlPlane);
     }
     Ok(plan)
 }
 
-fn should_check_control_plane(node: &Observation, plan: &NodePlan) -> bool {
-    let has_api_server = node.settings.layout.has_api_server;
-    let has_control_plane = node.settings.serves_kubernetes || has_api_server;
-    if plan.only_stops_node || !has_control_plane {
+fn must_end_with_healthy_control_plane(node: &Observation, plan: &NodePlan) -> bool {
+    let has_api_server_manifest = node.settings.layout.has_api_server;
+    let is_control_plane_node = node.settings.serves_kubernetes || has_api_server_manifest;
+    if plan.only_stops_node || !is_control_plane_node {
         return false;
     }
 
-    // Whoever only starts a node may have put manifests away on purpose.
-    let is_restore = plan.data_swap.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
-    let has_all_manifests =
-        has_api_server && !node.has_control_plane_trouble(ControlPlaneTroubleKind::BadManifest);
-    is_restore || has_all_manifests
+    let is_restore =
+        plan.data_dir_swap.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
+    // Whoever only starts a node may have put manifests away.
+    let may_be_disabled_on_purpose = !has_api_server_manifest
+        || node.has_control_plane_trouble(ControlPlaneTroubleKind::BadManifest);
+    is_restore || !may_be_disabled_on_purpose
 }
 
 fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRefusal> {
-    let is_data_swapped = journal.is_new_data_installed();
-    let serves_new_data = is_data_swapped && node.is_serving();
+    let is_new_data_installed = journal.is_new_data_installed();
+    let serves_new_data = is_new_data_installed && node.is_serving();
     if !serves_new_data {
-        if journal.goal == Goal::NewCluster {
-            apply::require_no_member_of_replaced_cluster_running(node, is_data_swapped)?;
-        } else if journal.installs_user_supplied_dir() {
-            start::require_no_other_cluster(node, journal.new_cluster_id)?;
-        }
+        require_no_split_brain_on_resume(node, journal)?;
     }
 
-    let mut plan = start::plan_data_swap(node, journal.clone());
+    let mut plan = start::plan_data_dir_swap(node, journal.clone());
     plan.is_resumed = true;
-    for loss in &journal.losses {
+    for loss in &journal.accepted_data_losses {
         plan.add_note("accepted earlier: ", loss.clone());
     }
 
-    let progress = if is_data_swapped {
+    let progress = if is_new_data_installed {
         "has already installed the new data. The data is kept, including all later writes"
     } else {
         "has already written the new data. The inputs are not read again"
     };
     plan.add_note("resuming: ", format!("the command started at {} {progress}", journal.began));
 
-    if !is_data_swapped
+    if !is_new_data_installed
         && let Some(local) = node.local_etcd.status()
         && Some(local.cluster) != journal.new_cluster_id
     {
@@ -94,6 +91,23 @@ fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRe
         plan.add_warning(warning);
     }
     Ok(plan)
+}
+
+/// A rejoin needs no check, because it starts no cluster.
+fn require_no_split_brain_on_resume(
+    node: &Observation,
+    journal: &Journal,
+) -> Result<(), PlanRefusal> {
+    if journal.goal == Goal::NewCluster {
+        let has_joined_new_cluster = |peer: &Peer| {
+            journal.is_new_data_installed() && node.is_peer_in_cluster_of_data_dir(peer)
+        };
+        let old_members = node.peers.iter().filter(|peer| !has_joined_new_cluster(peer));
+        apply::require_old_cluster_stopped(old_members)?;
+    } else if journal.installs_user_supplied_dir() {
+        start::require_peers_serve_only_cluster(node, journal.new_cluster_id)?;
+    }
+    Ok(())
 }
 
 /// Refuses a plan that is known to fail, before it stops anything.
@@ -114,33 +128,37 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
     }
 
     let has_action = |action| plan.actions.contains(&action);
-    let goal = plan.data_swap.as_ref().map(|journal| journal.goal);
+    let goal = plan.data_dir_swap.as_ref().map(|journal| journal.goal);
     let begins_data_swap = goal.is_some() && !plan.is_resumed;
 
     match fault {
         FaultKind::ContainerRuntime | FaultKind::NotMounted => true,
         FaultKind::OtherCommandRunning | FaultKind::DiskFull => false,
-        FaultKind::WrongDataOwner => plan.data_swap.is_none() && node.local_etcd.is_port_closed(),
+        FaultKind::WrongDataOwner => {
+            plan.data_dir_swap.is_none() && node.local_etcd.is_port_closed()
+        }
         FaultKind::NoRoomForNewData => {
             let checks_free_space_itself = goal == Some(Goal::NewCluster);
             begins_data_swap && !checks_free_space_itself
         }
         FaultKind::Certificate => {
-            begins_data_swap
-                && !plan.data_swap.as_ref().is_some_and(Journal::installs_user_supplied_dir)
+            // `node start --from` requires a stopped node, so a refusal would prevent no outage.
+            let only_starts_stopped_node =
+                plan.data_dir_swap.as_ref().is_some_and(Journal::installs_user_supplied_dir);
+            begins_data_swap && !only_starts_stopped_node
         }
         FaultKind::DataDirUnmovable => {
-            let has_yet_to_move_data = has_action(Action::Confirm);
-            begins_data_swap || has_yet_to_move_data
+            let recheck_before_moving_data = Action::Confirm;
+            begins_data_swap || has_action(recheck_before_moving_data)
         }
         FaultKind::UnitCannotStart => plan
             .actions
             .iter()
             .any(|action| matches!(action, Action::Start(_) | Action::RestartClients)),
-        FaultKind::BrokenClientManifest => {
-            let stops_clients =
+        FaultKind::BrokenControlPlaneManifest => {
+            let stops_control_plane =
                 has_action(Action::StopContainers) || has_action(Action::RestartClients);
-            stops_clients && (begins_data_swap || !node.is_kept_stopped)
+            stops_control_plane && (begins_data_swap || !node.is_kept_stopped)
         }
     }
 }

@@ -10,8 +10,10 @@ use etcdsnap_engine::{
 
 use super::{
     facts::{ServingPeer, is_quorum, join_with_commas, version_numbers},
-    rejoin_losses::{add_losses_if_accepted, find_losses_in_current_data, find_losses_in_old_dirs},
-    start::{plan_data_swap, warning_if_stop_breaks_quorum},
+    rejoin_losses::{
+        add_losses_if_accepted, find_losses_in_current_data, find_losses_in_old_data_dirs,
+    },
+    start::{plan_data_dir_swap, warning_if_stop_breaks_quorum},
     types::{MemberToRemove, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
@@ -21,7 +23,7 @@ use crate::node::{
 
 /// The members of the cluster, by their part in the rejoin.
 struct MemberGroups<'m> {
-    to_remove: Vec<&'m ListedMember>,
+    replaced_by_this_node: Vec<&'m ListedMember>,
     serving_voters: Vec<&'m ListedMember>,
     unreachable_or_learners: Vec<&'m ListedMember>,
     /// Before the removals.
@@ -32,7 +34,7 @@ pub(super) fn plan_rejoin(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
-    if let Some(tls_error) = node.local_etcd.refused_certificates() {
+    if let Some(tls_error) = node.local_etcd.certificate_error() {
         return Err(PlanRefusal::for_rejected_certificates(tls_error));
     }
 
@@ -45,7 +47,7 @@ pub(super) fn plan_rejoin(
         Some(_) => Serving::OtherCluster,
     };
 
-    let mut plan = plan_data_swap(node, new_rejoin_journal(node, request, cluster));
+    let mut plan = plan_data_dir_swap(node, new_rejoin_journal(node, request, cluster));
     plan.add_note("joins: ", cluster.describe());
     plan.add_note("moves away: ", node.describe_data());
 
@@ -53,14 +55,11 @@ pub(super) fn plan_rejoin(
     if now_serving != Serving::SameCluster {
         losses = find_losses_in_current_data(node, request, contact, &mut plan)?;
     }
-    losses.extend(find_losses_in_old_dirs(node, contact, &mut plan));
+    losses.extend(find_losses_in_old_data_dirs(node, contact, &mut plan));
     add_losses_if_accepted(node, request, cluster, losses, &mut plan)?;
 
     let groups = group_members(node, request, cluster, members)?;
-    // The command will name this caller, and then query the members that it lists.
-    let will_replan_with_explicit_endpoint =
-        contact.peer.discovered_via == PeerDiscovery::IncomingConnection;
-    if will_replan_with_explicit_endpoint {
+    if contact.is_unverified_until_user_names_it() {
         return Ok(plan);
     }
 
@@ -68,14 +67,14 @@ pub(super) fn plan_rejoin(
     require_compatible_version(node, cluster)?;
     require_reachable_peer_url(node, contact.peer, &groups.serving_voters)?;
     if let Some(obstacle) = describe_add_learner_blocker(request, &groups.unreachable_or_learners) {
-        if !may_begin_rejoin_while_add_learner_is_blocked(node, &groups, now_serving) {
+        if !is_safe_to_begin_and_wait_for_other_members(node, &groups, now_serving) {
             return Err(PlanRefusal::new(RefusalKind::CannotJoin, obstacle));
         }
         plan.add_warning(&obstacle);
         plan.add_learner_blocker = Some(obstacle);
     }
 
-    for member in groups.to_remove {
+    for member in groups.replaced_by_this_node {
         plan.members_to_remove.push(MemberToRemove { id: member.id, name: member.name.clone() });
     }
     plan.actions = node.settings.layout.rejoin(now_serving);
@@ -154,7 +153,7 @@ pub(super) fn require_no_failed_query<'p>(
     peers: impl IntoIterator<Item = &'p Peer>,
 ) -> Result<(), PlanRefusal> {
     for peer in peers {
-        if let Some(tls_error) = peer.reply.refused_certificates() {
+        if let Some(tls_error) = peer.reply.certificate_error() {
             return Err(PlanRefusal::for_rejected_certificates(tls_error));
         }
         if let Some(error) = peer.query_error() {
@@ -192,14 +191,14 @@ fn group_members<'m>(
     cluster: &MemberStatus,
     members: &'m [ListedMember],
 ) -> Result<MemberGroups<'m>, PlanRefusal> {
-    let to_remove = choose_members_to_remove(node, request, cluster, members)?;
+    let replaced_by_this_node = choose_members_to_remove(node, request, cluster, members)?;
     let (serving_voters, unreachable_or_learners) = members
         .iter()
-        .filter(|member| !contains_member(&to_remove, member))
+        .filter(|member| !contains_member(&replaced_by_this_node, member))
         .partition(|member| !member.is_learner && node.sees_member_serving(member, cluster));
     let voter_count = members.iter().filter(|member| !member.is_learner).count();
 
-    Ok(MemberGroups { to_remove, serving_voters, unreachable_or_learners, voter_count })
+    Ok(MemberGroups { replaced_by_this_node, serving_voters, unreachable_or_learners, voter_count })
 }
 
 /// This node's own member, and the stopped ones that `--replace` names.
@@ -209,25 +208,25 @@ fn choose_members_to_remove<'m>(
     cluster: &MemberStatus,
     members: &'m [ListedMember],
 ) -> Result<Vec<&'m ListedMember>, PlanRefusal> {
-    let mut to_remove = Vec::from_iter(members.iter().filter(|member| {
-        node.has_address_of(member) || is_node_at_former_address(node, cluster, member)
+    let mut replaced_by_this_node = Vec::from_iter(members.iter().filter(|member| {
+        node.has_address_of(member) || is_own_stopped_member(node, cluster, member)
     }));
 
     for name in &request.replaced {
         let has_name_or_id =
             |member: &&ListedMember| member.name == *name || name.parse() == Ok(member.id);
         let remaining_members =
-            members.iter().filter(|member| !contains_member(&to_remove, member));
+            members.iter().filter(|member| !contains_member(&replaced_by_this_node, member));
         let matching_members = Vec::from_iter(remaining_members.filter(has_name_or_id));
 
         let flag = format!("--replace={name}");
         let was_replaced_by_last_run =
-            node.last_swap.as_ref().is_some_and(|journal| journal.flags.contains(&flag));
+            node.last_data_dir_swap.as_ref().is_some_and(|journal| journal.flags.contains(&flag));
 
         let problem = match matching_members[..] {
-            [] if was_replaced_by_last_run || to_remove.iter().any(has_name_or_id) => continue,
+            [] if was_replaced_by_last_run || replaced_by_this_node.iter().any(has_name_or_id) => continue,
             [member] if is_member_down(node, cluster, member) => {
-                to_remove.push(member);
+                replaced_by_this_node.push(member);
                 continue;
             }
             [] => {
@@ -242,7 +241,7 @@ fn choose_members_to_remove<'m>(
             format!("--replace {name}: {problem}"),
         ));
     }
-    Ok(to_remove)
+    Ok(replaced_by_this_node)
 }
 
 fn contains_member(members: &[&ListedMember], wanted: &ListedMember) -> bool {
@@ -254,8 +253,10 @@ fn is_member_down(node: &Observation, cluster: &MemberStatus, member: &ListedMem
         && node.peer_at_address_of(member).is_some_and(|peer| !peer.is_running())
 }
 
+/// Recognises this node even if its address has changed.
+///
 /// The ids are not enough, because a copy of another node's data has that node's id.
-fn is_node_at_former_address(
+fn is_own_stopped_member(
     node: &Observation,
     cluster: &MemberStatus,
     member: &ListedMember,
@@ -301,26 +302,28 @@ fn describe_add_learner_blocker(
     ))
 }
 
-fn may_begin_rejoin_while_add_learner_is_blocked(
+fn is_safe_to_begin_and_wait_for_other_members(
     node: &Observation,
     groups: &MemberGroups<'_>,
     now_serving: Serving,
 ) -> bool {
-    let is_working_voter = now_serving == Serving::SameCluster && !node.local_etcd.is_learner();
-    if is_working_voter {
+    let would_take_down_working_voter =
+        now_serving == Serving::SameCluster && !node.local_etcd.is_learner();
+    if would_take_down_working_voter {
         return false;
     }
 
     // A broken member may go at once, so that two of them do not block each other.
-    let removal_may_unblock_other_rejoins = !groups.to_remove.is_empty();
-    if removal_may_unblock_other_rejoins {
+    let removes_broken_member = !groups.replaced_by_this_node.is_empty();
+    if removes_broken_member {
         return true;
     }
 
-    let has_quorum_after_join = is_quorum(groups.serving_voters.len(), groups.voter_count + 1);
+    let keeps_quorum_with_one_more_voter =
+        is_quorum(groups.serving_voters.len(), groups.voter_count + 1);
     let is_name_taken =
         groups.unreachable_or_learners.iter().any(|member| member.name == node.settings.name);
-    has_quorum_after_join && !is_name_taken
+    keeps_quorum_with_one_more_voter && !is_name_taken
 }
 
 /// A restore with etcdutl's defaults leaves a member that no other machine can reach.

@@ -8,8 +8,8 @@ use super::{
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    AbandonedDir, NodeRequest, Observation,
-    observation::{ClusterOrigin, MemberStatus, PeerDiscovery, Probed, WriteComparison},
+    IgnoredDir, NodeRequest, Observation,
+    observation::{ClusterOrigin, MemberStatus, Probed, WriteComparison},
 };
 
 /// Names the writes that only the current data has, unless somebody has chosen to drop them.
@@ -71,10 +71,12 @@ fn find_known_losses(
         }
     }
 
-    if let Some(bootstrap) = &node.fresh_bootstrap
+    let is_unrelated_to_cluster = !comparison.cluster_has_some_local_write;
+    let are_lost_keys_already_listed = !losses.is_empty();
+    if let Some(bootstrap) = node.bootstrap_with_client_writes()
         && node.was_bootstrapped_by_accident()
-        && !comparison.cluster_has_some_local_write
-        && losses.is_empty()
+        && is_unrelated_to_cluster
+        && !are_lost_keys_already_listed
     {
         let loss = format!(
             "clients have written to the new cluster that etcd bootstrapped on this node. The keys include: {}",
@@ -136,14 +138,12 @@ fn find_possible_losses(comparison: &WriteComparison, plan: &mut NodePlan) -> Ve
     losses
 }
 
-pub(super) fn find_losses_in_old_dirs(
+pub(super) fn find_losses_in_old_data_dirs(
     node: &Observation,
     contact: ServingPeer<'_>,
     plan: &mut NodePlan,
 ) -> Vec<String> {
-    let will_replan_with_explicit_endpoint =
-        contact.peer.discovered_via == PeerDiscovery::IncomingConnection;
-    if will_replan_with_explicit_endpoint {
+    if contact.is_unverified_until_user_names_it() {
         return Vec::new();
     }
 
@@ -154,7 +154,7 @@ pub(super) fn find_losses_in_old_dirs(
         revision: contact.status.revision,
         last_write_time: node.now,
         comparisons: &contact.peer.old_dir_comparisons,
-        is_also_compared_with_current_data: true,
+        accounts_for_all_current_writes: true,
         is_deliberate_rollback: false,
         is_running_cluster_that_node_joined: started_members
             .any(|member| node.has_address_of(member)),
@@ -163,7 +163,7 @@ pub(super) fn find_losses_in_old_dirs(
     let mut losses = Vec::new();
     for risk in node.old_dirs_at_risk(&replacement) {
         if risk.needs_consent {
-            plan.abandoned_dirs.push(AbandonedDir::of(risk.dir));
+            plan.dirs_to_ignore_from_now_on.push(IgnoredDir::of(risk.dir));
             losses.push(risk.text);
         } else {
             plan.add_warning(risk.text);

@@ -10,7 +10,7 @@ use super::{
     only_copy::step_to_save_live_data,
     types::{PlanRefusal, RefusalKind},
 };
-use crate::node::{AbandonedDir, NodeRequest, Observation, Verb, observation::DirComparison};
+use crate::node::{IgnoredDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
 pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 
@@ -58,7 +58,7 @@ pub struct LossAssessment {
     pub losses: Vec<DataLoss>,
     pub warnings: Vec<String>,
     /// The old dirs whose writes the user gives up by agreeing.
-    pub abandoned_dirs: Vec<AbandonedDir>,
+    pub dirs_to_ignore_from_now_on: Vec<IgnoredDir>,
 }
 
 /// A restore on a node without data is no rollback.
@@ -69,7 +69,7 @@ pub fn is_deliberate_rollback(node: &Observation, request: &NodeRequest) -> bool
 }
 
 /// Whether `recover` reads the deleted db of the running etcd once that has stopped.
-pub fn recovers_from_deleted_db(node: &Observation, request: &NodeRequest) -> bool {
+pub fn reads_deleted_db_through_etcd_process(node: &Observation, request: &NodeRequest) -> bool {
     request.verb == Verb::Recover && node.has_deleted_db_open
 }
 
@@ -79,7 +79,7 @@ pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
     }
 
     // The deleted db has all writes, and the files in the data dir may not fit together.
-    if recovers_from_deleted_db(node, request) {
+    if reads_deleted_db_through_etcd_process(node, request) {
         return false;
     }
 
@@ -151,7 +151,7 @@ fn find_unsaved_writes(
     let is_db_in_data_dir = node.data.has_db && !node.has_deleted_db_open;
     if is_db_in_data_dir
         || local.revision <= new_data.revision
-        || recovers_from_deleted_db(node, request)
+        || reads_deleted_db_through_etcd_process(node, request)
     {
         return None;
     }
@@ -169,7 +169,7 @@ fn find_unsaved_writes(
 fn find_lost_writes_since_bootstrap(node: &Observation, request: &NodeRequest) -> Option<DataLoss> {
     let bootstrap = node.bootstrap_with_client_writes()?;
     let keeps_current_writes =
-        recovers_from_deleted_db(node, request) || reads_own_data_dir(node, request);
+        reads_deleted_db_through_etcd_process(node, request) || reads_own_data_dir(node, request);
     if request.verb != Verb::Recover || keeps_current_writes {
         return None;
     }
@@ -189,7 +189,7 @@ impl NewDataFacts {
     ) -> ReplacementData<'_> {
         let includes_own_data = reads_own_data_dir(node, request);
         let newest_input_time = node.inputs.newest_write_time.unwrap_or_default();
-        let has_input_loss =
+        let is_recovery_incomplete =
             self.losses.iter().any(|loss| matches!(loss.kind, LossKind::IncompleteRecovery(_)));
 
         ReplacementData {
@@ -198,7 +198,7 @@ impl NewDataFacts {
             last_write_time: if includes_own_data { node.now } else { newest_input_time },
             comparisons: &self.old_dir_comparisons,
             // If a part of the current data cannot be recovered, an earlier copy may still have it.
-            is_also_compared_with_current_data: includes_own_data && !has_input_loss,
+            accounts_for_all_current_writes: includes_own_data && !is_recovery_incomplete,
             is_deliberate_rollback: is_deliberate_rollback(node, request),
             is_running_cluster_that_node_joined: false,
         }
@@ -216,23 +216,24 @@ impl LossAssessment {
 
         for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&replacement) {
             // The recovery itself accounts for every write of its inputs.
-            let is_rescued = dir.is_running && recovers_from_deleted_db(node, request);
+            let is_read_through_etcd_process = dir.is_used_by_running_etcd()
+                && reads_deleted_db_through_etcd_process(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
-            if is_rescued || is_input {
+            if is_read_through_etcd_process || is_input {
                 continue;
             }
 
             let promises_to_keep_all_writes = request.verb == Verb::Recover;
             let is_loss = needs_consent && promises_to_keep_all_writes;
             if is_loss || replacement.is_deliberate_rollback {
-                self.abandoned_dirs.push(AbandonedDir::of(dir));
+                self.dirs_to_ignore_from_now_on.push(IgnoredDir::of(dir));
             }
 
+            let conflicts_with_an_input = dir.relation_to_current_data() == Relation::Forked
+                && reads_own_data_dir(node, request);
             if !is_loss {
                 self.warnings.push(text);
-            } else if dir.relation_to_current_data() == Relation::Forked
-                && reads_own_data_dir(node, request)
-            {
+            } else if conflicts_with_an_input {
                 self.losses.push(DataLoss { kind: LossKind::ForkedDir, text });
             } else {
                 let kind = LossKind::OldDir(data_dir_of(dir).to_owned());
@@ -290,8 +291,9 @@ impl LossAssessment {
         }
     }
 
+    /// Returns whether there are new losses, and refuses if the user cannot accept them.
     /// `previewed_losses` is `None` if there was no preview.
-    pub fn needs_new_consent(
+    pub fn has_new_losses_to_show(
         &self,
         previewed_losses: Option<&[DataLoss]>,
         request: &NodeRequest,
@@ -303,9 +305,10 @@ impl LossAssessment {
 
         let is_of_known_kind =
             |loss: &DataLoss| known_losses.iter().any(|known| known.kind == loss.kind);
-        let is_accepted_in_advance = request.accepts_loss
-            && (previewed_losses.is_none() || self.losses.iter().all(is_of_known_kind));
-        if request.skips_prompt && !is_accepted_in_advance {
+        let was_preview_shown = previewed_losses.is_some();
+        let was_preview_misleading = was_preview_shown && !self.losses.iter().all(is_of_known_kind);
+        let is_accepted_by_flag = request.accepts_loss && !was_preview_misleading;
+        if request.skips_prompt && !is_accepted_by_flag {
             return Err(PlanRefusal::new(
                 RefusalKind::DataLoss,
                 "after the node was stopped, etcdsnap detected known or possible data loss that was not listed in the plan",

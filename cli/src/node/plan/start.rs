@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{Action, Goal, Phase, Relation},
+    jobs::node::{Action, Goal, Phase},
 };
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
-    AbandonedDir, Journal, NodeRequest, Observation,
+    IgnoredDir, Journal, NodeRequest, Observation,
     observation::{ClusterRevision, ControlPlaneTroubleKind, FaultKind, PeerDiscovery, Probed},
 };
 
@@ -25,9 +25,9 @@ pub(super) fn plan_stop(node: &Observation) -> NodePlan {
 }
 
 /// Stops etcd, swaps its data and starts it, from the phase that `journal` has reached.
-pub(super) fn plan_data_swap(node: &Observation, journal: Journal) -> NodePlan {
+pub(super) fn plan_data_dir_swap(node: &Observation, journal: Journal) -> NodePlan {
     let actions = node.settings.layout.exchange(journal.goal, journal.phase, node.is_serving());
-    NodePlan { actions, data_swap: Some(journal), ..NodePlan::default() }
+    NodePlan { actions, data_dir_swap: Some(journal), ..NodePlan::default() }
 }
 
 pub(super) fn warning_if_stop_breaks_quorum(node: &Observation) -> Option<String> {
@@ -56,18 +56,19 @@ pub(super) fn plan_start(
         require_no_newer_data_dir(node, request)?;
     }
 
-    let mut plan = NodePlan { actions: actions_to_restart_clients(node), ..NodePlan::default() };
+    let mut plan = NodePlan::default();
+    if node.is_etcd_started() {
+        plan.actions = actions_to_repair_control_plane(node);
+    }
     plan.actions.extend(actions_to_start(node, node.is_etcd_started()));
 
     if let Some(fault) = node.fault(FaultKind::DiskFull) {
         plan.add_warning(&fault.cause);
     }
     for OldDirWarning { dir, text } in node.old_dir_warnings() {
-        if request.accepts_loss
-            && matches!(dir.relation_to_current_data(), Relation::Ahead | Relation::Forked)
-        {
+        if request.accepts_loss && dir.has_writes_missing_from_current_data() {
             plan.add_loss(text);
-            plan.abandoned_dirs.push(AbandonedDir::of(dir));
+            plan.dirs_to_ignore_from_now_on.push(IgnoredDir::of(dir));
         } else {
             plan.add_warning(text);
         }
@@ -78,6 +79,14 @@ pub(super) fn plan_start(
 /// A start is the rest of a swap whose data is already in place.
 fn actions_to_start(node: &Observation, is_etcd_started: bool) -> Vec<Action> {
     node.settings.layout.exchange(Goal::GivenData, Phase::Exchanged, is_etcd_started)
+}
+
+/// A start normally begins with a stop, because somebody may have started a part of the node.
+fn actions_to_start_after_clean_stop(node: &Observation) -> Vec<Action> {
+    let is_etcd_started = false;
+    let mut full_restart = actions_to_start(node, is_etcd_started);
+    let precautionary_stop = node.settings.layout.stop();
+    full_restart.split_off(precautionary_stop.len())
 }
 
 fn require_wal(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
@@ -125,25 +134,26 @@ fn require_no_newer_data_dir(node: &Observation, request: &NodeRequest) -> Resul
     Err(PlanRefusal::new(RefusalKind::DataLoss, message).suggest(request.with_command("doctor")))
 }
 
-fn actions_to_restart_clients(node: &Observation) -> Vec<Action> {
-    if !node.is_etcd_started() {
-        return Vec::new();
-    }
-
-    if node.has_control_plane_trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd)
-        || node.restore_unseen_by_kubelet().is_some()
-    {
+fn actions_to_repair_control_plane(node: &Observation) -> Vec<Action> {
+    let clients_have_stale_caches = node
+        .has_control_plane_trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd)
+        || node.restore_unseen_by_kubelet().is_some();
+    if clients_have_stale_caches {
         return vec![Action::RestartClients];
     }
 
-    let has_failed_client = node.has_control_plane_trouble(ControlPlaneTroubleKind::ComponentDown)
-        && !node.has_components_awaiting_start;
-    if node.is_kubelet_down() || has_failed_client {
-        // This also ends the back-off of a container.
-        let stop_kubelet = Action::Hold("kubelet".to_owned());
-        return vec![stop_kubelet, Action::Start("kubelet".to_owned())];
+    let may_have_pod_in_crash_backoff = node
+        .has_control_plane_trouble(ControlPlaneTroubleKind::ComponentDown)
+        && !node.has_pods_or_units_awaiting_start;
+    if node.is_kubelet_down() || may_have_pod_in_crash_backoff {
+        return actions_to_restart_unit("kubelet");
     }
     Vec::new()
+}
+
+fn actions_to_restart_unit(systemd_unit: &str) -> Vec<Action> {
+    let stop_until_next_start = Action::Hold(systemd_unit.to_owned());
+    vec![stop_until_next_start, Action::Start(systemd_unit.to_owned())]
 }
 
 pub(super) fn plan_start_from_dir(
@@ -160,6 +170,7 @@ pub(super) fn plan_start_from_dir(
     let ClusterRevision { cluster_id, revision: new_revision } = match &node.inputs.source_dir {
         Probed::Known(cluster_and_revision) => *cluster_and_revision,
         Probed::Unknown(error) => return Err(PlanRefusal::new(RefusalKind::NoData, error)),
+        // The dir is examined whenever the request names one with `--from`.
         Probed::Skipped => {
             let message = format!(
                 "run `{}` again, or run `node start` to start etcd on the old data",
@@ -168,7 +179,7 @@ pub(super) fn plan_start_from_dir(
             return Err(PlanRefusal::new(RefusalKind::NoData, message));
         }
     };
-    require_no_other_cluster(node, Some(cluster_id))?;
+    require_peers_serve_only_cluster(node, Some(cluster_id))?;
 
     let mut journal = Journal::new(node, Goal::GivenData, request);
     journal.new_cluster_id = Some(cluster_id);
@@ -181,7 +192,7 @@ pub(super) fn plan_start_from_dir(
         journal.new_wal_dir.clone_from(&request.from_wal);
     }
 
-    let mut plan = plan_data_swap(node, journal);
+    let mut plan = plan_data_dir_swap(node, journal);
     plan.add_note("new data: ", format!("{}, cluster {cluster_id}", source_dir.display()));
 
     for OldDirWarning { dir, .. } in node.old_dir_warnings() {
@@ -204,7 +215,7 @@ pub(super) fn plan_start_from_dir(
     Ok(plan)
 }
 
-pub(super) fn require_no_other_cluster(
+pub(super) fn require_peers_serve_only_cluster(
     node: &Observation,
     expected_cluster: Option<ClusterId>,
 ) -> Result<(), PlanRefusal> {
@@ -227,11 +238,7 @@ pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec
         return Vec::new();
     }
 
-    let is_etcd_started = false;
-    let mut stop_and_start_actions = actions_to_start(before_stop, is_etcd_started);
-    let stop_action_count = before_stop.settings.layout.stop().len();
-    let mut start_actions = stop_and_start_actions.split_off(stop_action_count);
-
+    let mut start_actions = actions_to_start_after_clean_stop(before_stop);
     let would_fail_health_checks = before_stop.local_etcd.status_if_serving().is_none();
     if would_fail_health_checks {
         start_actions.retain(|action| matches!(action, Action::Start(_) | Action::StartDependents));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use etcdsnap_engine::{ids::MemberId, jobs::node::Action};
 
 use crate::{
-    node::{AbandonedDir, Journal, observation::FaultKind},
+    node::{IgnoredDir, Journal, observation::FaultKind},
     request::Request,
     suggest::Next,
 };
@@ -14,7 +14,7 @@ use crate::{
 pub struct NodePlan {
     pub actions: Vec<Action>,
     /// `None` for a plain stop or start.
-    pub data_swap: Option<Journal>,
+    pub data_dir_swap: Option<Journal>,
     pub is_resumed: bool,
     /// A plain stop goes on even if the hold cannot be written.
     pub only_stops_node: bool,
@@ -29,7 +29,7 @@ pub struct NodePlan {
     /// Why [`Action::AddLearner`] may have to wait.
     pub add_learner_blocker: Option<String>,
     /// The old dirs whose writes the user gives up by agreeing to this plan.
-    pub abandoned_dirs: Vec<AbandonedDir>,
+    pub dirs_to_ignore_from_now_on: Vec<IgnoredDir>,
     pub db_copy: Option<DbCopy>,
 }
 

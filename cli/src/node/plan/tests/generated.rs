@@ -9,7 +9,7 @@ use fastrand::Rng;
 
 use crate::{
     live::ProbeError,
-    node::{AbandonedDir, Journal, NodeRequest, observation::*},
+    node::{IgnoredDir, Journal, NodeRequest, observation::*},
 };
 
 pub const REQUESTS: [&str; 13] = [
@@ -61,7 +61,7 @@ impl ObservationGenerator {
     pub fn random_observation(&mut self, requests: &[NodeRequest]) -> Observation {
         let mut node = Observation {
             is_kept_stopped: self.one_in(3),
-            has_components_awaiting_start: self.one_in(12),
+            has_pods_or_units_awaiting_start: self.one_in(12),
             local_etcd: self.random_reply(MemberId(1), 5),
             ..Observation::default()
         };
@@ -81,7 +81,7 @@ impl ObservationGenerator {
         }
 
         node.has_deleted_db_open = !node.local_etcd.is_port_closed() && self.one_in(10);
-        node.client.saved_snapshot_revision = self.pick([None, None, Some(50)]);
+        node.client.rescue_snapshot_revision = self.pick([None, None, Some(50)]);
         node
     }
 
@@ -284,7 +284,7 @@ impl ObservationGenerator {
             Certificate,
             DataDirUnmovable,
             UnitCannotStart,
-            BrokenClientManifest,
+            BrokenControlPlaneManifest,
         ]);
         self.one_in(8).then_some(Fault { kind, cause: String::new(), remedy: None })
     }
@@ -331,7 +331,7 @@ impl ObservationGenerator {
             dir.modified = 1_000_000;
 
             if self.one_in(8) {
-                node.abandoned_dirs.push(AbandonedDir::of(&dir));
+                node.ignored_dirs.push(IgnoredDir::of(&dir));
             }
             node.old_dirs.push(dir);
         }
@@ -369,7 +369,7 @@ impl ObservationGenerator {
             is_old_data_still_moved_away: !self.one_in(4),
             has_input_file_changed: request_index == RESTORE_REQUEST && self.one_in(3),
         };
-        node.last_swap = Some(journal);
+        node.last_data_dir_swap = Some(journal);
         node.now = self.pick([60, 1_000_000]);
     }
 }

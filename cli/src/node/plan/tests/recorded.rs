@@ -142,7 +142,7 @@ fn a_request_gets_its_actions_or_its_refusal() {
         kubelet-cannot-start | node stop | begins [Hold("kubelet"), StopContainers] []
         kubelet-stopped | restore /b --apply | begins …
         kubelet-stopped | node start | begins [Hold("kubelet"), Start("kubelet"), CheckEtcd…
-        copy-of-api-manifest | recover --apply | Fault(BrokenClientManifest): …kube-apiserver.yaml.bak…
+        copy-of-api-manifest | recover --apply | Fault(BrokenControlPlaneManifest): …kube-apiserver.yaml.bak…
         healthy-without-pods | node start | begins [RestartClients, CheckEtcd…
         idle-unit-chosen /data/hasDb=false /files="Skipped" | node stop | DataLoss: …
         idle-unit-chosen /inputs/from={"Known":["1",5]} | node start --from /d | NotStopped: …
@@ -291,7 +291,7 @@ fn an_earlier_copy_counts_only_if_the_present_data_is_not_fully_recovered() {
     let request = parse_request("recover /b --apply");
     let count_dropped_dirs = |losses| {
         let new_data = NewDataFacts { losses, ..NewDataFacts::default() };
-        assess_losses(&node, &request, &new_data).unwrap().abandoned_dirs.len()
+        assess_losses(&node, &request, &new_data).unwrap().dirs_to_ignore_from_now_on.len()
     };
 
     assert_eq!(count_dropped_dirs(Vec::new()), 0);
@@ -340,7 +340,7 @@ fn a_check_that_cannot_be_made_is_named_and_fails_nothing() {
 fn what_changes_before_the_stop_is_decided_again() {
     let node = load_observation("healthy-without-pods");
     let request = parse_request("recover --apply --yes --others-stopped");
-    let mut journal = plan_request(&node, &request).unwrap().data_swap.unwrap();
+    let mut journal = plan_request(&node, &request).unwrap().data_dir_swap.unwrap();
     assert!(Some(journal.highest_old_revision) >= node.control_plane.revision);
 
     assert!(recheck_after_stop(&node, &request, &mut journal).is_err());
@@ -357,16 +357,16 @@ fn what_changes_before_the_stop_is_decided_again() {
     let assessment =
         LossAssessment { losses: vec![loss_of_kind(LossKind::V2)], ..LossAssessment::default() };
     let request_accepting_loss = request.command_line.clone().with_flag("--accept-loss").into();
-    assert!(assessment.needs_new_consent(Some(&[]), &request_accepting_loss).is_err());
-    assert!(!assessment.needs_new_consent(Some(&assessment.losses), &request).unwrap());
+    assert!(assessment.has_new_losses_to_show(Some(&[]), &request_accepting_loss).is_err());
+    assert!(!assessment.has_new_losses_to_show(Some(&assessment.losses), &request).unwrap());
 }
 
 #[test]
 fn doctor_does_not_repeat_a_command_that_was_refused() {
     let mut node = load_observation("red-hat-unit");
     let mut step_after_refusal_of = |command: &str| {
-        let words = command.split(' ').map(str::to_owned).collect();
-        node.last_refusal = Some(LastRefusal { words, ..LastRefusal::default() });
+        let command_words = command.split(' ').map(str::to_owned).collect();
+        node.last_refusal = Some(LastRefusal { command_words, ..LastRefusal::default() });
         advise(&node, &parse_request("doctor")).step
     };
 

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     live::ProbeError,
     node::{
-        AbandonedDir, NodeRequest,
+        IgnoredDir, NodeRequest,
         observation::{
             ClusterOrigin, DirComparison, FaultKind, MemberStatus, Observation, PeerDiscovery,
             PolledMember, Probed, Reply,
@@ -46,8 +46,10 @@ fn position_of_start(plan: &NodePlan) -> Option<usize> {
 }
 
 fn never_starts_on_half_swapped_data(node: &Observation, plan: &NodePlan) -> HoldsIfApplicable {
-    let interrupted =
-        node.last_swap.as_ref().filter(|journal| MID_SWAP_PHASES.contains(&journal.phase))?;
+    let interrupted = node
+        .last_data_dir_swap
+        .as_ref()
+        .filter(|journal| MID_SWAP_PHASES.contains(&journal.phase))?;
 
     let serves_all_old_writes = status_with_leader(&node.local_etcd).is_some_and(|local| {
         local.revision >= interrupted.highest_old_revision
@@ -58,7 +60,7 @@ fn never_starts_on_half_swapped_data(node: &Observation, plan: &NodePlan) -> Hol
 
     let start_position = position_of_start(plan);
     let move_position = plan.actions.iter().position(|action| *action == Action::MoveIn);
-    let resumes_swap = plan.data_swap.iter().any(|journal| journal.phase == interrupted.phase);
+    let resumes_swap = plan.data_dir_swap.iter().any(|journal| journal.phase == interrupted.phase);
     let finishes_swap_first =
         resumes_swap && move_position.is_some() && move_position < start_position;
     let keeps_journal = plan.abandoned_journal.is_none();
@@ -71,7 +73,7 @@ fn creates_cluster_only_if_old_members_are_stopped(
     request: &NodeRequest,
     plan: &NodePlan,
 ) -> HoldsIfApplicable {
-    let journal = plan.data_swap.as_ref()?;
+    let journal = plan.data_dir_swap.as_ref()?;
     if journal.goal != Goal::NewCluster || position_of_start(plan).is_none() {
         return None;
     }
@@ -104,7 +106,7 @@ fn removes_members_only_if_quorum_remains(
         return None;
     }
 
-    let cluster_id = plan.data_swap.as_ref()?.new_cluster_id;
+    let cluster_id = plan.data_dir_swap.as_ref()?.new_cluster_id;
     let statuses = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
     let serving_peers = Vec::from_iter(statuses.filter(|peer| Some(peer.cluster) == cluster_id));
     let members = serving_peers.iter().find_map(|peer| peer.members.as_ref()).unwrap();
@@ -129,7 +131,8 @@ fn unfinished_command_can_be_repeated(
     node: &Observation,
     doctor: &NodeRequest,
 ) -> HoldsIfApplicable {
-    let journal = node.last_swap.as_ref().filter(|journal| journal.phase != Phase::Finished)?;
+    let journal =
+        node.last_data_dir_swap.as_ref().filter(|journal| journal.phase != Phase::Finished)?;
 
     let repeated_request = doctor.command_line.command_to_resume(journal).into();
     let outcome =
@@ -222,7 +225,7 @@ fn have_conflicting_hashes(local: &PolledMember, peer: &PolledMember) -> bool {
 }
 
 fn kept_old_dirs(node: &Observation) -> impl Iterator<Item = &OldDir> {
-    node.old_dirs.iter().filter(|dir| !node.abandoned_dirs.contains(&AbandonedDir::of(dir)))
+    node.old_dirs.iter().filter(|dir| !node.ignored_dirs.contains(&IgnoredDir::of(dir)))
 }
 
 /// Lag and a single reading never fail the checks that compare the members.
@@ -283,7 +286,7 @@ fn rejoin_reports_old_dirs(
     plan: &NodePlan,
     accepts_loss: bool,
 ) -> HoldsIfApplicable {
-    let member_urls = &plan.data_swap.as_ref()?.other_member_urls;
+    let member_urls = &plan.data_dir_swap.as_ref()?.other_member_urls;
     let members =
         Vec::from_iter(node.peers.iter().filter(|peer| member_urls.contains(&peer.client_url)));
     if members.is_empty() {
