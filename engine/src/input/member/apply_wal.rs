@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     DbState, Error, NotReplayed, Opened, Options, WalFacts,
-    db_check::{DbCheck, check_db, check_pages_before_replay, parse_member_db},
+    db_check::{CheckScope, DbCheck, check_db, check_pages_before_replay, parse_member_db},
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
     foreign_files::find_leftovers_of_other_raft_log,
     new_wal::was_wal_recreated_for_existing_db,
@@ -29,7 +29,7 @@ use crate::{
 pub(super) struct DbAndWal {
     pub located: Located,
     pub db_file: Option<Source>,
-    /// Set if `db_file` is only the outline of a compressed snapshot.
+    /// Set if `db_file` lacks its values, which are still in a compressed snapshot.
     pub still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub member_files: MemberFiles,
     /// Set if the db does not belong to the WAL's member, so that only the contents can show this.
@@ -69,11 +69,7 @@ pub(super) fn apply_wal(
         && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {
         facts.was_recreated_for_existing_db = true;
-        // A server ignores the raft snapshots of the lost WAL.
-        let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
-        facts.foreign_files.retain(|path| !is_raft_snapshot(path));
-        let belongs_to_lost_wal = |snapshot: &ReadSnapfile| snapshot.proves_wal_is_truncated(wal);
-        raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
+        ignore_raft_snapshots_of_lost_wal(wal, &mut raft_snapshots, &mut facts.foreign_files);
     }
 
     let builder = StateBuilder {
@@ -98,6 +94,20 @@ pub(super) fn apply_wal(
         cached_scan: OnceLock::new(),
     });
     Ok(opened)
+}
+
+/// A server ignores them too.
+fn ignore_raft_snapshots_of_lost_wal(
+    recreated_wal: &Log<'_>,
+    raft_snapshots: &mut Vec<ReadSnapfile>,
+    leftover_files_to_report: &mut Vec<PathBuf>,
+) {
+    let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
+    leftover_files_to_report.retain(|path| !is_raft_snapshot(path));
+
+    let belongs_to_lost_wal =
+        |snapshot: &ReadSnapfile| snapshot.proves_wal_is_truncated(recreated_wal);
+    raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
 }
 
 fn describe_wal(
@@ -137,22 +147,30 @@ struct BuiltState {
 }
 
 impl BuiltState {
+    /// Whoever reads an unmodified db meets its damage, so the check need not report that too.
+    fn with_unmodified_db(
+        db: SelectedDb,
+        mut db_check: DbCheck,
+        replay_outcome: ReplayOutcome,
+    ) -> Self {
+        db_check.findings.clear();
+        Self { db, db_check, replay_outcome }
+    }
+
     fn without_replay(db_file: Option<Source>, db_check: DbCheck, error: BootError) -> Self {
         let db_file = if db_check.state == DbState::Blank { None } else { db_file };
         let is_db_damaged = matches!(db_check.state, DbState::Unreadable | DbState::Damaged);
-        let is_wal_missing = matches!(error, BootError::NoLog { .. });
-        let replay_outcome = if is_db_damaged && db_file.is_some() && !is_wal_missing {
+        let has_wal_to_replay = !matches!(error, BootError::NoLog { .. });
+        let has_db_damage_prevented_replay =
+            is_db_damaged && db_file.is_some() && has_wal_to_replay;
+        let replay_outcome = if has_db_damage_prevented_replay {
             ReplayOutcome::DbDamaged
         } else {
             ReplayOutcome::Failed(NotReplayed::new(error.into()))
         };
 
         let db_file = db_file.unwrap_or_else(|| Source::from_bytes(Vec::new()));
-        Self {
-            db: SelectedDb::from_file(db_file),
-            db_check: db_check.leaving_findings_to_db_reader(),
-            replay_outcome,
-        }
+        Self::with_unmodified_db(SelectedDb::from_file(db_file), db_check, replay_outcome)
     }
 
     fn after_failed_replay(
@@ -161,11 +179,10 @@ impl BuiltState {
         db_check: DbCheck,
         error: replay::Error,
     ) -> Self {
-        let is_base_empty_placeholder = base_db_kind == Base::Empty;
+        let would_look_like_empty_cluster = base_db_kind == Base::Empty;
         let db = match base_db.origin {
-            // Do not return the empty db, because it would look like a valid answer.
-            StateOrigin::Rebuilt { bypassed_db_file: Some(original_db) }
-                if is_base_empty_placeholder =>
+            StateOrigin::Rebuilt { db_before_rebuild: Some(original_db) }
+                if would_look_like_empty_cluster =>
             {
                 SelectedDb::from_file(original_db)
             }
@@ -173,7 +190,7 @@ impl BuiltState {
         };
 
         let replay_outcome = ReplayOutcome::Failed(NotReplayed::new(error));
-        Self { db, db_check: db_check.leaving_findings_to_db_reader(), replay_outcome }
+        Self::with_unmodified_db(db, db_check, replay_outcome)
     }
 
     fn after_replay(
@@ -187,9 +204,10 @@ impl BuiltState {
         }
 
         let is_unchanged_db_file = base_db_kind == Base::Db && replayed.patched.is_none();
-        let db_check =
-            if is_unchanged_db_file { db_check.leaving_findings_to_db_reader() } else { db_check };
         let replay_outcome = ReplayOutcome::Replayed(Box::new(replayed.report));
+        if is_unchanged_db_file {
+            return Ok(Self::with_unmodified_db(db, db_check, replay_outcome));
+        }
         Ok(Self { db, db_check, replay_outcome })
     }
 }
@@ -198,12 +216,12 @@ impl BuiltState {
 struct SelectedDb {
     source: Source,
     origin: StateOrigin,
-    received_db_path: Option<PathBuf>,
+    path_of_db_from_leader: Option<PathBuf>,
 }
 
 impl SelectedDb {
     fn from_file(source: Source) -> Self {
-        Self { source, origin: StateOrigin::File, received_db_path: None }
+        Self { source, origin: StateOrigin::File, path_of_db_from_leader: None }
     }
 
     /// The parameters describe the given db file, which need not be the selected one.
@@ -215,14 +233,15 @@ impl SelectedDb {
     ) -> Opened {
         let mut opened =
             Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
-        if let Some(received_db_path) = self.received_db_path {
-            opened.located.db = received_db_path;
+        if let Some(path_of_db_from_leader) = self.path_of_db_from_leader {
+            opened.located.db = path_of_db_from_leader;
             return opened;
         }
 
+        // The file was read as a member's db, so no checksum at its end was verified.
         opened.file_before_replay =
-            file_before_replay.map(FileBeforeReplay::without_snapshot_checksum);
-        let is_based_on_given_db = opened.origin.bypassed_db_file().is_none();
+            file_before_replay.map(FileBeforeReplay::without_unverified_checksum);
+        let is_based_on_given_db = opened.origin.db_before_rebuild().is_none();
         if is_based_on_given_db {
             opened.still_compressed_db = still_compressed_db;
         }
@@ -249,20 +268,24 @@ impl<'wal> StateBuilder<'_, 'wal> {
     ) -> Result<BuiltState, Error> {
         // Entries are only applied to an intact page tree. If the WAL could replace the db, the
         // records are checked too.
-        let has_fallback_for_damaged_records = self.wal_facts.can_rebuild_db();
-        let record_check_depth =
-            has_fallback_for_damaged_records.then_some(self.options.record_check_depth());
-        let db_check = check_db(db_file.as_ref(), page_findings, record_check_depth, self.progress)
+        let can_wal_replace_damaged_db = self.wal_facts.can_rebuild_db();
+        let scope = if can_wal_replace_damaged_db {
+            CheckScope::PagesAndRecords(self.options.record_check_depth())
+        } else {
+            CheckScope::PagesOnly
+        };
+        let db_check = check_db(db_file.as_ref(), page_findings, scope, self.progress)
             .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
 
         let intact_db_meta = meta_of_intact_db(db_file.as_ref(), &db_check);
-        let boot = match self.plan_boot(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
-            Ok(boot) => boot,
-            Err(error) => return Ok(BuiltState::without_replay(db_file, db_check, error)),
-        };
+        let startup =
+            match self.plan_startup_like_etcd(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
+                Ok(startup) => startup,
+                Err(error) => return Ok(BuiltState::without_replay(db_file, db_check, error)),
+            };
 
-        let base_db = self.select_db(boot.base, db_file)?;
-        let is_db_from_leader = base_db.received_db_path.is_some();
+        let base_db = self.open_base_db(startup.base, db_file)?;
+        let is_db_from_leader = base_db.path_of_db_from_leader.is_some();
         if is_db_from_leader && !is_openable_db(&base_db.source) {
             return Ok(BuiltState {
                 db: base_db,
@@ -271,15 +294,17 @@ impl<'wal> StateBuilder<'_, 'wal> {
             });
         }
 
-        let db = self.parse_base_db(boot.base, &base_db.source)?;
-        match self.replay_wal(&db, &boot) {
-            Ok(replayed) => BuiltState::after_replay(boot.base, base_db, db_check, replayed),
+        let db = self.parse_base_db(startup.base, &base_db.source)?;
+        match self.replay_wal(&db, &startup) {
+            Ok(replayed) => BuiltState::after_replay(startup.base, base_db, db_check, replayed),
             Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),
-            Err(error) => Ok(BuiltState::after_failed_replay(boot.base, base_db, db_check, error)),
+            Err(error) => {
+                Ok(BuiltState::after_failed_replay(startup.base, base_db, db_check, error))
+            }
         }
     }
 
-    fn plan_boot(
+    fn plan_startup_like_etcd(
         &self,
         intact_db_meta: Option<&MetaRecords>,
         readable_db_meta: Option<&MetaRecords>,
@@ -300,50 +325,65 @@ impl<'wal> StateBuilder<'_, 'wal> {
                 // newest state.
                 return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
             }
-            if wal_facts.was_recreated_for_existing_db {
+            let does_wal_lack_older_data_of_db = wal_facts.was_recreated_for_existing_db;
+            if does_wal_lack_older_data_of_db {
                 return Err(BootError::NewLog);
             }
         }
 
-        let boot = Boot::new(member_files, wal, intact_db_meta, raft_snapshots)?;
-        if let Base::Received(received_index) = boot.base
-            && let Some(path) = self.received_db_path(received_index)
-            && !open_db_file(path, options).is_ok_and(|file| is_openable_db(&file))
-        {
-            // The member's own db or the WAL alone may be enough.
-            let mut remaining_files = self.member_files.clone();
-            remaining_files.received.retain(|(index, _)| *index != received_index);
-            let boot_without_received_db =
-                Boot::new(&remaining_files, wal, intact_db_meta, raft_snapshots);
-            return Ok(boot_without_received_db.unwrap_or(boot));
-        }
-        Ok(boot)
+        self.plan_startup_avoiding_broken_leader_db(intact_db_meta)
     }
 
-    fn received_db_path(&self, raft_index: u64) -> Option<&Path> {
+    fn plan_startup_avoiding_broken_leader_db(
+        &self,
+        intact_db_meta: Option<&MetaRecords>,
+    ) -> Result<Boot<'wal>, BootError> {
+        let Self { member_files, wal, raft_snapshots, options, .. } = self;
+
+        let usual_startup = Boot::new(member_files, wal, intact_db_meta, raft_snapshots)?;
+        if let Base::Received(leader_db_index) = usual_startup.base
+            && let Some(path) = self.path_of_db_from_leader(leader_db_index)
+            && !open_db_file(path, options).is_ok_and(|file| is_openable_db(&file))
+        {
+            // The member's own db or the WAL alone may be enough. If not, the usual startup leads
+            // to a report of the broken file.
+            let mut other_files = self.member_files.clone();
+            other_files.received.retain(|(index, _)| *index != leader_db_index);
+            if let Ok(alternative) = Boot::new(&other_files, wal, intact_db_meta, raft_snapshots) {
+                return Ok(alternative);
+            }
+        }
+        Ok(usual_startup)
+    }
+
+    fn path_of_db_from_leader(&self, raft_index: u64) -> Option<&Path> {
         let (_, path) =
             self.member_files.received.iter().find(|(index, _)| *index == raft_index)?;
         Some(path)
     }
 
-    fn select_db(&self, base_db_kind: Base, db_file: Option<Source>) -> Result<SelectedDb, Error> {
+    fn open_base_db(
+        &self,
+        base_db_kind: Base,
+        db_file: Option<Source>,
+    ) -> Result<SelectedDb, Error> {
         // Not expected: a base is only chosen if its file exists.
         let missing_db_error = || Error::NoDb { path: self.member_files.db.clone() };
 
         match base_db_kind {
             Base::Db => db_file.map(SelectedDb::from_file).ok_or_else(missing_db_error),
             Base::Received(raft_index) => {
-                let path = self.received_db_path(raft_index).ok_or_else(missing_db_error)?;
+                let path = self.path_of_db_from_leader(raft_index).ok_or_else(missing_db_error)?;
                 Ok(SelectedDb {
                     source: open_db_file(path, self.options)?,
-                    origin: StateOrigin::Rebuilt { bypassed_db_file: db_file },
-                    received_db_path: Some(path.to_owned()),
+                    origin: StateOrigin::Rebuilt { db_before_rebuild: db_file },
+                    path_of_db_from_leader: Some(path.to_owned()),
                 })
             }
             Base::Empty => Ok(SelectedDb {
                 source: Source::from_bytes(empty_db()?),
-                origin: StateOrigin::Rebuilt { bypassed_db_file: db_file },
-                received_db_path: None,
+                origin: StateOrigin::Rebuilt { db_before_rebuild: db_file },
+                path_of_db_from_leader: None,
             }),
         }
     }
@@ -372,23 +412,38 @@ impl<'wal> StateBuilder<'_, 'wal> {
     fn replay_wal(
         &self,
         db: &bolt::Db<'_>,
-        boot: &Boot<'wal>,
+        startup: &Boot<'wal>,
     ) -> Result<replay::Replayed, replay::Error> {
         let Options { commit: uncommitted_entry_policy, to: last_index, .. } = *self.options;
         let until = Until { commit: uncommitted_entry_policy, to: last_index };
-        let starts_from_db_file = boot.base == Base::Db;
+        let starts_from_db_file = startup.base == Base::Db;
 
-        if starts_from_db_file && self.wal_facts.was_recreated_for_existing_db {
-            let (meta, _) = MetaRecords::read(&Store::new(*db))?;
-            let db_index = meta.consistent_index.unwrap_or_default();
-            let target = boot.target(self.wal, db_index, until)?;
-            return replay::replay_to(db, self.wal, boot, target, self.progress);
+        let has_wal_restarted_at_index_1 = self.wal_facts.was_recreated_for_existing_db;
+        if starts_from_db_file && has_wal_restarted_at_index_1 {
+            return self.replay_without_comparing_db_and_wal(db, startup, until);
         }
 
         if starts_from_db_file && self.must_verify_wal_continues_db {
-            replay::require_kin(db, self.wal, self.progress)?;
+            self.require_wal_continues_db(db)?;
         }
-        replay::replay(db, self.wal, boot, until, self.progress)
+        replay::replay(db, self.wal, startup, until, self.progress)
+    }
+
+    fn require_wal_continues_db(&self, db: &bolt::Db<'_>) -> Result<(), replay::Error> {
+        replay::require_kin(db, self.wal, self.progress)
+    }
+
+    /// A recreated WAL counts from 1 again, so its first entries are not those that wrote the db.
+    fn replay_without_comparing_db_and_wal(
+        &self,
+        db: &bolt::Db<'_>,
+        startup: &Boot<'wal>,
+        until: Until,
+    ) -> Result<replay::Replayed, replay::Error> {
+        let (meta, _) = MetaRecords::read(&Store::new(*db))?;
+        let db_index = meta.consistent_index.unwrap_or_default();
+        let last_entry_to_apply = startup.target(self.wal, db_index, until)?;
+        replay::replay_to(db, self.wal, startup, last_entry_to_apply, self.progress)
     }
 }
 

@@ -10,18 +10,21 @@ use crate::input::{
     shelf::{DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, group_into_chains},
 };
 
+const GARDENER_V1_DIR: &str = "v1";
+const GARDENER_V2_DIR: &str = "v2";
+
 /// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
 #[derive(Debug, Default)]
 pub(crate) struct ChainDirectory {
     /// In the order of their revisions.
     pub chains: Vec<DeltaChain>,
     orphaned_deltas: Vec<Stored>,
-    upload_chunk_dirs: Vec<PathBuf>,
+    multipart_upload_dirs: Vec<PathBuf>,
 }
 
 struct PendingDir {
     path: PathBuf,
-    may_have_v1_layout: bool,
+    may_have_subdir_per_backup: bool,
 }
 
 impl ChainDirectory {
@@ -29,33 +32,35 @@ impl ChainDirectory {
     /// directory that cannot be listed.
     pub(super) fn scan(root: &Path, unpacking: &Unpacking) -> Option<Self> {
         let mut files = Vec::new();
-        let mut upload_chunk_dirs = Vec::new();
+        let mut multipart_upload_dirs = Vec::new();
         let mut pending_dirs = vec![
-            PendingDir { path: root.join("v1"), may_have_v1_layout: true },
-            PendingDir { path: root.join("v2"), may_have_v1_layout: false },
-            PendingDir { path: root.to_owned(), may_have_v1_layout: true },
+            PendingDir { path: root.join(GARDENER_V1_DIR), may_have_subdir_per_backup: true },
+            PendingDir { path: root.join(GARDENER_V2_DIR), may_have_subdir_per_backup: false },
+            PendingDir { path: root.to_owned(), may_have_subdir_per_backup: true },
         ];
 
         while let Some(dir) = pending_dirs.pop() {
             let with_subdirs = true;
             let Ok(listing) = unpacking.list_folder(&dir.path, with_subdirs) else { continue };
             files.extend(listing.files);
-            let linked_snapshots =
-                listing.others.iter().filter(|path| FullOrDeltaSnapshotName::parse(path).is_some());
+            let symlinks_and_special_files = listing.others.iter();
+            let linked_snapshots = symlinks_and_special_files
+                .filter(|path| FullOrDeltaSnapshotName::parse(path).is_some());
             files.extend(linked_snapshots.filter_map(|path| unpacking.file_metadata(path).ok()?));
 
             for subdir in listing.folders {
                 let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
-                if dir.may_have_v1_layout && name.starts_with(b"Backup-") {
-                    pending_dirs.push(PendingDir { path: subdir, may_have_v1_layout: false });
+                if dir.may_have_subdir_per_backup && name.starts_with(b"Backup-") {
+                    pending_dirs
+                        .push(PendingDir { path: subdir, may_have_subdir_per_backup: false });
                 } else if FullOrDeltaSnapshotName::parse_chunk_dir(&subdir).is_some() {
-                    upload_chunk_dirs.push(subdir);
+                    multipart_upload_dirs.push(subdir);
                 }
             }
         }
 
         let GroupedChainFiles { chains, orphaned_deltas } = group_into_chains(&files);
-        (!chains.is_empty()).then_some(Self { chains, orphaned_deltas, upload_chunk_dirs })
+        (!chains.is_empty()).then_some(Self { chains, orphaned_deltas, multipart_upload_dirs })
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &Stored> {
@@ -98,7 +103,7 @@ impl ChainDirectory {
         }
 
         let covered_revision = reached_revision.max(*opened_chain.revisions().end());
-        for dir in &self.upload_chunk_dirs {
+        for dir in &self.multipart_upload_dirs {
             let last_revision =
                 FullOrDeltaSnapshotName::parse_chunk_dir(dir).map(|name| name.last_revision);
             if last_revision > Some(covered_revision) {

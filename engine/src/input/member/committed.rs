@@ -45,7 +45,7 @@ impl Committed {
 impl Opened {
     /// How much of the state is known to be committed.
     pub fn committed(&self) -> Committed {
-        let known_from_salvage = self.losses().and_then(|losses| losses.committed);
+        let known_from_salvage = self.losses().and_then(|salvage_report| salvage_report.committed);
         if let Some(committed) = known_from_salvage {
             return committed;
         }
@@ -57,13 +57,14 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(with_later_revisions) = self.original_with_later_revisions() {
-            let commit_state_of_full_input = with_later_revisions.committed();
+        if let Some(before_rewind) = self.original_with_later_revisions() {
+            let commit_state_before_rewind = before_rewind.committed();
             let includes_uncommitted = revision.is_some_and(|revision| {
-                commit_state_of_full_input.is_uncommitted_revision(revision)
+                commit_state_before_rewind.is_uncommitted_revision(revision)
             });
             if includes_uncommitted {
-                return commit_state_of_full_input;
+                // The copy has no entries to count, so the count of the original is an upper bound.
+                return commit_state_before_rewind;
             }
         }
         Committed { entries_uncommitted: 0, revision_committed: revision }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     Error, Opened, Options,
     apply_wal::{DbAndWal, apply_wal},
-    db_file::{DbWithoutBuckets, open_db_file, require_etcd_db},
+    db_file::{DbWithoutBuckets, open_db_file, refuse_bbolt_db_of_other_program},
     replaced_values::correct_records_before_replay,
 };
 use crate::{
@@ -62,6 +62,6 @@ fn open_db_if_present(located: &Located, options: &Options) -> Result<Option<Sou
 
     let db_file = open_db_file(&located.db, options)?;
     let image = Image::of_member(db_file.bytes());
-    require_etcd_db(&located.db, image, DbWithoutBuckets::Accept, options)?;
+    refuse_bbolt_db_of_other_program(&located.db, image, DbWithoutBuckets::Accept, options)?;
     Ok(Some(db_file))
 }

@@ -55,11 +55,6 @@ impl DbCheck {
             open_error: None,
         }
     }
-
-    /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
-    pub fn leaving_findings_to_db_reader(self) -> Self {
-        Self { findings: Vec::new(), ..self }
-    }
 }
 
 pub(super) fn parse_member_db(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
@@ -81,11 +76,17 @@ pub(super) fn check_pages_before_replay(
     }
 }
 
+#[derive(Clone, Copy)]
+pub(super) enum CheckScope {
+    PagesOnly,
+    PagesAndRecords(Depth),
+}
+
 /// The page findings come from [`check_pages_before_replay`].
 pub(super) fn check_db(
     db_file: Option<&Source>,
     page_findings_if_checked: Option<Vec<Finding>>,
-    record_check_depth: Option<Depth>,
+    scope: CheckScope,
     progress: &dyn Progress,
 ) -> Result<DbCheck, Error> {
     let Some(db_file) = db_file else { return Ok(DbCheck::new(DbState::Missing)) };
@@ -107,7 +108,7 @@ pub(super) fn check_db(
 
     let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
     let mut findings = page_findings.clone();
-    if let Some(depth) = record_check_depth
+    if let CheckScope::PagesAndRecords(depth) = scope
         && !page_findings.iter().any(is_damage)
     {
         let record_findings = verify_records(&db, depth, progress)?;
@@ -156,21 +157,24 @@ impl Opened {
     fn page_findings_if_already_checked(&self) -> Option<&[Finding]> {
         let wal = self.wal_state.as_ref()?;
         let is_db_intact = wal.db_check.state == DbState::Sound;
-        let intact_db_findings =
+        let harmless_findings_in_file =
             if is_db_intact { wal.db_check.page_findings.as_deref() } else { None };
 
         let no_findings: &[Finding] = &[];
         match &wal.replay_outcome {
             ReplayOutcome::Replayed(replay) => {
-                let has_rewritten_intact_tree = replay.applied > 0 && intact_db_findings.is_some();
+                let are_findings_outdated_by_replay =
+                    replay.applied > 0 && harmless_findings_in_file.is_some();
                 match replay.base {
-                    Base::Db if has_rewritten_intact_tree => Some(no_findings),
-                    Base::Db => intact_db_findings,
+                    Base::Db if are_findings_outdated_by_replay => Some(no_findings),
+                    Base::Db => harmless_findings_in_file,
                     Base::Empty => Some(no_findings),
                     Base::Received(_unchecked_leader_db_index) => None,
                 }
             }
-            ReplayOutcome::Failed(_) if self.bypassed_db_file().is_none() => intact_db_findings,
+            ReplayOutcome::Failed(_) if self.bypassed_db_file().is_none() => {
+                harmless_findings_in_file
+            }
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
         }
     }

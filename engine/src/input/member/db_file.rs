@@ -27,14 +27,15 @@ pub(super) enum DbWithoutBuckets {
 
 /// Refuses a database of another program. Anything that cannot be opened is accepted here and
 /// handled later.
-pub(super) fn require_etcd_db(
+pub(super) fn refuse_bbolt_db_of_other_program(
     path: &Path,
     image: Image<'_>,
     without_buckets: DbWithoutBuckets,
     options: &Options,
 ) -> Result<(), Error> {
     let Ok(db) = image.db(Limits::default()) else { return Ok(()) };
-    if is_tar(image.database()) || options.any_program {
+    let is_tar_mistaken_for_db = is_tar(image.database());
+    if is_tar_mistaken_for_db || options.any_program {
         return Ok(());
     }
 

@@ -23,13 +23,13 @@ use crate::{
 
 /// Opens the chain that reaches furthest, or the one of its timeline that has the revision
 /// [`Options::to`].
-pub(super) fn open_furthest_chain(
+pub(super) fn open_chain_with_highest_wanted_revision(
     path: &Path,
     directory: &ChainDirectory,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let target_revision = target_revision(options);
+    let target_revision = requested_revision_or_max(options);
     let timeline = directory.chains.last().map(|chain| chain.timeline);
     let timeline_chains = directory.chains.iter().filter(|chain| Some(chain.timeline) == timeline);
     let begins_by_target = |chain: &&DeltaChain| *chain.revisions().start() <= target_revision;
@@ -40,9 +40,9 @@ pub(super) fn open_furthest_chain(
 
     let mut opened = open_chain(path, chain, options, progress)?;
     opened.revision_times_from_names =
-        timeline_chains.flat_map(revision_times_from_names).collect();
+        timeline_chains.flat_map(revision_times_from_file_names).collect();
 
-    let ignores_later_revisions = options.last_index_or_delta_revision().is_some();
+    let ignores_later_revisions = options.requested_delta_revision().is_some();
     let warn_above_revision = if ignores_later_revisions {
         i64::MAX
     } else {
@@ -70,17 +70,17 @@ pub(super) fn open_chain(
         opened = apply_deltas(opened, chain, options, progress)?;
     }
 
-    opened.revision_times_from_names = revision_times_from_names(chain).collect();
-    opened.remarks.extend(warn_of_unread_object_store_tags(path, chain, &options.unpacking));
-    report_missed_target(&mut opened, chain, options);
-    opened.warn_of_unapplied_files(overlapping_deltas(chain, target_revision(options)));
+    opened.revision_times_from_names = revision_times_from_file_names(chain).collect();
+    opened.remarks.extend(warn_that_exclude_tags_are_ignored(path, chain, &options.unpacking));
+    report_if_target_revision_missed(&mut opened, chain, options);
+    opened.warn_of_unapplied_files(overlapping_deltas(chain, requested_revision_or_max(options)));
     Ok(opened)
 }
 
-fn target_revision(options: &Options) -> i64 {
+fn requested_revision_or_max(options: &Options) -> i64 {
     const NO_LIMIT: i64 = i64::MAX;
     options
-        .last_index_or_delta_revision()
+        .requested_delta_revision()
         .map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
 }
 
@@ -89,13 +89,12 @@ fn open_full_snapshot(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let will_patch_pages = !chain.deltas.is_empty();
-    let no_output_dir = None;
-    let needed_content = match options.needed_content.needs_if_db_can_stay_compressed() {
-        Some(scan_needs) if !will_patch_pages => {
-            NeededContent::ScanWithoutUnpacking(scan_needs, no_output_dir)
+    let must_unpack_to_apply_deltas = !chain.deltas.is_empty();
+    let needed_content = match options.needed_content.parts_to_scan_instead_of_unpacking() {
+        Some(parts_to_scan) if !must_unpack_to_apply_deltas => {
+            NeededContent::scan_of(parts_to_scan)
         }
-        _ => NeededContent::UnpackedDbFile(no_output_dir),
+        _ => NeededContent::DB_UNPACKED_IN_TEMP_DIR,
     };
 
     let no_target_revision = None;
@@ -171,7 +170,7 @@ fn replay_until_target_or_damage(
     progress: &dyn Progress,
 ) -> Result<AppliedDeltas, Error> {
     let snapshot_revision = replay.revision;
-    let target_revision = target_revision(options);
+    let target_revision = requested_revision_or_max(options);
     let mut paths = Vec::new();
     let mut damage = None;
 
@@ -215,7 +214,7 @@ pub(crate) struct RevisionTime {
 }
 
 /// The last revision of each file, and the end of the second in which the file was named.
-fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
+fn revision_times_from_file_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
     let names = chain.files().filter_map(|file| FullOrDeltaSnapshotName::parse(&file.path));
     let end_of_second = |unix_time: i64| Time::from_seconds(unix_time.saturating_add(1));
     names.map(move |name| RevisionTime {
@@ -225,7 +224,7 @@ fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = Revisio
 }
 
 /// A warning for objects, which can have the tag. A copy in a file system has lost it.
-fn warn_of_unread_object_store_tags(
+fn warn_that_exclude_tags_are_ignored(
     path: &Path,
     chain: &DeltaChain,
     unpacking: &Unpacking,
@@ -238,9 +237,9 @@ fn warn_of_unread_object_store_tags(
     is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
-fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
+fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
     let reached_revision = opened.known_current_revision();
-    let target_revision = target_revision(options);
+    let target_revision = requested_revision_or_max(options);
 
     if reached_revision < Some(target_revision) {
         // The damage that has stopped them has its own finding.
@@ -252,7 +251,7 @@ fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Optio
         }
     }
 
-    if options.last_index_or_delta_revision().is_some()
+    if options.requested_delta_revision().is_some()
         && let Some(reached_revision) = reached_revision
         && reached_revision != target_revision
     {

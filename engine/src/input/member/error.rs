@@ -244,7 +244,8 @@ impl Lacking {
             format!("{self}; {how_etcd_servers_react}"),
         );
 
-        if !was_replayed_past_damage {
+        let does_message_report_lost_entries = !was_replayed_past_damage;
+        if does_message_report_lost_entries {
             let message_if_recovered_elsewhere = format!(
                 "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {how_etcd_servers_react}"
             );

@@ -92,14 +92,15 @@ fn raft_snapshots_of_other_raft_log(
 /// The first segment of another WAL: either it has a different owner, or a restore created the WAL
 /// and this segment does not continue it.
 fn first_segment_of_other_wal(raft_files: &RaftFiles) -> Option<SegmentName> {
-    let is_wal_from_restore = raft_files.as_log().restored().is_some();
+    // A restore can give the member its old ids again, so then only the CRCs tell the WALs apart.
+    let may_restore_have_reused_owner_ids = raft_files.as_log().restored().is_some();
 
     let mut first_owner = None;
     for (segment, owner, previous_crc, initial_crc) in raft_files.joints() {
         let has_other_owner = first_owner.is_some() && owner.is_some() && owner != first_owner;
         let breaks_crc_chain =
             previous_crc.is_some() && initial_crc.is_some() && previous_crc != initial_crc;
-        if has_other_owner || (is_wal_from_restore && breaks_crc_chain) {
+        if has_other_owner || (may_restore_have_reused_owner_ids && breaks_crc_chain) {
             return Some(segment);
         }
         first_owner = first_owner.or(owner);

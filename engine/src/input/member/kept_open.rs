@@ -72,7 +72,7 @@ pub(crate) fn open_cached(
     get_cached_or_open_with(path, options, &|options| open(path, options, progress))
 }
 
-/// Like [`open_shared`], for an input that `open` gives.
+/// Like [`open_cached`], for an input that `open` gives.
 pub(crate) fn get_cached_or_open_with<E>(
     path: &Path,
     options: &Options,
@@ -80,15 +80,15 @@ pub(crate) fn get_cached_or_open_with<E>(
 ) -> Result<Arc<Opened>, E> {
     let Some(kept_inputs) = &options.open_input_cache else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
-    let needs_if_left_compressed = options.needed_content.needs_if_db_can_stay_compressed();
+    let parts_to_scan = options.needed_content.parts_to_scan_instead_of_unpacking();
 
     let mut widened_options = None;
     if let Some(kept) = kept_inputs.find(&key, options.record_check_depth()) {
-        if has_needed_content(&kept, needs_if_left_compressed) && is_up_to_date(&kept) {
+        if has_needed_content(&kept, parts_to_scan) && is_up_to_date(&kept) {
             return Ok(kept);
         }
-        // A new outline must still serve the earlier questions.
-        if let Some(needed) = needs_if_left_compressed
+        // A new scan must still serve the earlier questions.
+        if let Some(needed) = parts_to_scan
             && let Some(kept_snapshot) = kept.still_compressed_db()
         {
             let parts_for_both_jobs = needed.combined_with(kept_snapshot.scan_needs);
@@ -100,8 +100,8 @@ pub(crate) fn get_cached_or_open_with<E>(
     let opened = Arc::new(open(widened_options.as_ref().unwrap_or(options))?);
 
     // After a shortage, the state may lack a file, and the next job would not know why.
-    let may_be_incomplete = MemoryWatch::current().shortage().is_some();
-    if !may_be_incomplete {
+    let may_have_skipped_files_for_lack_of_memory = MemoryWatch::current().shortage().is_some();
+    if !may_have_skipped_files_for_lack_of_memory {
         let input = KeptInput {
             key,
             checked_depth: options.record_check_depth(),
@@ -112,12 +112,9 @@ pub(crate) fn get_cached_or_open_with<E>(
     Ok(opened)
 }
 
-fn has_needed_content(
-    opened: &Opened,
-    needs_if_left_compressed: Option<StreamingScanNeeds>,
-) -> bool {
+fn has_needed_content(opened: &Opened, parts_to_scan: Option<StreamingScanNeeds>) -> bool {
     let Some(partly_read_snapshot) = opened.still_compressed_db() else { return true };
-    needs_if_left_compressed.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
+    parts_to_scan.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
 }
 
 fn is_up_to_date(opened: &Opened) -> bool {

@@ -108,7 +108,8 @@ impl InputKind {
         ChainDirectory::scan(dir, unpacking).map(Self::DirOfSnapshotsAndDeltas)
     }
 
-    /// The kind of the series that was unpacked from `path`.
+    /// The kind of the backup that was unpacked from `path`. It was unpacked because it has the
+    /// files of a continuous archive or of a delta chain, so only the full snapshot can be missing.
     pub(super) fn detect_packed_multi_file_backup(
         path: &Path,
         unpacking: &Unpacking,
@@ -124,7 +125,7 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
     is_url(path) && matches!(unpacking.file_metadata(path), Ok(None))
 }
 
-/// How strong the claim of an input to the options about a log is, among several inputs.
+/// Among several inputs, the options about a WAL apply to the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LikelihoodOfHavingWal {
     File,
@@ -140,16 +141,13 @@ impl LikelihoodOfHavingWal {
             return Self::File;
         }
 
-        match InputKind::of(path, options) {
-            Ok(InputKind::ContinuousArchive | InputKind::DirOfSnapshotsAndDeltas(_)) => {
-                Self::Folder
-            }
-            Err(Error::Locate(datadir::Error::NoDatabase { nearby, .. }))
-                if nearby.may_have_backups(path) =>
-            {
-                Self::Folder
-            }
-            _ => Self::Member,
-        }
+        let is_backup_dir = match InputKind::of(path, options) {
+            Ok(InputKind::ContinuousArchive | InputKind::DirOfSnapshotsAndDeltas(_)) => true,
+            Err(Error::Locate(datadir::Error::NoDatabase {
+                nearby: files_found_instead, ..
+            })) => files_found_instead.may_have_backups(path),
+            _ => false,
+        };
+        if is_backup_dir { Self::Folder } else { Self::Member }
     }
 }

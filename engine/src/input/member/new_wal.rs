@@ -16,7 +16,10 @@ use std::{
 use crate::{
     base::staging::parent,
     formats::{bolt::Db, pb::raftpb::EntryType, wal::Log},
-    input::{datadir::MemberFiles, replay::matching::kin},
+    input::{
+        datadir::MemberFiles,
+        replay::matching::kin::{db_contains_put_from_entry, has_record_predating_wal},
+    },
 };
 
 /// A first start creates the db and the WAL within this time.
@@ -30,17 +33,17 @@ pub(crate) fn was_wal_recreated_for_existing_db(
     wal: &Log<'_>,
     db: &Db<'_>,
 ) -> bool {
-    let is_wal_in_member_dir = || parent(&files.wal_dir) == files.member;
+    let would_file_times_reveal_replaced_db = || parent(&files.wal_dir) == files.member;
     begins_with_single_member_bootstrap(wal)
-        && was_db_in_place_before_wal(files) == Some(true)
-        && kin::has_record_predating_wal(db, wal)
-        && (is_wal_in_member_dir() || is_db_unswapped_since_first_write(wal, db))
+        && do_file_times_show_wal_was_recreated(files) == Some(true)
+        && has_record_predating_wal(db, wal)
+        && (would_file_times_reveal_replaced_db() || has_wal_always_run_with_this_db(wal, db))
 }
 
 /// No file time shows that another data dir was put beside a separate WAL dir. But etcd must
 /// restart for that, which begins a new term, and the other db then lacks the writes of the earlier
 /// terms.
-fn is_db_unswapped_since_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
+fn has_wal_always_run_with_this_db(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let mut writes = wal
         .entries
         .iter()
@@ -48,13 +51,14 @@ fn is_db_unswapped_since_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let Some(first_write) = writes.next() else { return true };
 
     let term = first_write.entry.term;
-    let had_no_restart_to_swap_db = wal.entries.last().is_some_and(|last| last.entry.term == term);
-    if had_no_restart_to_swap_db {
+    let has_run_without_restart_since_first_write =
+        wal.entries.last().is_some_and(|last| last.entry.term == term);
+    if has_run_without_restart_since_first_write {
         return true;
     }
 
     let last_write_before_restart = writes.take_while(|logged| logged.entry.term == term).last();
-    kin::db_contains_put_from_entry(db, last_write_before_restart.unwrap_or(first_write))
+    db_contains_put_from_entry(db, last_write_before_restart.unwrap_or(first_write))
 }
 
 /// Whether `wal` begins with the first start of a cluster of one member.
@@ -72,26 +76,27 @@ fn begins_with_single_member_bootstrap(wal: &Log<'_>) -> bool {
 
 /// Whether the db was in its place before the WAL was created, and was used afterwards. Returns
 /// `None` if the file system does not keep the times.
-fn was_db_in_place_before_wal(files: &MemberFiles) -> Option<bool> {
+fn do_file_times_show_wal_was_recreated(files: &MemberFiles) -> Option<bool> {
     let (_, first_segment) = files.segments.first()?;
     let wal_created = created(first_segment)?;
     let snap_dir = parent(&files.db);
 
-    let has_server_run_before_wal = files
+    let has_raft_snapshot_older_than_wal = files
         .snapfiles
         .iter()
         .any(|(_, path)| created(path).is_some_and(|time| time < wal_created));
-    let head_start_of_db_at_first_boot =
-        if has_server_run_before_wal { Duration::ZERO } else { MAX_FIRST_START_DURATION };
-    let db_created = created(&files.db)?.max(created(snap_dir)?);
-    let is_db_older_than_wal = db_created + head_start_of_db_at_first_boot < wal_created;
+    let may_be_first_start = !has_raft_snapshot_older_than_wal;
+    let normal_delay_from_db_to_wal =
+        if may_be_first_start { MAX_FIRST_START_DURATION } else { Duration::ZERO };
+    let db_in_place_since = created(&files.db)?.max(created(snap_dir)?);
+    let is_db_from_earlier_start = db_in_place_since + normal_delay_from_db_to_wal < wal_created;
 
     // A copy of the data dir gets its db first too, but does not write to it afterwards.
     let has_server_used_db_with_wal = modified(&files.db)? > wal_created;
     // Moving `snap` or `wal` into the member dir changes its time.
     let was_no_dir_moved_in_later =
         modified(parent(snap_dir))? < wal_created + MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP;
-    Some(is_db_older_than_wal && has_server_used_db_with_wal && was_no_dir_moved_in_later)
+    Some(is_db_from_earlier_start && has_server_used_db_with_wal && was_no_dir_moved_in_later)
 }
 
 fn created(path: &Path) -> Option<SystemTime> {

@@ -43,14 +43,12 @@ impl FileBeforeReplay {
     /// Describes `image`, or returns `None` if it is no database.
     pub(super) fn describe(image: &Image<'_>) -> Option<Self> {
         let meta = *image.db(Limits::default()).ok()?.meta();
-        let sha256 = match image.trailer() {
-            Trailer::Present(digest) => Some(digest),
-            Trailer::Absent | Trailer::Odd { .. } => None,
-        };
+        let sha256 =
+            if let Trailer::Present(digest) = image.trailer() { Some(digest) } else { None };
         Some(Self { meta, sha256 })
     }
 
-    pub(super) fn without_snapshot_checksum(self) -> Self {
+    pub(super) fn without_unverified_checksum(self) -> Self {
         Self { sha256: None, ..self }
     }
 }
@@ -83,7 +81,7 @@ pub struct Rebuilt {
 impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
-        if self.is_db_file_bypassed() {
+        if self.was_db_rebuilt() {
             return DbOnDisk::BypassedByRebuildOrSalvage(
                 self.bypassed_db_file().unwrap_or_default(),
             );
@@ -170,14 +168,16 @@ impl fmt::Display for Rebuilt {
 
 impl Serialize for Rebuilt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let sources = Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy()));
+        let Self { db: unusable_db, db_state, from: rebuilt_from, entries: applied_index_range } =
+            self;
+        let sources = Vec::from_iter(rebuilt_from.iter().map(|path| path.to_string_lossy()));
 
         let field_count = 5;
         let mut json = serializer.serialize_struct("Rebuilt", field_count)?;
-        json.serialize_field("db", &self.db.to_string_lossy())?;
-        json.serialize_field("dbState", self.db_state.as_str())?;
+        json.serialize_field("db", &unusable_db.to_string_lossy())?;
+        json.serialize_field("dbState", db_state.as_str())?;
         json.serialize_field("from", &sources)?;
-        json.serialize_field("entries", &self.entries)?;
+        json.serialize_field("entries", applied_index_range)?;
         json.serialize_field("message", &self.to_string())?;
         json.end()
     }

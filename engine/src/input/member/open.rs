@@ -13,7 +13,7 @@ use super::{
     data_dir::{open_member, open_packed_member},
     delta_chain,
     single_file::open_file,
-    unapplied,
+    unapplied::{find_other_backups, suggest_wal_archives_found_nearby, wal_chunks_after_base},
 };
 use crate::{
     base::collections::CollectTree,
@@ -30,14 +30,14 @@ use crate::{
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
     let unpacking = &options.unpacking;
 
-    // The kind of a packed series only lasts as long as something holds it.
-    let _keeps_series_unpacked = unpacking.multi_file_backup_unpacked_from(path);
+    // The files from a tar or zip file only stay unpacked as long as something holds them.
+    let _guard_keeping_unpacked_files = unpacking.multi_file_backup_unpacked_from(path);
     let enclosing_packed_dir = unpacking
         .unpack_tree_containing(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
 
     let kind = InputKind::detect_without_probing_url(path, options)
-        .map_err(unapplied::mention_continuous_archives)?;
+        .map_err(suggest_wal_archives_found_nearby)?;
     let mut opened = open_by_kind(kind, path, options, progress)?;
 
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
@@ -58,7 +58,7 @@ pub(super) fn open_by_kind(
         InputKind::PackedMember(member) => open_packed_member(member, options, progress),
         InputKind::ContinuousArchive => open_continuous_archive(path, options, progress),
         InputKind::DirOfSnapshotsAndDeltas(directory) => {
-            open_chain_directory(path, &directory, options, progress)
+            open_dir_of_snapshots_and_deltas(path, &directory, options, progress)
         }
         InputKind::SnapshotWithDeltas(chain) => {
             let mut opened = delta_chain::open_chain(path, &chain, options, progress)?;
@@ -81,13 +81,14 @@ fn open_continuous_archive(
     Ok(opened)
 }
 
-fn open_chain_directory(
+fn open_dir_of_snapshots_and_deltas(
     path: &Path,
     directory: &ChainDirectory,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let mut opened = delta_chain::open_furthest_chain(path, directory, options, progress)?;
+    let mut opened =
+        delta_chain::open_chain_with_highest_wanted_revision(path, directory, options, progress)?;
 
     let chain_files = directory.files().map(|file| file.path.clone()).collect_set();
     warn_of_other_backups_in_directory(&mut opened, &chain_files, &options.unpacking, progress)?;
@@ -125,7 +126,7 @@ fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options:
     }
 
     delta_chain::report_later_deltas(opened, path, &options.unpacking);
-    opened.warn_of_unapplied_files(unapplied::wal_chunks_after_base(path, &options.unpacking));
+    opened.warn_of_unapplied_files(wal_chunks_after_base(path, &options.unpacking));
 }
 
 fn warn_of_other_backups_in_directory(
@@ -135,16 +136,16 @@ fn warn_of_other_backups_in_directory(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let directory = &opened.located.path;
-    let mut unapplied_files =
-        unapplied::find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
+    let mut ignored_backups =
+        find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
 
     opened.backup_files_in_tar_or_zip = unpacking.multi_file_backup_unpacked_from(directory);
     if let Some(packed_backup) = &opened.backup_files_in_tar_or_zip {
         let at_front = 0..0;
         opened.remarks.splice(at_front, packed_backup.unpack_findings.iter().cloned());
-        unapplied_files.extend_from_slice(&packed_backup.unapplied_sources);
+        ignored_backups.extend_from_slice(&packed_backup.unapplied_sources);
     }
 
-    opened.warn_of_unapplied_files(unapplied_files);
+    opened.warn_of_unapplied_files(ignored_backups);
     Ok(())
 }

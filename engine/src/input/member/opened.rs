@@ -39,7 +39,7 @@ pub struct Opened {
     pub(super) wal_state: Option<WalState>,
     /// The archive that held the file, if any.
     pub(super) unpacked: Option<Unpacked>,
-    /// Set if `source` is only the outline of a compressed snapshot, perhaps with a log applied.
+    /// Set if `db_bytes` lacks its values, which are still in a compressed snapshot.
     pub(super) still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub(super) cached_revisions: OnceLock<Option<RevisionBounds>>,
     pub(crate) read_cache: ReadCache,
@@ -71,10 +71,10 @@ impl AsRef<Opened> for Opened {
 
 impl Opened {
     /// A file without a log.
-    pub(crate) fn without_wal(located: Located, source: Source) -> Self {
+    pub(crate) fn without_wal(paths: Located, db_bytes: Source) -> Self {
         Self {
-            located,
-            source,
+            located: paths,
+            source: db_bytes,
             origin: StateOrigin::File,
             file_before_replay: None,
             wal_comparison: OnceLock::new(),
@@ -177,9 +177,8 @@ impl Opened {
     pub fn is_snapshot(&self) -> bool {
         match self.still_compressed_db() {
             Some(compressed_snapshot) => {
-                let pages_in_memory = self.bytes();
                 let has_snapshot_checksum = compressed_snapshot.has_digest();
-                has_snapshot_checksum && !compressed_snapshot.has_applied_wal(pages_in_memory)
+                has_snapshot_checksum && !self.has_wal_changes_on_top_of(compressed_snapshot)
             }
             None => !self.has_member_dir() && self.image().is_snapshot(),
         }
@@ -221,15 +220,20 @@ impl Opened {
     /// Another view of its db, without the entries of a member's WAL. It is empty if there is no
     /// db.
     pub(crate) fn reopen_db_file(&self, access: Access) -> Result<Source, Error> {
-        let member_replay = if self.has_member_dir() { self.wal_replay() } else { None };
+        let replay_of_own_wal = if self.has_member_dir() { self.wal_replay() } else { None };
+        let was_rebuilt_from_wal_alone =
+            replay_of_own_wal.is_some_and(|replay| replay.base == Base::Empty);
+        let may_replay_have_modified_open_copy = replay_of_own_wal.is_some();
 
-        let db_file = match member_replay.map(|replay| replay.base) {
-            Some(Base::Empty) => match self.origin.bypassed_db_file() {
-                Some(bypassed_db_file) => bypassed_db_file.try_clone(),
+        let db_file = if was_rebuilt_from_wal_alone {
+            match self.origin.db_before_rebuild() {
+                Some(untouched_db) => untouched_db.try_clone(),
                 None => Ok(Source::from_bytes(Vec::new())),
-            },
-            Some(Base::Db | Base::Received(_)) => self.open_member_file(&self.located.db, access),
-            None => self.damaged_db_before_salvage().unwrap_or(&self.source).try_clone(),
+            }
+        } else if may_replay_have_modified_open_copy {
+            self.open_member_file(&self.located.db, access)
+        } else {
+            self.damaged_db_before_salvage().unwrap_or(&self.source).try_clone()
         };
         db_file.map_err(|source| self.file_changed_error(source))
     }

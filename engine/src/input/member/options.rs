@@ -78,15 +78,20 @@ pub(crate) enum NeededContent {
     /// Only its records. The job must read every value of the key space through
     /// [`Opened::values`](super::Opened::values).
     Records,
-    /// This outline of a sound compressed snapshot, and the pages of any other archive. The pages,
-    /// or the live records, go to this directory.
+    /// These parts of an intact compressed snapshot. Any other packed backup is unpacked. The db
+    /// file, or the live records, go to this directory.
     ScanWithoutUnpacking(StreamingScanNeeds, Option<PathBuf>),
 }
 
 impl NeededContent {
-    const PAGES_IN_TEMP_DIR: Self = Self::UnpackedDbFile(None);
+    pub(super) const DB_UNPACKED_IN_TEMP_DIR: Self = Self::UnpackedDbFile(None);
 
-    pub(super) fn needs_if_db_can_stay_compressed(&self) -> Option<StreamingScanNeeds> {
+    pub(super) fn scan_of(wanted_parts: StreamingScanNeeds) -> Self {
+        let no_output_dir = None;
+        Self::ScanWithoutUnpacking(wanted_parts, no_output_dir)
+    }
+
+    pub(super) fn parts_to_scan_instead_of_unpacking(&self) -> Option<StreamingScanNeeds> {
         match self {
             Self::UnpackedDbFile(_) => None,
             Self::Records => {
@@ -96,13 +101,13 @@ impl NeededContent {
         }
     }
 
-    fn forbid_using_unpacked_file_as_output(&mut self) {
+    fn forbid_moving_unpacked_file_to_output(&mut self) {
         if let Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) = self {
             *output_dir = None;
         }
     }
 
-    pub(super) fn dir_to_unpack_into(&self) -> Option<&Path> {
+    pub(super) fn output_dir_if_any(&self) -> Option<&Path> {
         match self {
             Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) => {
                 output_dir.as_deref()
@@ -137,7 +142,7 @@ impl Options {
             time_to_revision_warnings: Vec::new(),
             wanted_key_history: None,
             searches_wal_history: false,
-            needed_content: NeededContent::PAGES_IN_TEMP_DIR,
+            needed_content: NeededContent::DB_UNPACKED_IN_TEMP_DIR,
             record_corrections_from_wal: RecordCorrections::new(),
             preselected_delta_chain: None,
             open_input_cache: None,
@@ -163,7 +168,7 @@ impl Options {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.open_input_cache.is_some();
         if will_input_be_reused {
-            options.needed_content.forbid_using_unpacked_file_as_output();
+            options.needed_content.forbid_moving_unpacked_file_to_output();
         }
         options
     }
@@ -178,14 +183,13 @@ impl Options {
     pub(crate) fn with_needed_content(&self, requested: NeededContent) -> Self {
         let will_patch_pages = self.requires_wal();
         let needed_content =
-            if will_patch_pages { NeededContent::PAGES_IN_TEMP_DIR } else { requested };
+            if will_patch_pages { NeededContent::DB_UNPACKED_IN_TEMP_DIR } else { requested };
         Self { needed_content, ..self.clone() }
     }
 
-    /// The same for a job that needs only this outline of a compressed snapshot.
+    /// The same for a job that needs only these parts of a compressed snapshot.
     pub(crate) fn leaving_db_compressed(&self, wanted_parts: StreamingScanNeeds) -> Self {
-        let no_output_dir = None;
-        self.with_needed_content(NeededContent::ScanWithoutUnpacking(wanted_parts, no_output_dir))
+        self.with_needed_content(NeededContent::scan_of(wanted_parts))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
@@ -228,6 +232,11 @@ impl Options {
 
     /// See [`Options::to`].
     pub(crate) fn last_index_or_delta_revision(&self) -> Option<u64> {
+        self.to
+    }
+
+    /// What [`Options::to`] means for a chain of deltas.
+    pub(super) fn requested_delta_revision(&self) -> Option<u64> {
         self.to
     }
 

@@ -5,7 +5,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use self::StateOrigin::{Archive, Deltas, EarlierRevision, File, Rebuilt, Salvaged};
+use self::StateOrigin::{ContinuousArchive, Deltas, EarlierRevision, File, Rebuilt, Salvaged};
 use super::{ArchivePosition, Losses, Opened};
 use crate::base::source::Source;
 
@@ -18,14 +18,14 @@ pub(super) enum StateOrigin {
     /// A full snapshot with these delta snapshots, of which there is at least one.
     Deltas(Vec<PathBuf>),
     /// A point in time of a continuous archive.
-    Archive {
+    ContinuousArchive {
         /// Describes the data before any WAL was applied to it.
         archived: Box<ArchivePosition>,
         /// The data of the archive, if a WAL has replaced it instead of continuing it.
-        bypassed_db_file: Option<Source>,
+        db_before_rebuild: Option<Source>,
     },
     /// The WAL alone, or a db that the leader sent. The member's own db can be missing.
-    Rebuilt { bypassed_db_file: Option<Source> },
+    Rebuilt { db_before_rebuild: Option<Source> },
     /// What a salvage could read of a damaged db.
     Salvaged { damaged_db: Source, losses: Box<Losses> },
     /// A copy of `original` without its later revisions.
@@ -34,7 +34,7 @@ pub(super) enum StateOrigin {
 
 impl StateOrigin {
     pub fn from_archive(archived: ArchivePosition) -> Self {
-        Archive { archived: Box::new(archived), bypassed_db_file: None }
+        ContinuousArchive { archived: Box::new(archived), db_before_rebuild: None }
     }
 
     pub fn from_deltas(applied: Vec<PathBuf>) -> Self {
@@ -45,9 +45,10 @@ impl StateOrigin {
     /// has the origin `origin_of_replay`. Only a continuous archive still describes the result.
     pub fn after_applying_other_wal(self, origin_of_replay: Self) -> Self {
         match self {
-            Archive { archived, .. } => {
-                Archive { archived, bypassed_db_file: origin_of_replay.into_bypassed_db_file() }
-            }
+            ContinuousArchive { archived: position_in_archive, .. } => ContinuousArchive {
+                archived: position_in_archive,
+                db_before_rebuild: origin_of_replay.into_db_before_rebuild(),
+            },
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
                 origin_of_replay
             }
@@ -55,19 +56,21 @@ impl StateOrigin {
     }
 
     /// The db that would have been the data, if something else has taken its place.
-    pub fn bypassed_db_file(&self) -> Option<&Source> {
+    pub fn db_before_rebuild(&self) -> Option<&Source> {
         match self {
-            Archive { bypassed_db_file, .. } | Rebuilt { bypassed_db_file } => {
-                bypassed_db_file.as_ref()
+            ContinuousArchive { db_before_rebuild, .. } | Rebuilt { db_before_rebuild } => {
+                db_before_rebuild.as_ref()
             }
             Salvaged { damaged_db, .. } => Some(damaged_db),
             File | Deltas(_) | EarlierRevision { .. } => None,
         }
     }
 
-    fn into_bypassed_db_file(self) -> Option<Source> {
+    fn into_db_before_rebuild(self) -> Option<Source> {
         match self {
-            Archive { bypassed_db_file, .. } | Rebuilt { bypassed_db_file } => bypassed_db_file,
+            ContinuousArchive { db_before_rebuild, .. } | Rebuilt { db_before_rebuild } => {
+                db_before_rebuild
+            }
             Salvaged { damaged_db, .. } => Some(damaged_db),
             File | Deltas(_) | EarlierRevision { .. } => None,
         }
@@ -75,7 +78,7 @@ impl StateOrigin {
 
     pub fn archived_mut(&mut self) -> Option<&mut ArchivePosition> {
         match self {
-            Archive { archived, .. } => Some(archived),
+            ContinuousArchive { archived, .. } => Some(archived),
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
         }
     }
@@ -85,7 +88,7 @@ impl Opened {
     /// Whether the data comes from a backup that consists of several files.
     pub(crate) fn is_backup_series(&self) -> bool {
         match self.origin {
-            Deltas(_) | Archive { .. } => true,
+            Deltas(_) | ContinuousArchive { .. } => true,
             File | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => false,
         }
     }
@@ -97,26 +100,29 @@ impl Opened {
     }
 
     /// Whether the data was built without the pages of the db file on the disk.
-    pub(super) fn is_db_file_bypassed(&self) -> bool {
-        let is_wal_applied = self.wal_replay().is_some();
+    pub(super) fn was_db_rebuilt(&self) -> bool {
+        let has_replay_succeeded = self.wal_replay().is_some();
 
         match &self.origin {
             Salvaged { .. } => true,
-            Rebuilt { .. } => is_wal_applied,
-            Archive { bypassed_db_file, .. } => is_wal_applied && bypassed_db_file.is_some(),
+            Rebuilt { .. } => has_replay_succeeded,
+            ContinuousArchive { db_before_rebuild, .. } => {
+                let was_rebuild_attempted = db_before_rebuild.is_some();
+                was_rebuild_attempted && has_replay_succeeded
+            }
             File | Deltas(_) | EarlierRevision { .. } => false,
         }
     }
 
     /// The member's own db file, if the WAL, a db from the leader or a salvage has taken its place.
     pub(crate) fn bypassed_db_file(&self) -> Option<&[u8]> {
-        self.origin.bypassed_db_file().map(Source::bytes)
+        self.origin.db_before_rebuild().map(Source::bytes)
     }
 
     /// The point in time of a continuous archive that the data comes from, before any WAL.
     pub(crate) fn archived(&self) -> Option<&ArchivePosition> {
         match &self.origin {
-            Archive { archived, .. } => Some(archived),
+            ContinuousArchive { archived, .. } => Some(archived),
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
         }
     }
@@ -128,9 +134,11 @@ impl Opened {
     pub(crate) fn applied_deltas(&self) -> &[PathBuf] {
         match &self.origin {
             Deltas(paths) => paths,
-            File | Archive { .. } | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
-                &[]
-            }
+            File
+            | ContinuousArchive { .. }
+            | Rebuilt { .. }
+            | Salvaged { .. }
+            | EarlierRevision { .. } => &[],
         }
     }
 
@@ -142,7 +150,7 @@ impl Opened {
     pub(crate) fn original_with_later_revisions(&self) -> Option<&Arc<Self>> {
         match &self.origin {
             EarlierRevision { original } => Some(original),
-            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
+            File | Deltas(_) | ContinuousArchive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
         }
     }
 
@@ -156,7 +164,11 @@ impl Opened {
     pub fn losses(&self) -> Option<&Losses> {
         match &self.origin {
             Salvaged { losses, .. } => Some(losses),
-            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | EarlierRevision { .. } => None,
+            File
+            | Deltas(_)
+            | ContinuousArchive { .. }
+            | Rebuilt { .. }
+            | EarlierRevision { .. } => None,
         }
     }
 
@@ -164,7 +176,11 @@ impl Opened {
     pub(super) fn damaged_db_before_salvage(&self) -> Option<&Source> {
         match &self.origin {
             Salvaged { damaged_db, .. } => Some(damaged_db),
-            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | EarlierRevision { .. } => None,
+            File
+            | Deltas(_)
+            | ContinuousArchive { .. }
+            | Rebuilt { .. }
+            | EarlierRevision { .. } => None,
         }
     }
 

@@ -14,7 +14,7 @@ use crate::{
     input::replay::{self, restored},
 };
 
-pub(super) fn without_member_dir(located: Located) -> Located {
+pub(super) fn as_standalone_db(located: Located) -> Located {
     Located { member: None, ..located }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn apply_wal_from_other_dir(
 /// If the WAL of a restored cluster could not be applied to `backup`, applies it as after a
 /// restore. Only does so if the WAL shows the revision bump for certain, because the caller takes
 /// the revisions for those of the cluster.
-pub(super) fn retry_failed_replay_as_after_restore(
+pub(super) fn simulate_restore_and_retry_if_replay_failed(
     backup: Opened,
     options: &Options,
     progress: &dyn Progress,
@@ -94,7 +94,7 @@ impl Opened {
         self.check_files_unchanged()?;
 
         let file_before_replay = self.file_before_replay();
-        let located = without_member_dir(self.located);
+        let located = as_standalone_db(self.located);
         let replayed = apply_wal_from_other_dir(located, self.source, wal_dir, options, progress)?;
 
         Ok(Self {
@@ -121,7 +121,7 @@ impl Opened {
             member_files: options
                 .unpacking
                 .member_files_for_db_and_wal(&self.located.db, wal_dir)?,
-            located: without_member_dir(self.located.clone()),
+            located: as_standalone_db(self.located.clone()),
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
             must_verify_wal_continues_db: true,
@@ -152,7 +152,7 @@ impl Opened {
         };
 
         let input = DbAndWal {
-            located: without_member_dir(self.located.clone()),
+            located: as_standalone_db(self.located.clone()),
             db_file: Some(self.patched_copy(&restore_patch)?),
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,

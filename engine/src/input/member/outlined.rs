@@ -1,4 +1,4 @@
-//! An input whose db is only the outline of a compressed snapshot, and the way to its full pages.
+//! An input whose db has left its values in a compressed snapshot, and how to decompress it.
 
 use super::{Error, Opened, read_cache::ReadCache};
 use crate::{
@@ -8,9 +8,14 @@ use crate::{
 };
 
 impl Opened {
-    /// Describes the compressed snapshot if the database is only its outline.
+    /// Describes the compressed snapshot if the values are still in it.
     pub(crate) fn still_compressed_db(&self) -> Option<&StillCompressedDb> {
         self.still_compressed_db.as_deref()
+    }
+
+    pub(super) fn has_wal_changes_on_top_of(&self, snapshot: &StillCompressedDb) -> bool {
+        let pages_in_memory = self.bytes();
+        snapshot.has_applied_wal(pages_in_memory)
     }
 
     /// The values of the key space.
@@ -18,7 +23,7 @@ impl Opened {
         ValueReader::new(self.still_compressed_db(), self.bytes())
     }
 
-    /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
+    /// The size in bytes of what [`Opened::bytes`] has, or would have if it were decompressed.
     pub(crate) fn uncompressed_size(&self) -> u64 {
         match self.still_compressed_db() {
             Some(compressed_snapshot) => {
@@ -30,7 +35,7 @@ impl Opened {
         }
     }
 
-    /// Decompresses the snapshot if the database is only its outline.
+    /// Decompresses the snapshot if the values are still in it.
     pub(crate) fn decompress_if_still_compressed(
         &self,
         progress: &dyn Progress,
@@ -45,17 +50,16 @@ impl Opened {
         compressed_snapshot: &StillCompressedDb,
         progress: &dyn Progress,
     ) -> Result<Self, archive::Error> {
-        let has_applied_wal = compressed_snapshot.has_applied_wal(self.bytes());
-        if has_applied_wal {
+        if self.has_wal_changes_on_top_of(compressed_snapshot) {
             let message = "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost";
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let no_saved_hash_midstates = Sha256IntermediateStates::NONE;
+        let no_hints_for_parallel_hashing = Sha256IntermediateStates::NONE;
         let no_output_dir = None;
         let (temp_file, verification, _sha256) = archive::decompress(
             &compressed_snapshot.container,
-            no_saved_hash_midstates,
+            no_hints_for_parallel_hashing,
             &compressed_snapshot.temp_file_policy,
             no_output_dir,
             progress,
@@ -68,7 +72,7 @@ impl Opened {
         Ok(Self::without_wal(self.located.clone(), source))
     }
 
-    /// Replaces an outline with the pages of its snapshot.
+    /// Replaces a db without values by its decompressed snapshot.
     pub(crate) fn replace_with_decompressed_db(
         &mut self,
         progress: &dyn Progress,

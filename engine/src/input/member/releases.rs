@@ -27,12 +27,11 @@ impl Opened {
         if self.has_damaged_wal() {
             // The server may never reach the requests, and the records of its raft snapshots may be
             // lost.
-            let can_judge_by_db_alone = server >= Server::V3_6;
-            return if can_judge_by_db_alone { server.starts_on_db(meta).err() } else { None };
+            let reads_versions_from_db = server >= Server::V3_6;
+            return if reads_versions_from_db { server.starts_on_db(meta).err() } else { None };
         }
 
-        let WalScan { requests: startup_requirements, membership_obstacles, .. } =
-            self.cached_wal_scan(wal);
+        let WalScan { startup_requirements, membership_obstacles, .. } = self.cached_wal_scan(wal);
         let startup_raft_snapshot_index = startup_requirements.startup_snapshot_index(server);
         if let Some((first_segment, _)) = wal.member_files.segments.first()
             && first_segment.index > startup_raft_snapshot_index
@@ -51,7 +50,7 @@ impl Opened {
     pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
         self.wal_state.as_ref().map_or(NO_RAFT_SNAPSHOT, |wal| {
-            self.cached_wal_scan(wal).requests.startup_snapshot_index(server)
+            self.cached_wal_scan(wal).startup_requirements.startup_snapshot_index(server)
         })
     }
 

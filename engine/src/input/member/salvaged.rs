@@ -63,6 +63,14 @@ pub(crate) struct GuessedVersions {
     pub replay_start_revision: i64,
 }
 
+impl GuessedVersions {
+    fn includes(&self, key: &[u8], revision: Revision) -> bool {
+        let was_replayed = revision.main > self.replay_start_revision;
+        let counts_on_from_guessed_version = || was_replayed && self.keys.contains(key);
+        self.records.contains(&revision) || counts_on_from_guessed_version()
+    }
+}
+
 fn serialize_path_lossily<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&path.to_string_lossy())
 }
@@ -122,17 +130,11 @@ impl Opened {
             return false;
         }
 
-        let guessed = &losses.guessed_versions;
         let revision = record.key.revision;
-        let continues_guessed_version = || {
-            revision.main > guessed.replay_start_revision && guessed.keys.contains(record.kv.key)
-        };
         let was_replayed_on_incomplete_db = losses
             .replayed_after
             .is_some_and(|revision_of_incomplete_db| revision.main > revision_of_incomplete_db);
-        guessed.records.contains(&revision)
-            || continues_guessed_version()
-            || was_replayed_on_incomplete_db
+        losses.guessed_versions.includes(record.kv.key, revision) || was_replayed_on_incomplete_db
     }
 
     /// See [`Losses::wal_only`].

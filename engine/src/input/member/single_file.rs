@@ -5,9 +5,11 @@ use std::path::Path;
 use super::{
     Error, InputKind, Opened, Options,
     data_dir::open_packed_member,
-    db_file::{DbWithoutBuckets, open_db_file, require_etcd_db, verify_and_strip_checksum},
+    db_file::{
+        DbWithoutBuckets, open_db_file, refuse_bbolt_db_of_other_program, verify_and_strip_checksum,
+    },
     open::open_by_kind,
-    other_wal::{apply_wal_from_other_dir, retry_failed_replay_as_after_restore},
+    other_wal::{apply_wal_from_other_dir, simulate_restore_and_retry_if_replay_failed},
 };
 use crate::{
     base::progress::Progress,
@@ -33,8 +35,9 @@ pub(super) fn open_file(
         drop(opened);
         return open_packed_member(member, options, progress);
     }
-    let contains_series = opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some());
-    if contains_series {
+    let contains_multi_file_backup =
+        opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some());
+    if contains_multi_file_backup {
         let kind = InputKind::detect_packed_multi_file_backup(&located.db, &options.unpacking)?;
         return open_by_kind(kind, &located.db, options, progress);
     }
@@ -44,9 +47,14 @@ pub(super) fn open_file(
         return Err(Error::file_has_no_wal(&located.path));
     }
     // Without some of its pages, a database may look like that of another program.
-    let can_identify_program = !opened.lost_data_in_unpacking();
-    if can_identify_program {
-        require_etcd_db(&located.db, opened.image(), DbWithoutBuckets::Refuse, options)?;
+    let has_all_pages = !opened.lost_data_in_unpacking();
+    if has_all_pages {
+        refuse_bbolt_db_of_other_program(
+            &located.db,
+            opened.image(),
+            DbWithoutBuckets::Refuse,
+            options,
+        )?;
     }
 
     match wal_dir {
@@ -66,7 +74,7 @@ fn apply_wal_to_backup(
     let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
 
     let first_attempt = apply_wal_from_other_dir(located, db_file, wal_dir, options, progress)?;
-    let replayed = retry_failed_replay_as_after_restore(first_attempt, options, progress)?;
+    let replayed = simulate_restore_and_retry_if_replay_failed(first_attempt, options, progress)?;
     Ok(Opened { file_before_replay, unpacked, remarks, unapplied_files: unapplied, ..replayed })
 }
 
@@ -75,26 +83,24 @@ fn unpack_if_packed(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
-    let output_dir = options.needed_content.dir_to_unpack_into();
+    let output_dir = options.needed_content.output_dir_if_any();
     let unpacking = &options.unpacking.spooling_stdin_to(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
 
-    if let Some(wanted_parts) = options.needed_content.needs_if_db_can_stay_compressed() {
+    if let Some(wanted_parts) = options.needed_content.parts_to_scan_instead_of_unpacking() {
         if wanted_parts.reads_values {
             archive = archive.downloaded(unpacking, progress)?;
         }
-        if let Some((pages_without_values, compressed_snapshot)) =
-            StillCompressedDb::read(&archive, options.access, wanted_parts, output_dir, progress)?
-        {
-            let unpacked = Unpacked::left_compressed(archive, &compressed_snapshot.container);
-            let opened =
-                Opened::without_wal(located.clone(), pages_without_values).unpacked_from(unpacked);
-            return Ok(Some(Opened {
-                still_compressed_db: Some(compressed_snapshot.into()),
-                ..opened
-            }));
+        let scanned =
+            StillCompressedDb::read(&archive, options.access, wanted_parts, output_dir, progress)?;
+        if let Some((db_without_values, compressed_values)) = scanned {
+            let unpacked = Unpacked::left_compressed(archive, &compressed_values.container);
+            let mut opened =
+                Opened::without_wal(located.clone(), db_without_values).unpacked_from(unpacked);
+            opened.still_compressed_db = Some(compressed_values.into());
+            return Ok(Some(opened));
         }
     }
 

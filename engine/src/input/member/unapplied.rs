@@ -55,11 +55,11 @@ pub(super) fn find_other_backups(
         return Ok(Vec::new());
     }
 
-    let is_upload_chunk =
+    let is_part_of_multipart_upload =
         |path: &Path| path.parent().and_then(FullOrDeltaSnapshotName::parse_chunk_dir).is_some();
-    let is_outside_opened_backup =
-        |path: &Path| !paths_of_opened_backup.contains(path) && !is_upload_chunk(path);
-    let listing = Inventory::new(unpacking, progress).only(&is_outside_opened_backup).below(dir);
+    let may_be_other_backup =
+        |path: &Path| !paths_of_opened_backup.contains(path) && !is_part_of_multipart_upload(path);
+    let listing = Inventory::new(unpacking, progress).only(&may_be_other_backup).below(dir);
     progress.go_on()?;
     let entries = match listing {
         Ok(entries) => entries,
@@ -128,18 +128,18 @@ pub(crate) fn may_have_deltas_or_wal_chunks(path: &Path) -> bool {
 }
 
 /// Otherwise the error for a directory would recommend a base snapshot, or an older backup.
-pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
+pub(super) fn suggest_wal_archives_found_nearby(mut error: Error) -> Error {
     let Error::Locate(datadir::Error::NoDatabase { nearby, .. }) = &mut error else { return error };
 
     let mut archives =
-        Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| enclosing_archive(path)));
+        Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| enclosing_wal_archive(path)));
     archives.stable_sort();
     archives.dedup();
     if archives.is_empty() {
         return error;
     }
 
-    nearby.found.retain(|(path, _)| enclosing_archive(path).is_none());
+    nearby.found.retain(|(path, _)| enclosing_wal_archive(path).is_none());
     let archive_list =
         comma_list_up_to(archives.iter().map(|path| path.display()), MAX_PATHS_IN_MESSAGE);
     let other_files = if nearby.is_empty() { String::new() } else { format!("; {nearby}") };
@@ -156,7 +156,7 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
     error
 }
 
-fn enclosing_archive(path: &Path) -> Option<PathBuf> {
+fn enclosing_wal_archive(path: &Path) -> Option<PathBuf> {
     let run_dir = path.ancestors().find(|dir| GaplessArchiveSection::format_of(dir).is_some())?;
     run_dir.parent().map(Path::to_owned)
 }

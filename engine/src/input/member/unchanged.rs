@@ -18,17 +18,17 @@ impl Opened {
 
     pub(crate) fn check_files_unchanged(&self) -> Result<(), Error> {
         // Jobs add the revisions to their answers after this check, so it must cover them.
-        self.cache_revisions();
+        self.finish_lazy_reads();
 
         let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
-        let bypassed_db_unchanged =
-            self.origin.bypassed_db_file().map_or(Ok(()), Source::require_readable_and_unchanged);
+        let original_db_unchanged =
+            self.origin.db_before_rebuild().map_or(Ok(()), Source::require_readable_and_unchanged);
 
         self.check_db_file_unchanged()?;
-        bypassed_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
+        original_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
     }
 
-    fn cache_revisions(&self) {
+    fn finish_lazy_reads(&self) {
         let _now_cached = self.known_revisions();
     }
 
@@ -58,7 +58,6 @@ impl Opened {
         }
     }
 
-    /// An outline still reads its values from the compressed snapshot.
     fn check_compressed_snapshot_unchanged(&self) -> Result<(), Error> {
         let still_reads_compressed_file = self.still_compressed_db.is_some();
         if !still_reads_compressed_file {

@@ -97,7 +97,7 @@ impl Opened {
         let member_revision = self.database().ok().and_then(read_revision);
         let options = &Options { unpacking: self.unpacking.clone(), ..Options::new(access) };
         // Reading the WAL takes long, and few members have an unused segment.
-        let member_entries = LazyCell::new(|| self.list_member_entries());
+        let member_raft_log = LazyCell::new(|| self.read_member_raft_log());
 
         let mut skipped_dirs = Vec::new();
         let default_wal_dir = files.member.join("wal");
@@ -119,21 +119,25 @@ impl Opened {
                     skipped_dirs.push(path.clone());
                     Some(StrayKind::DataDir(data_dir_revision(path, options)))
                 }
-                EntryKind::Segment => inspect_unused_segment(path, &member_entries, options)?,
+                EntryKind::Segment => inspect_unused_segment(path, &member_raft_log, options)?,
                 EntryKind::Backup | EntryKind::UnfinishedBackup => {
                     backup_revision(&entry, options).map(StrayKind::Db)
                 }
                 _ => None,
             };
             if let Some(kind) = kind {
-                let is_needed = kind.may_have_data_beyond(member_revision);
-                unused_files.push(Stray { path: entry.path, kind, is_needed });
+                let may_have_data_member_lacks = kind.may_have_data_beyond(member_revision);
+                unused_files.push(Stray {
+                    path: entry.path,
+                    kind,
+                    is_needed: may_have_data_member_lacks,
+                });
             }
         }
         Ok(unused_files)
     }
 
-    fn list_member_entries(&self) -> MemberEntries {
+    fn read_member_raft_log(&self) -> MemberRaftLog {
         let entries_not_overwritten =
             self.raft_files().map(|files| files.as_log().effective()).unwrap_or_default();
         let last_wal_index = entries_not_overwritten.last().map_or(0, |logged| logged.entry.index);
@@ -141,7 +145,7 @@ impl Opened {
         let meta = self.database().and_then(|db| MetaRecords::read(&Store::new(db))).ok();
         let db_index = meta.and_then(|(meta, _)| meta.consistent_index).unwrap_or_default();
 
-        MemberEntries {
+        MemberRaftLog {
             in_wal: entries_not_overwritten.iter().map(EntryId::of).collect(),
             last_index: last_wal_index.max(db_index),
             has_wal: self.member_files().is_some_and(|files| !files.segments.is_empty()),
@@ -183,7 +187,7 @@ impl EntryId {
 }
 
 /// The raft entries that a member has.
-struct MemberEntries {
+struct MemberRaftLog {
     /// In ascending order.
     in_wal: Vec<EntryId>,
     /// Of its WAL or its db.
@@ -192,8 +196,8 @@ struct MemberEntries {
     is_only_voter: bool,
 }
 
-impl MemberEntries {
-    fn lacks(&self, entry: EntryId) -> bool {
+impl MemberRaftLog {
+    fn may_have_lost(&self, entry: EntryId) -> bool {
         let Ok(position) = self.in_wal.binary_search_by_key(&entry.index, |known| known.index)
         else {
             return entry.index > self.last_index;
@@ -201,14 +205,14 @@ impl MemberEntries {
 
         let was_overwritten =
             self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
-        let may_new_leader_have_discarded_it = !self.is_only_voter;
-        was_overwritten && !may_new_leader_have_discarded_it
+        let is_overwrite_normal_after_election = !self.is_only_voter;
+        was_overwritten && !is_overwrite_normal_after_election
     }
 }
 
 fn inspect_unused_segment(
     path: &Path,
-    member_entries: &MemberEntries,
+    member_raft_log: &MemberRaftLog,
     options: &Options,
 ) -> Result<Option<StrayKind>, Error> {
     let file = options
@@ -219,7 +223,7 @@ fn inspect_unused_segment(
     let non_db_format = datadir::foreign(file.bytes());
     let is_plain_segment = non_db_format.is_some_and(|format| format.is_segment());
     let kind =
-        is_plain_segment.then(|| compare_segment_with_member(path, file.bytes(), member_entries));
+        is_plain_segment.then(|| compare_segment_with_member(path, file.bytes(), member_raft_log));
 
     file.require_readable_and_unchanged()
         .map_err(|source| Error::changed_while_read(path, source))?;
@@ -229,7 +233,7 @@ fn inspect_unused_segment(
 fn compare_segment_with_member(
     path: &Path,
     bytes: &[u8],
-    member_entries: &MemberEntries,
+    member_raft_log: &MemberRaftLog,
 ) -> StrayKind {
     let name = original_segment_name(path);
     let placeholder_name = SegmentName { sequence: 0, index: 0 };
@@ -241,8 +245,8 @@ fn compare_segment_with_member(
     let entries = entries_not_overwritten.iter().chain(after_damage).map(EntryId::of);
 
     let mut needed_indexes =
-        min_and_max_index(entries.clone().filter(|entry| member_entries.lacks(*entry)));
-    let needs_segment_to_start = !member_entries.has_wal;
+        min_and_max_index(entries.clone().filter(|entry| member_raft_log.may_have_lost(*entry)));
+    let needs_segment_to_start = !member_raft_log.has_wal;
     if needed_indexes.is_none() && needs_segment_to_start {
         // A member cannot start without a WAL, even if its db has every entry.
         needed_indexes = min_and_max_index(entries);

@@ -9,7 +9,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct WalScan {
-    pub requests: Requests,
+    pub startup_requirements: Requests,
     /// The releases that do not start with the members in the db.
     pub membership_obstacles: Vec<(Server, Obstacle)>,
     /// `None` if there cannot be a v2 store.
@@ -28,12 +28,18 @@ impl Opened {
         let summarize_v2 = || self.read_v2_store(wal, &raft_snapshots).map(|store| store.summary());
         let v2_summary = self.may_have_v2_store().then(summarize_v2);
 
-        let membership_obstacles = match (&wal.db_check.members, self.wal_replay()) {
-            (Some(members), Some(wal_replay)) if wal_replay.base == Base::Db => {
+        let replay_onto_own_db = self.wal_replay().filter(|replay| replay.base == Base::Db);
+        let members_in_own_db = &wal.db_check.members;
+        let membership_obstacles = match (members_in_own_db, replay_onto_own_db) {
+            (Some(members), Some(wal_replay)) => {
                 members.startup_obstacles(log, &raft_snapshots, wal_replay.consistent_index)
             }
             _ => Vec::new(),
         };
-        WalScan { requests: Requests::of(log, &raft_snapshots), membership_obstacles, v2_summary }
+        WalScan {
+            startup_requirements: Requests::of(log, &raft_snapshots),
+            membership_obstacles,
+            v2_summary,
+        }
     }
 }

@@ -23,8 +23,9 @@ pub(crate) struct FullOrDeltaSnapshotName {
 
 impl FullOrDeltaSnapshotName {
     pub fn parse(path: &Path) -> Option<Self> {
+        const GARDENER_FINAL_SNAPSHOT_MARK: &str = "final";
         const KNOWN_EXTENSIONS: [&str; 9] =
-            ["", "gz", "zlib", "Z", "final", "zst", "xz", "bz2", "age"];
+            ["", "gz", "zlib", "Z", GARDENER_FINAL_SNAPSHOT_MARK, "zst", "xz", "bz2", "age"];
 
         let name = path.file_name()?.to_str()?;
         let (stem, extensions) = name.split_once('.').unwrap_or((name, ""));
@@ -147,17 +148,19 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
 
     let mut timelines = Vec::new();
     let mut current_timeline = Vec::new();
-    let mut boundary_revisions = BTreeSet::new();
+    let mut revisions_at_file_boundaries = BTreeSet::new();
     for file in oldest_first {
-        if file.name.is_full && starts_new_timeline(file.name, &boundary_revisions, &deltas) {
+        if file.name.is_full
+            && starts_new_timeline(file.name, &revisions_at_file_boundaries, &deltas)
+        {
             timelines.push(std::mem::take(&mut current_timeline));
-            boundary_revisions.clear();
+            revisions_at_file_boundaries.clear();
         }
 
-        boundary_revisions.insert(file.name.last_revision);
+        revisions_at_file_boundaries.insert(file.name.last_revision);
         if !file.name.is_full {
             let revision_before_delta = file.name.first_revision - 1;
-            boundary_revisions.insert(revision_before_delta);
+            revisions_at_file_boundaries.insert(revision_before_delta);
         }
         current_timeline.push(file);
     }
@@ -166,29 +169,30 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
     timelines
 }
 
-/// `boundary_revisions` are those at which a file of the current timeline ends, or after which a
-/// delta begins.
+/// `revisions_at_file_boundaries` are those at which a file of the current timeline ends, or after
+/// which a delta begins.
 fn starts_new_timeline(
     full_snapshot: FullOrDeltaSnapshotName,
-    boundary_revisions: &BTreeSet<i64>,
+    revisions_at_file_boundaries: &BTreeSet<i64>,
     deltas_oldest_first: &[FullOrDeltaSnapshotName],
 ) -> bool {
-    let Some(&highest_revision) = boundary_revisions.last() else { return false };
+    let Some(&highest_revision) = revisions_at_file_boundaries.last() else { return false };
     let has_revision_gone_back = full_snapshot.last_revision < highest_revision;
     if !has_revision_gone_back {
         return false;
     }
 
-    let older_delta_count = deltas_oldest_first.partition_point(|delta| *delta < full_snapshot);
+    let was_created_earlier = |delta: &FullOrDeltaSnapshotName| *delta < full_snapshot;
+    let older_delta_count = deltas_oldest_first.partition_point(was_created_earlier);
     let repeats_revisions =
         |delta: &FullOrDeltaSnapshotName| delta.first_revision <= highest_revision;
     match deltas_oldest_first.get(older_delta_count) {
         Some(next_delta) => repeats_revisions(next_delta),
         // The compactor's snapshot ends where a delta does.
         None => {
-            let may_be_compacted_from_deltas =
-                boundary_revisions.contains(&full_snapshot.last_revision);
-            !may_be_compacted_from_deltas
+            let may_be_merged_from_old_deltas =
+                revisions_at_file_boundaries.contains(&full_snapshot.last_revision);
+            !may_be_merged_from_old_deltas
         }
     }
 }

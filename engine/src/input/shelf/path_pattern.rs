@@ -8,7 +8,7 @@ use super::dates::is_month_or_weekday;
 
 /// A CronJob numbers its Jobs with eight digits, and the random suffix of the pod follows that
 /// number.
-const CRON_JOB_NUMBER_LEN: usize = 8;
+const KUBERNETES_CRON_JOB_TIMESTAMP_LEN: usize = 8;
 
 /// Replaces the parts of `path` that change from one backup of a job to the next by `#`, so that
 /// all its files get the same text: `etcd-2026-11-28.db` becomes `etcd-#-#-#.db`.
@@ -21,23 +21,24 @@ pub(crate) fn mask_varying_parts(path: &Path) -> String {
     let tokens: Vec<_> =
         path.as_bytes().chunk_by(is_same_character_class).map(String::from_utf8_lossy).collect();
     let tokens: Vec<&str> = tokens.iter().map(AsRef::as_ref).collect();
-    let date_start =
-        (0..tokens.len()).find(|start| starts_with_date(&tokens[*start..])).unwrap_or(0);
+    let date_start = (0..tokens.len()).find(|start| starts_with_date(&tokens[*start..]));
 
     let mut pattern = String::new();
     let mut position = 0;
     while let Some(token) = tokens.get(position) {
         let previous_token = tokens[..position].last().copied().unwrap_or_default();
         let varies_between_backups = if is_number(token) {
-            position >= date_start && !is_number_part_of_word(token, previous_token, &pattern)
+            let is_host_or_cluster_number = date_start.is_some_and(|start| position < start);
+            !is_host_or_cluster_number && !is_number_part_of_word(token, previous_token, &pattern)
         } else {
             is_month_or_weekday(token)
         };
         pattern.push_str(if varies_between_backups { "#" } else { token });
         position += 1;
 
-        let may_be_cron_job_number = varies_between_backups && token.len() == CRON_JOB_NUMBER_LEN;
-        if may_be_cron_job_number {
+        let may_precede_random_pod_suffix =
+            varies_between_backups && token.len() == KUBERNETES_CRON_JOB_TIMESTAMP_LEN;
+        if may_precede_random_pod_suffix {
             position += count_pod_suffix_tokens(&tokens[position..]);
         }
     }

@@ -139,10 +139,11 @@ fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time
         }
 
         let period = calendar_period(rule, *time);
-        let shares_period_with_newer = period.is_some() && period == previous_period;
-        // A rule that has places left also keeps the oldest backup.
-        let is_oldest = position + 1 == times_newest_first.len();
-        if !shares_period_with_newer || is_oldest {
+        let keeps_one_per_period = period.is_some();
+        let shares_period_with_newer = keeps_one_per_period && period == previous_period;
+        // As in restic, a rule that has places left also keeps the oldest backup.
+        let is_oldest_with_quota_left = position + 1 == times_newest_first.len();
+        if !shares_period_with_newer || is_oldest_with_quota_left {
             kept_positions.push(position);
         }
         previous_period = period;

@@ -66,15 +66,17 @@ impl RevisionDrop<'_> {
 
         // A backup between the two sides belongs to the later one, unless the revision dropped from
         // it too.
-        let lies_within_drop = listed.is_newer_by_writer_clock(self.before);
-        lies_within_drop && !has_revision_dropped_beyond_lag(&listed.backup, &self.after.backup)
+        let is_between_both_backups = listed.is_newer_by_writer_clock(self.before);
+        let still_has_high_revision =
+            || has_revision_dropped_beyond_lag(&listed.backup, &self.after.backup);
+        is_between_both_backups && !still_has_high_revision()
     }
 }
 
 struct RevisionHistory<'b> {
     revision_drops: Vec<RevisionDrop<'b>>,
     /// The backup with the highest revision since the last drop.
-    last_peak: Option<&'b ListedBackup>,
+    highest_since_last_drop: Option<&'b ListedBackup>,
 }
 
 /// Of the backups in one period, the greatest is the best.
@@ -89,11 +91,11 @@ impl<'b> RevisionHistory<'b> {
         in_write_or_arrival_order: impl Iterator<Item = &'b ListedBackup>,
     ) -> Self {
         let mut revision_drops = Vec::new();
-        let mut last_peak: Option<&ListedBackup> = None;
+        let mut highest_since_last_drop: Option<&ListedBackup> = None;
 
         for next in in_write_or_arrival_order.filter(|listed| listed.backup.revision.is_some()) {
-            let Some(peak) = last_peak else {
-                last_peak = Some(next);
+            let Some(peak) = highest_since_last_drop else {
+                highest_since_last_drop = Some(next);
                 continue;
             };
 
@@ -102,12 +104,12 @@ impl<'b> RevisionHistory<'b> {
                 next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
             if has_revision_dropped_beyond_lag(&peak.backup, &next.backup) {
                 revision_drops.push(RevisionDrop { before: peak, after: next });
-                last_peak = Some(next);
+                highest_since_last_drop = Some(next);
             } else if next.backup.revision > peak.backup.revision || wins_tie {
-                last_peak = Some(next);
+                highest_since_last_drop = Some(next);
             }
         }
-        Self { revision_drops, last_peak }
+        Self { revision_drops, highest_since_last_drop }
     }
 
     /// Of equally good backups, returns the newest.
@@ -135,29 +137,29 @@ pub(crate) struct RetentionPlan {
 }
 
 impl RetentionPlan {
-    /// `candidates` are sorted by time and revision, the newest first. All writers must break ties
-    /// alike, or each removes the backup of the other.
-    pub fn new(candidates: &[RetentionCandidate], policy: &Policy, now: Time) -> Self {
-        let reasons = candidates
+    /// The candidates are sorted by time and revision, the newest first. All writers must break
+    /// ties alike, or each removes the backup of the other.
+    pub fn new(newest_first: &[RetentionCandidate], policy: &Policy, now: Time) -> Self {
+        let reasons = newest_first
             .iter()
             .map(|backup| Vec::from_iter(backup.exemption_from_rules(now)))
             .collect();
         let mut plan = Self { keep_reasons: reasons, revision_drops: Vec::new() };
 
-        let all_backups: Vec<_> = candidates
+        let all_backups: Vec<_> = newest_first
             .iter()
             .enumerate()
             .map(|(position, &backup)| ListedBackup { position, backup })
             .collect();
         let mut eligible = all_backups.clone();
         eligible.retain(|listed| listed.backup.exemption_from_rules(now).is_none());
-        plan.apply_policy(policy, &eligible, now);
+        plan.keep_those_selected_by_policy(policy, &eligible, now);
 
         // A writer whose clock is ahead must not use up the periods of the others.
         let mut plausibly_dated = eligible.clone();
         plausibly_dated.retain(|listed| !listed.backup.is_writer_clock_ahead());
         if plausibly_dated.len() < eligible.len() {
-            plan.apply_policy(policy, &plausibly_dated, now);
+            plan.keep_those_selected_by_policy(policy, &plausibly_dated, now);
         }
 
         for listed in all_backups.iter().filter(|listed| listed.backup.is_new) {
@@ -177,16 +179,23 @@ impl RetentionPlan {
         );
 
         // A wrong clock can hide a drop, which the order of arrival still shows.
+        let by_writer_clock = eligible.iter().rev();
+        let by_storage_clock = in_order_of_arrival(&all_backups);
         plan.keep_around_revision_drops(&[
-            RevisionHistory::find_revision_drops(eligible.iter().rev()),
-            RevisionHistory::find_revision_drops(in_order_of_arrival(&all_backups).iter()),
+            RevisionHistory::find_revision_drops(by_writer_clock),
+            RevisionHistory::find_revision_drops(by_storage_clock.iter()),
         ]);
         plan
     }
 
     /// Gives the place of each period to its best backup, and keeps its best one with node files
     /// too.
-    fn apply_policy(&mut self, policy: &Policy, newest_first: &[ListedBackup], now: Time) {
+    fn keep_those_selected_by_policy(
+        &mut self,
+        policy: &Policy,
+        newest_first: &[ListedBackup],
+        now: Time,
+    ) {
         let times = Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time));
         let history = RevisionHistory::find_revision_drops(newest_first.iter().rev());
 
@@ -224,11 +233,11 @@ impl RetentionPlan {
         }
     }
 
-    fn keep_around_revision_drops(&mut self, histories: &[RevisionHistory<'_>]) {
+    fn keep_around_revision_drops(&mut self, history_by_each_clock: &[RevisionHistory<'_>]) {
         let mut drop_positions = Vec::new();
-        for history in histories {
+        for history in history_by_each_clock {
             // The next backup may show that this one has ended a timeline.
-            self.ensure_kept(history.last_peak, "highest revision");
+            self.ensure_kept(history.highest_since_last_drop, "highest revision");
             for RevisionDrop { before, after } in &history.revision_drops {
                 drop_positions.push((before.position, after.position));
             }
@@ -268,7 +277,8 @@ fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     backups.stable_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
-        backup.time = backup.time.min(backup.stored_at);
+        let latest_possible_time = backup.stored_at;
+        backup.time = backup.time.min(latest_possible_time);
     }
     backups
 }

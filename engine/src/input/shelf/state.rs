@@ -22,7 +22,8 @@ pub struct State {
 #[serde(rename_all = "camelCase")]
 pub struct Note {
     /// Length and modification time. If they change, the note is about another file.
-    file: String,
+    #[serde(rename = "file")]
+    fingerprint: String,
     /// The chunk at which the next run continues.
     pub next_chunk: usize,
     /// When a run last reached the end of the backup without finding damage.
@@ -59,9 +60,9 @@ impl State {
         let fingerprint = format!("{} bytes, {modified_in_whole_seconds}", file.bytes);
 
         let verify_progress = self.backups.entry(path.display().to_string()).or_default();
-        let is_new_or_replaced = verify_progress.file != fingerprint;
+        let is_new_or_replaced = verify_progress.fingerprint != fingerprint;
         if is_new_or_replaced {
-            *verify_progress = Note { file: fingerprint, ..Note::default() };
+            *verify_progress = Note { fingerprint, ..Note::default() };
         }
         verify_progress
     }

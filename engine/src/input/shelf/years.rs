@@ -24,6 +24,7 @@ const HOSTS_WITH_RELIABLE_CLOCK: usize = 1;
 const MAX_JITTER_WITHIN_SAME_DAY: i64 = 7000;
 const KEPT_DAYS: usize = 7;
 const KEPT_WEEKS: usize = 4;
+const KEEP_ALL_DAYS: usize = 3;
 
 type RetentionPlanner = fn(&[RetentionCandidate], &Policy, Time) -> RetentionPlan;
 
@@ -45,8 +46,8 @@ struct TimelineAndRevision {
 
 #[derive(Clone, Copy, Debug)]
 struct SimulatedBackup {
-    true_time: i64,
-    writer_time: i64,
+    actually_taken_at: i64,
+    time_by_host_clock: i64,
     timeline_and_revision: TimelineAndRevision,
     is_from_partitioned_member: bool,
     has_certs_and_config: bool,
@@ -146,9 +147,9 @@ impl SimulatedCluster {
         self.random.shuffle(&mut backup_hosts);
 
         let mut backups = Vec::new();
-        let mut true_time = FIRST_DAY + day * DAY + BACKUP_TIME_OF_DAY;
+        let mut actually_taken_at = FIRST_DAY + day * DAY + BACKUP_TIME_OF_DAY;
         for backup_host in backup_hosts {
-            true_time += self.random.i64(1..100);
+            actually_taken_at += self.random.i64(1..100);
             let lag = self.random.i64(0..10);
             let lagging_state = TimelineAndRevision {
                 revision: self.timeline_and_revision.revision - lag,
@@ -157,8 +158,8 @@ impl SimulatedCluster {
             let partitioned = self.partitioned.filter(|member| member.backup_host == backup_host);
 
             backups.push(SimulatedBackup {
-                true_time,
-                writer_time: true_time + self.clock_offsets[backup_host],
+                actually_taken_at,
+                time_by_host_clock: actually_taken_at + self.clock_offsets[backup_host],
                 timeline_and_revision: partitioned
                     .map_or(lagging_state, |member| member.stale_state),
                 is_from_partitioned_member: partitioned.is_some(),
@@ -190,24 +191,24 @@ impl SimulatedDirectory {
         self.ever_written.push(new_backup);
         self.retained.push(new_backup);
         self.retained.stable_sort_by_key(|backup| {
-            Reverse((backup.writer_time, backup.timeline_and_revision.revision))
+            Reverse((backup.time_by_host_clock, backup.timeline_and_revision.revision))
         });
 
         let candidates = Vec::from_iter(self.retained.iter().map(|backup| RetentionCandidate {
-            time: Time::from_seconds(backup.writer_time),
-            stored_at: Time::from_seconds(backup.true_time),
+            time: Time::from_seconds(backup.time_by_host_clock),
+            stored_at: Time::from_seconds(backup.actually_taken_at),
             revision: Some(backup.timeline_and_revision.revision),
             member: None,
             exclusion_reason: backup.is_from_partitioned_member.then_some("no leader"),
             has_certs_and_config: backup.has_certs_and_config,
-            is_new: backup.true_time == new_backup.true_time,
+            is_new: backup.actually_taken_at == new_backup.actually_taken_at,
         }));
-        let plan = planner(&candidates, policy, Time::from_seconds(new_backup.writer_time));
+        let plan = planner(&candidates, policy, Time::from_seconds(new_backup.time_by_host_clock));
 
         for (position, backup) in self.retained.iter_mut().enumerate() {
             let is_excluded = matches!(plan.keep_reasons[position][..], ["no leader", ..]);
             // What a writer with a wrong clock calls the future excuses no growth.
-            let is_dated_in_future = backup.writer_time > new_backup.true_time;
+            let is_dated_in_future = backup.time_by_host_clock > new_backup.actually_taken_at;
             let is_at_revision_drop = plan
                 .revision_drops
                 .iter()
@@ -222,7 +223,7 @@ impl SimulatedDirectory {
 
     /// A lower revision with an earlier date proves nothing: it may be an old backup that somebody
     /// has copied back.
-    fn record_revision_drop(&mut self, new_backup: SimulatedBackup) {
+    fn record_drop_that_pruning_must_notice(&mut self, new_backup: SimulatedBackup) {
         if new_backup.is_from_partitioned_member
             || self.newest_backed_up_data > Some(new_backup.timeline_and_revision)
         {
@@ -234,10 +235,11 @@ impl SimulatedDirectory {
         else {
             return;
         };
-        let looks_like_old_backup_copied_back = new_backup.writer_time < new_backup.true_time;
-        if new_backup.timeline_and_revision.revision < previous_newest.revision
-            && !looks_like_old_backup_copied_back
-        {
+        let has_revision_dropped =
+            new_backup.timeline_and_revision.revision < previous_newest.revision;
+        let does_slow_clock_hide_drop =
+            new_backup.time_by_host_clock < new_backup.actually_taken_at;
+        if has_revision_dropped && !does_slow_clock_hide_drop {
             self.last_states_before_revision_drops.push(previous_newest);
         }
     }
@@ -272,14 +274,14 @@ impl SimulatedDirectory {
             .iter()
             .skip(BACKUP_HOST_COUNT * start_day as usize)
             .take(BACKUP_HOST_COUNT * day_count as usize)
-            .filter(|backup| backup.writer_time == backup.true_time);
+            .filter(|backup| backup.time_by_host_clock == backup.actually_taken_at);
 
         for (needs_certs_and_config, violation) in [
             (false, Violation::LostNewestDataOfPeriod),
             (true, Violation::LostNewestWithCertsAndConfig),
         ] {
             let qualifies = |backup: &&SimulatedBackup| {
-                period.contains(&backup.writer_time)
+                period.contains(&backup.time_by_host_clock)
                     && !backup.is_from_partitioned_member
                     && (backup.has_certs_and_config || !needs_certs_and_config)
             };
@@ -301,17 +303,19 @@ impl SimulatedDirectory {
     }
 
     fn check_excess_backups_are_warned_of(&mut self, today: i64) {
-        let start_of_keep_all_window = FIRST_DAY + (today - 3) * DAY;
+        let start_of_keep_all_window = FIRST_DAY + (today - KEEP_ALL_DAYS as i64) * DAY;
         let old_unreported_count = self
             .retained
             .iter()
             .filter(|backup| {
-                !backup.was_named_in_prune_warning && backup.true_time < start_of_keep_all_window
+                !backup.was_named_in_prune_warning
+                    && backup.actually_taken_at < start_of_keep_all_window
             })
             .count();
 
-        let older_daily_backups = 3;
-        let older_weekly_backups = 3;
+        let current_period = 1;
+        let older_daily_backups = KEPT_DAYS - current_period - KEEP_ALL_DAYS;
+        let older_weekly_backups = KEPT_WEEKS - current_period;
         let oldest_backup = 1;
         let older_periods = older_daily_backups + older_weekly_backups + oldest_backup;
         let may_keep_second_backup_for_certs =
@@ -341,7 +345,8 @@ impl SimulatedDirectory {
 }
 
 fn violations_in_year_of_pruning(seed: u64, planner: RetentionPlanner) -> BTreeSet<Violation> {
-    let keep_all_younger_than = if seed % 2 == 1 { "3d" } else { "0d" }.parse().unwrap();
+    let keep_all_days = if seed % 2 == 1 { KEEP_ALL_DAYS } else { 0 };
+    let keep_all_younger_than = format!("{keep_all_days}d").parse().unwrap();
     let policy = Policy {
         daily: KEPT_DAYS as u64,
         weekly: KEPT_WEEKS as u64,
@@ -354,7 +359,7 @@ fn violations_in_year_of_pruning(seed: u64, planner: RetentionPlanner) -> BTreeS
     for day in 0..365 {
         cluster.run_one_day_with_random_incident();
         for backup in cluster.take_nightly_backups(day) {
-            directory.record_revision_drop(backup);
+            directory.record_drop_that_pruning_must_notice(backup);
             directory.save_and_prune(backup, &policy, planner);
         }
 
@@ -367,9 +372,12 @@ fn violations_in_year_of_pruning(seed: u64, planner: RetentionPlanner) -> BTreeS
     directory.violations
 }
 
-fn seeds_by_violation(year_count: u64, planner: RetentionPlanner) -> BTreeMap<Violation, Vec<u64>> {
+fn simulate_one_year_per_seed(
+    seed_count: u64,
+    planner: RetentionPlanner,
+) -> BTreeMap<Violation, Vec<u64>> {
     let mut seeds: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for seed in 0..year_count {
+    for seed in 0..seed_count {
         for violation in violations_in_year_of_pruning(seed, planner) {
             seeds.entry(violation).or_default().push(seed);
         }
@@ -382,14 +390,18 @@ fn seeds_by_violation(year_count: u64, planner: RetentionPlanner) -> BTreeMap<Vi
 fn seeded_years_keep_the_best_of_each_period_and_name_all_growth() {
     let years = std::env::var("ETCDSNAP_YEARS")
         .map_or(crate::sweep::sample_or(4, 40), |text| text.parse().unwrap());
-    assert_eq!(seeds_by_violation(years, RetentionPlan::new), BTreeMap::new());
+    assert_eq!(simulate_one_year_per_seed(years, RetentionPlan::new), BTreeMap::new());
 
     // In this year, a wrong clock dates a backup just before three runs that overlap.
     assert_eq!(violations_in_year_of_pruning(137, RetentionPlan::new), BTreeSet::new());
 }
 
 /// The plan of release 35720b8.
-fn plan_by_times(backups: &[RetentionCandidate], policy: &Policy, now: Time) -> RetentionPlan {
+fn naive_plan_by_backup_times(
+    backups: &[RetentionCandidate],
+    policy: &Policy,
+    now: Time,
+) -> RetentionPlan {
     let times = Vec::from_iter(backups.iter().map(|backup| backup.time));
     let mut reasons = policy.reasons(&times, now);
 
@@ -404,8 +416,8 @@ fn plan_by_times(backups: &[RetentionCandidate], policy: &Policy, now: Time) -> 
 
 #[test]
 fn the_judge_finds_the_faults_of_a_plan_that_goes_by_times() {
-    let year_count = 20;
-    let violations = seeds_by_violation(year_count, plan_by_times);
+    let seed_count = 20;
+    let violations = simulate_one_year_per_seed(seed_count, naive_plan_by_backup_times);
     for violation in [
         Violation::LostNewestDataOfPeriod,
         Violation::LostNewestWithCertsAndConfig,
@@ -414,9 +426,12 @@ fn the_judge_finds_the_faults_of_a_plan_that_goes_by_times() {
         assert!(violations.contains_key(&violation), "{violations:?}");
     }
 
-    let keep_too_many: RetentionPlanner =
-        |backups, policy, now| RetentionPlan::new(backups, &Policy { daily: 30, ..*policy }, now);
+    const FAR_MORE_DAYS_THAN_REQUESTED: u64 = 30;
+    let keep_too_many: RetentionPlanner = |backups, policy, now| {
+        RetentionPlan::new(backups, &Policy { daily: FAR_MORE_DAYS_THAN_REQUESTED, ..*policy }, now)
+    };
     assert!(
-        seeds_by_violation(1, keep_too_many).contains_key(&Violation::KeptTooManyWithoutWarning)
+        simulate_one_year_per_seed(1, keep_too_many)
+            .contains_key(&Violation::KeptTooManyWithoutWarning)
     );
 }

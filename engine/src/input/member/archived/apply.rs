@@ -31,8 +31,7 @@ use crate::{
     },
 };
 
-/// A base snapshot, and its run's directories of WAL chunks, each as the raft index that it
-/// follows.
+/// A base snapshot, and where to find the archived WAL entries that follow it.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayStart {
     pub archiver_run: GaplessArchiveSection,
@@ -43,17 +42,21 @@ pub(crate) struct ReplayStart {
 }
 
 impl ReplayStart {
-    pub fn new(run: &GaplessArchiveSection, base: BaseSnapshot, chunk_dirs: Arc<[u64]>) -> Self {
+    pub fn new(
+        run: &GaplessArchiveSection,
+        base_snapshot: BaseSnapshot,
+        raft_index_before_each_wal_dir: Arc<[u64]>,
+    ) -> Self {
         Self {
             archiver_run: run.clone(),
-            base_snapshot: base,
-            chunk_dirs,
+            base_snapshot,
+            chunk_dirs: raft_index_before_each_wal_dir,
             clock_corrections: Arc::default(),
         }
     }
 
     /// The time of the base, which need not be that in its name.
-    pub(super) fn clock_corrected_time(&self) -> Time {
+    pub(super) fn snapshot_received_at(&self) -> Time {
         self.clock_corrections.corrected_upper_bound(
             &self.archiver_run,
             self.base_snapshot.index,
@@ -70,8 +73,8 @@ impl ReplayStart {
             .contents(&options.unpacking)
             .map_err(|error| Error::from_archive_error(&run.path, error))?;
 
-        let chunk_dirs = Arc::<[u64]>::from(contents.log_folder_indexes);
-        let start_at = |base| Self::new(run, base, Arc::clone(&chunk_dirs));
+        let raft_indexes = Arc::<[u64]>::from(contents.log_folder_indexes);
+        let start_at = |base_snapshot| Self::new(run, base_snapshot, Arc::clone(&raft_indexes));
         Ok(contents.bases.into_iter().map(start_at).collect())
     }
 
@@ -122,6 +125,7 @@ impl ReplayStart {
         base_compact_revision: i64,
     ) -> ArchivePosition {
         let BaseSnapshot { index, revision, .. } = self.base_snapshot;
+        // A base is dated when it has arrived, so it can lack writes from before its own time.
         let archiver_start_time = self.clock_corrections.corrected_lower_bound(
             &self.archiver_run,
             index,
@@ -140,7 +144,7 @@ impl ReplayStart {
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
-            has_all_writes_before: archiver_start_time.min(self.clock_corrected_time()),
+            complete_until_time: archiver_start_time.min(self.snapshot_received_at()),
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
@@ -291,9 +295,9 @@ impl EntryReplayer<'_> {
         let index_before_block = self.position.index;
         for entry in entry_batch.entries().filter(|entry| entry.index > index_before_block) {
             let (earliest, latest) = entry.commit_time_bounds;
-            if self.has_clock_run_backwards(latest) {
+            if self.is_uncorrected_backward_jump(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
-                if self.goal.forbids_writes_after_time() {
+                if self.goal.excludes_writes_of_uncertain_time() {
                     return Ok(ControlFlow::Break(()));
                 }
             }
@@ -303,7 +307,7 @@ impl EntryReplayer<'_> {
                 earliest: clocks.corrected_lower_bound(run, entry.index, earliest),
                 latest: clocks.corrected_upper_bound(run, entry.index, latest),
             };
-            self.position.has_all_writes_before = clock_corrected_time.earliest;
+            self.position.complete_until_time = clock_corrected_time.earliest;
             self.position.next_entry_time = Some(clock_corrected_time);
             if self.goal.is_reached(&self.position) {
                 return Ok(ControlFlow::Break(()));
@@ -315,19 +319,17 @@ impl EntryReplayer<'_> {
         let block_complete_until = entry_batch.earliest_time_of_next_commit;
         self.last_archiver_clock_reading =
             self.last_archiver_clock_reading.max(block_complete_until);
-        self.position.has_all_writes_before =
+        self.position.complete_until_time =
             clocks.corrected_lower_bound(run, self.position.index, block_complete_until);
         Ok(ControlFlow::Continue(()))
     }
 
-    /// A known step of the clock does not count.
-    fn has_clock_run_backwards(&self, reading: Time) -> bool {
+    fn is_uncorrected_backward_jump(&self, reading: Time) -> bool {
         let backward_jump = self.last_archiver_clock_reading.since(reading);
-        backward_jump > MIN_CLOCK_JUMP
-            && !self
-                .start
-                .clock_corrections
-                .has_backward_jump_after(&self.start.archiver_run, self.position.index)
+        let ReplayStart { archiver_run, clock_corrections, .. } = self.start;
+        let is_already_corrected =
+            || clock_corrections.has_backward_jump_after(archiver_run, self.position.index);
+        backward_jump > MIN_CLOCK_JUMP && !is_already_corrected()
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {

@@ -49,11 +49,11 @@ impl WantedChanges {
 
     pub(super) fn begin_after_base(&self, start: &ReplayStart) -> bool {
         start.base_snapshot.revision < self.first_revision
-            || self.since.is_some_and(|since| start.clock_corrected_time() < since)
+            || self.since.is_some_and(|since| start.snapshot_received_at() < since)
     }
 }
 
-/// What the joined changes of an archive were made of.
+/// Describes a key history that was merged from several base snapshots.
 #[derive(Clone, Debug)]
 pub(crate) struct MergedKeyHistory {
     /// Revision of the first base that was read.
@@ -67,7 +67,7 @@ pub(crate) struct MergedKeyHistory {
     pub unfiltered_state: Option<Arc<Opened>>,
 }
 
-// `Clock` contains this, and is released with both traits. It never reads `newest`.
+// `Clock` contains this, and is released with both traits. It never reads `unfiltered_state`.
 impl std::panic::UnwindSafe for MergedKeyHistory {}
 impl std::panic::RefUnwindSafe for MergedKeyHistory {}
 
@@ -75,23 +75,28 @@ impl ArchivePosition {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
     /// base is.
     pub fn last_revision_before(&self, time: Time) -> Option<i64> {
-        let history = self.merged_key_history.as_ref()?;
-        if history.base_received_at >= time {
+        let MergedKeyHistory {
+            base_revision: oldest_snapshot_revision,
+            base_received_at: oldest_snapshot_received_at,
+            ..
+        } = *self.merged_key_history.as_ref()?;
+        if oldest_snapshot_received_at >= time {
             return None;
         }
 
-        let mut last_revision = history.base_revision;
-        let earliest_time_base_was_taken =
-            history.base_received_at.minus(MAX_SNAPSHOT_TRANSFER_TIME);
-        let mut previous_time = earliest_time_base_was_taken;
+        let mut last_revision = oldest_snapshot_revision;
+        let mut previous_write_not_before =
+            oldest_snapshot_received_at.minus(MAX_SNAPSHOT_TRANSFER_TIME);
         for TimedRevisions { revisions, written } in self.revision_times.iter() {
             // A time that runs backwards shows nothing.
-            let has_clock_run_backwards = previous_time.since(written.latest) > MIN_CLOCK_JUMP;
-            if written.latest >= time || has_clock_run_backwards {
+            let has_clock_run_backwards =
+                previous_write_not_before.since(written.latest) > MIN_CLOCK_JUMP;
+            let may_be_too_late = written.latest >= time;
+            if may_be_too_late || has_clock_run_backwards {
                 break;
             }
             last_revision = *revisions.end();
-            previous_time = written.earliest;
+            previous_write_not_before = written.earliest;
         }
         Some(last_revision)
     }
@@ -99,7 +104,7 @@ impl ArchivePosition {
     /// The time at which the archive ends, if that is before `time`.
     pub fn end_before(&self, time: Time) -> Option<Time> {
         let is_at_end_of_archive = self.next_entry_time.is_none();
-        (is_at_end_of_archive && self.has_all_writes_before < time)
-            .then_some(self.has_all_writes_before)
+        (is_at_end_of_archive && self.complete_until_time < time)
+            .then_some(self.complete_until_time)
     }
 }

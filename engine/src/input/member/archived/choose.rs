@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A base snapshot with the entries up to `position` applied.
-pub(super) struct ReplayedBase {
+pub(super) struct ReplayedSnapshot {
     pub start: ReplayStart,
     pub opened: Opened,
     pub position: ArchivePosition,
@@ -35,7 +35,7 @@ impl BaseChooser<'_> {
     pub fn replay_from_nearest_base(
         &self,
         remarks: &mut Vec<Finding>,
-    ) -> Result<ReplayedBase, Error> {
+    ) -> Result<ReplayedSnapshot, Error> {
         let mut first_base_after_goal: Option<ReplayStart> = None;
 
         for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
@@ -43,7 +43,7 @@ impl BaseChooser<'_> {
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
                 start.clock_corrections = Arc::clone(&self.clock_corrections);
                 if !self.goal.can_start_from(&BaseSnapshot {
-                    time: start.clock_corrected_time(),
+                    time: start.snapshot_received_at(),
                     ..start.base_snapshot
                 }) {
                     first_base_after_goal = Some(start);
@@ -52,9 +52,8 @@ impl BaseChooser<'_> {
 
                 // The entries from an earlier base lead here too, unless they gave other keys than
                 // the member has.
-                let did_earlier_entries_diverge =
-                    start.base_snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch;
-                let can_use_earlier_base = !did_earlier_entries_diverge;
+                let can_use_earlier_base =
+                    !did_replay_diverge_from_member_before(&start.base_snapshot);
                 match self.replay_from(start) {
                     Ok(replayed) => {
                         return self.use_later_base_if_goal_missed(
@@ -94,17 +93,17 @@ impl BaseChooser<'_> {
         newest_timeline == Some(run.timeline_number)
     }
 
-    fn replay_from(&self, start: ReplayStart) -> Result<ReplayedBase, Error> {
+    fn replay_from(&self, start: ReplayStart) -> Result<ReplayedSnapshot, Error> {
         let (opened, position) = start.replay(self.goal, self.options, self.progress)?;
-        Ok(ReplayedBase { start, opened, position })
+        Ok(ReplayedSnapshot { start, opened, position })
     }
 
     fn use_later_base_if_goal_missed(
         &self,
-        replayed: ReplayedBase,
+        replayed: ReplayedSnapshot,
         first_base_after_goal: Option<&ReplayStart>,
         remarks: &mut Vec<Finding>,
-    ) -> Result<ReplayedBase, Error> {
+    ) -> Result<ReplayedSnapshot, Error> {
         let position = &replayed.position;
         let has_missed_goal = self.goal.is_revision_or_index() && !self.goal.is_reached(position);
         let may_continue_with_wal = self.options.wal_dir.is_some();
@@ -114,9 +113,10 @@ impl BaseChooser<'_> {
                 .ok_or_else(|| self.goal_not_reached_error(position, first_base_after_goal));
         }
 
-        if let Some(next) = first_base_after_goal
-            && next.base_snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
-            && position.applied_entries > 0
+        let relies_on_replayed_entries = position.applied_entries > 0;
+        if relies_on_replayed_entries
+            && let Some(next) = first_base_after_goal
+            && did_replay_diverge_from_member_before(&next.base_snapshot)
         {
             remarks.push(mismatch_warning(next.base_snapshot.time));
         }
@@ -127,7 +127,7 @@ impl BaseChooser<'_> {
     fn find_revision_in_later_base(
         &self,
         first_base_after_goal: Option<&ReplayStart>,
-    ) -> Result<Option<ReplayedBase>, Error> {
+    ) -> Result<Option<ReplayedSnapshot>, Error> {
         let Some(start) = first_base_after_goal else { return Ok(None) };
         let ReplayGoal { point_in_time: Some(Moment::Revision(wanted_revision)), index: None } =
             self.goal
@@ -193,4 +193,8 @@ impl BaseChooser<'_> {
     fn unavailable_error(&self, why: String) -> Error {
         Error::point_in_time_unavailable(self.path, why)
     }
+}
+
+fn did_replay_diverge_from_member_before(snapshot: &BaseSnapshot) -> bool {
+    snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
 }

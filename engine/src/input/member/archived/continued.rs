@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Moment, ReplayGoal, choose::ReplayedBase, findings::warning};
+use super::{Moment, ReplayGoal, choose::ReplayedSnapshot, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
@@ -23,18 +23,18 @@ pub(super) enum WalDecision<'o> {
 impl<'o> WalDecision<'o> {
     /// Also records in `replayed` whether the wanted time lies in the WAL.
     pub fn decide(
-        replayed: &mut ReplayedBase,
+        replayed: &mut ReplayedSnapshot,
         goal: ReplayGoal,
         archiver_runs: &[GaplessArchiveSection],
         options: &'o Options,
     ) -> Result<Self, Error> {
-        let ReplayedBase { start, position, .. } = replayed;
+        let ReplayedSnapshot { start, position, .. } = replayed;
         let Some(wal_dir) = options.wal_dir_to_apply() else { return Ok(Self::NoWal) };
         if goal.is_reached(position) {
             return Ok(Self::NotNeeded);
         }
-        let needs_entry_times = goal.time().is_some();
-        if !needs_entry_times {
+        let does_archive_end_before_requested_time = goal.time().is_some();
+        if !does_archive_end_before_requested_time {
             return Ok(Self::Apply(wal_dir));
         }
 
@@ -51,12 +51,12 @@ impl<'o> WalDecision<'o> {
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let wal = raft_files.as_log();
         // A replay may go on behind damage.
-        let may_have_later_entries =
+        let may_wal_extend_past_archive =
             wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
-        position.is_requested_time_in_unarchived_wal = may_have_later_entries;
+        position.is_requested_time_in_unarchived_wal = may_wal_extend_past_archive;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
-        if goal.forbids_writes_after_time() && may_have_later_entries {
+        if goal.excludes_writes_of_uncertain_time() && may_wal_extend_past_archive {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
         Ok(Self::Apply(wal_dir))
@@ -94,7 +94,7 @@ fn continue_with_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let last_lost_revision = archive_state.last_lost_revision;
+    let highest_lost_revision = archive_state.last_lost_revision;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
     if opened.archived().is_some_and(|archived| archived.is_requested_time_in_unarchived_wal) {
@@ -103,10 +103,10 @@ fn continue_with_wal(
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
     }
 
-    if last_lost_revision.is_some() && does_wal_cover_lost_chunks(&opened, options)? {
+    if highest_lost_revision.is_some() && does_wal_replace_lost_archive_files(&opened, options)? {
         downgrade_loss_to_warning(&mut opened);
     } else {
-        opened.last_lost_revision = last_lost_revision;
+        opened.last_lost_revision = highest_lost_revision;
     }
     Ok(opened)
 }
@@ -123,7 +123,7 @@ fn downgrade_loss_to_warning(opened: &mut Opened) {
 }
 
 /// Whether the WAL has led as far as the caller wants, or as the names of the WAL chunks go.
-fn does_wal_cover_lost_chunks(opened: &Opened, options: &Options) -> Result<bool, Error> {
+fn does_wal_replace_lost_archive_files(opened: &Opened, options: &Options) -> Result<bool, Error> {
     let Some(wal_replay) = opened.wal_replay() else { return Ok(false) };
     let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
 

@@ -3,7 +3,7 @@
 //! A cluster that has lost its data and started empty begins a new timeline too. The newest point
 //! in time is then not the one that anybody wants, and only the keys show that.
 
-use super::{ReplayGoal, ReplayStart, choose::ReplayedBase, findings::warning};
+use super::{ReplayGoal, ReplayStart, choose::ReplayedSnapshot, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -28,7 +28,7 @@ impl TimelineComparison {
 }
 
 pub(super) fn describe_earlier_timelines(
-    selected: &ReplayedBase,
+    selected: &ReplayedSnapshot,
     archiver_runs: &[GaplessArchiveSection],
     options: &Options,
     progress: &dyn Progress,
@@ -45,11 +45,11 @@ pub(super) fn describe_earlier_timelines(
             continue;
         }
 
-        let last_base = timeline_runs
+        let last_snapshot_of_timeline = timeline_runs
             .iter()
             .rev()
             .find_map(|run| ReplayStart::list_for_run(run, options).ok()?.pop());
-        let comparison = match &last_base {
+        let comparison = match &last_snapshot_of_timeline {
             Some(start) if findings.len() < MAX_COMPARED_TIMELINES => {
                 compare_end_of_timeline(start, &selected.opened, options, progress).unwrap_or_else(
                     |error| {
@@ -65,7 +65,8 @@ pub(super) fn describe_earlier_timelines(
         };
         progress.go_on()?;
 
-        let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.archiver_run);
+        let run_to_read =
+            last_snapshot_of_timeline.as_ref().map_or(last_run, |start| &start.archiver_run);
         let message = format!(
             "this data is from timeline {selected_timeline}. Timeline {} {}. To read that timeline, {}",
             timeline,
@@ -94,15 +95,15 @@ fn how_to_select_run(run: &GaplessArchiveSection, options: &Options) -> String {
 }
 
 fn compare_end_of_timeline(
-    last_base: &ReplayStart,
+    last_snapshot_of_timeline: &ReplayStart,
     selected: &Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<TimelineComparison, Error> {
     let (final_state, position) =
-        last_base.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
+        last_snapshot_of_timeline.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
     let keys = count_missing_keys(&final_state, selected, progress)
-        .map_err(|error| last_base.replay_error(error))?;
+        .map_err(|error| last_snapshot_of_timeline.replay_error(error))?;
     final_state.check_files_unchanged()?;
 
     let is_damaged = position.damage.is_some();
@@ -111,7 +112,7 @@ fn compare_end_of_timeline(
         if is_damaged { "is damaged after" } else { "ends at" },
         position.revision,
         counted(keys.total, "key", "keys"),
-        position.has_all_writes_before,
+        position.complete_until_time,
         keys.missing
     );
     Ok(TimelineComparison {

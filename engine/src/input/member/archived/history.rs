@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::{
     ArchivePosition, ReplayGoal, ReplayStart, WantedChanges,
     changes::{KeyFilter, MergedKeyHistory},
-    choose::ReplayedBase,
+    choose::ReplayedSnapshot,
     findings::warning,
     position::TimedRevisions,
 };
@@ -31,19 +31,19 @@ use crate::{
 
 type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 
-/// Gives the `newest` state the `changes`, from the nearest base before them.
+/// Adds the wanted `changes` to the `newest` state, starting at the nearest base before them.
 pub(super) fn merge_key_history_of_bases(
-    newest: ReplayedBase,
+    newest: ReplayedSnapshot,
     archiver_runs: &[GaplessArchiveSection],
     changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<ReplayedBase, Error> {
-    let ReplayedBase { start: last_start, opened, mut position } = newest;
+) -> Result<ReplayedSnapshot, Error> {
+    let ReplayedSnapshot { start: last_start, opened, mut position } = newest;
     let newest_state = Arc::new(opened);
     let NeededBases { starts, has_base_before_wanted_changes } =
-        find_needed_bases(&last_start, archiver_runs, changes, options)?;
+        find_snapshots_covering_changes(&last_start, archiver_runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
     let has_earlier_timeline = archiver_runs
@@ -64,7 +64,7 @@ pub(super) fn merge_key_history_of_bases(
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
     if changes.needs_timestamps_in_other_keys && !has_base_before_wanted_changes {
-        history_writer.last_undated_revision_to_keep = first_start.base_snapshot.revision;
+        history_writer.keep_all_keys_until_revision = first_start.base_snapshot.revision;
     }
 
     let newest_store = Store::new(newest_state.database()?);
@@ -81,7 +81,7 @@ pub(super) fn merge_key_history_of_bases(
             copy_bucket_with_compact_revision(
                 &newest_store,
                 name,
-                history_writer.compact_revision_of_oldest_base,
+                history_writer.compact_revision_of_oldest_snapshot,
                 put,
             )?;
         }
@@ -95,11 +95,11 @@ pub(super) fn merge_key_history_of_bases(
     position.revision_times = history_writer.revision_times.into();
     position.merged_key_history = Some(MergedKeyHistory {
         base_revision: first_start.base_snapshot.revision,
-        base_received_at: first_start.clock_corrected_time(),
+        base_received_at: first_start.snapshot_received_at(),
         unfiltered_state: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
     let opened = Opened::without_wal(newest_state.located.clone(), history_db);
-    Ok(ReplayedBase { start: last_start, opened, position })
+    Ok(ReplayedSnapshot { start: last_start, opened, position })
 }
 
 struct NeededBases {
@@ -108,13 +108,14 @@ struct NeededBases {
     has_base_before_wanted_changes: bool,
 }
 
-fn find_needed_bases(
+fn find_snapshots_covering_changes(
     last_start: &ReplayStart,
     archiver_runs: &[GaplessArchiveSection],
     changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.archiver_run;
+    let clock_jumps_of_whole_archive = &last_start.clock_corrections;
     let timeline_runs =
         archiver_runs.iter().filter(|run| run.timeline_number == last_run.timeline_number);
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
@@ -124,7 +125,7 @@ fn find_needed_bases(
         for start in ReplayStart::list_for_run(run, options)? {
             if start.base_snapshot.index < last_start.base_snapshot.index {
                 starts.push(ReplayStart {
-                    clock_corrections: Arc::clone(&last_start.clock_corrections),
+                    clock_corrections: Arc::clone(clock_jumps_of_whole_archive),
                     ..start
                 });
             }
@@ -165,11 +166,12 @@ fn copy_bucket_with_compact_revision(
 /// Writes the bucket `key` from consecutive states.
 struct KeyHistoryWriter<'j> {
     key_filter: Option<&'j KeyFilter>,
-    /// Up to this revision, the uncompacted records of all keys are kept.
-    last_undated_revision_to_keep: i64,
+    /// Up to this revision, the uncompacted records of all keys are kept. The archiver has not
+    /// measured their times, but their values may contain timestamps.
+    keep_all_keys_until_revision: i64,
     last_written_revision: i64,
     live_keys: BTreeSet<Vec<u8>>,
-    compact_revision_of_oldest_base: Option<i64>,
+    compact_revision_of_oldest_snapshot: Option<i64>,
     revision_times: Vec<TimedRevisions>,
     remarks: &'j mut Vec<Finding>,
     progress: &'j dyn Progress,
@@ -183,10 +185,10 @@ impl<'j> KeyHistoryWriter<'j> {
     ) -> Self {
         Self {
             key_filter,
-            last_undated_revision_to_keep: 0,
+            keep_all_keys_until_revision: 0,
             last_written_revision: 0,
             live_keys: BTreeSet::new(),
-            compact_revision_of_oldest_base: None,
+            compact_revision_of_oldest_snapshot: None,
             revision_times: Vec::new(),
             remarks,
             progress,
@@ -230,10 +232,10 @@ impl<'j> KeyHistoryWriter<'j> {
             .compacted_to(compact_revision);
 
         let mut deleted_in_gap = BTreeSet::new();
-        let is_first_state = self.compact_revision_of_oldest_base.is_none();
+        let is_first_state = self.compact_revision_of_oldest_snapshot.is_none();
         let has_compaction_left_gap = compact_revision > self.last_written_revision;
         if is_first_state {
-            self.compact_revision_of_oldest_base = Some(compact_revision);
+            self.compact_revision_of_oldest_snapshot = Some(compact_revision);
         } else if has_compaction_left_gap {
             let after_gap =
                 View::at(&keyspace, Some(compact_revision), self.progress).map_err(replay_error)?;
@@ -257,10 +259,10 @@ impl<'j> KeyHistoryWriter<'j> {
 
             let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
             let is_after_compaction = revision.main > compact_revision;
-            let may_value_have_needed_timestamp =
-                is_after_compaction && revision.main <= self.last_undated_revision_to_keep;
+            let is_exempt_from_key_filter =
+                is_after_compaction && revision.main <= self.keep_all_keys_until_revision;
             let sets_db_revision = revision.main == keyspace.revision_of_last_record();
-            if !is_wanted_key && !may_value_have_needed_timestamp && !sets_db_revision {
+            if !is_wanted_key && !is_exempt_from_key_filter && !sets_db_revision {
                 continue;
             }
 

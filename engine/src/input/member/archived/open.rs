@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     ReplayGoal,
-    choose::{BaseChooser, ReplayedBase},
+    choose::{BaseChooser, ReplayedSnapshot},
     continued::WalDecision,
     earlier::describe_earlier_timelines,
     findings::{describe_replay, warning},
@@ -31,9 +31,10 @@ pub(in crate::input::member) fn open_point_in_time(
     let mut remarks = Vec::new();
 
     let archiver_runs = list_archive_runs(path, &options.unpacking).map_err(archive_error)?;
-    let clock_corrections = read_clock_corrections(&archiver_runs, goal, options, &mut remarks)
+    let clock_corrections = read_archiver_clock_jumps(&archiver_runs, goal, options, &mut remarks)
         .map_err(archive_error)?;
-    if options.from_wal {
+    let wants_wal_without_snapshot = options.from_wal;
+    if wants_wal_without_snapshot {
         let why = "WAL chunks in a continuous archive cannot be read without a base snapshot";
         return Err(Error::point_in_time_unavailable(path, why.to_owned()));
     }
@@ -50,26 +51,27 @@ pub(in crate::input::member) fn open_point_in_time(
     remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &archiver_runs));
     let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
-    if let Some(mut changes) = options.wanted_key_history.clone() {
+    if let Some(mut wanted_history) = options.wanted_key_history.clone() {
         let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
         if may_wal_txns_read_any_key {
-            changes.key_filter = None;
+            wanted_history.key_filter = None;
         }
         replayed = merge_key_history_of_bases(
             replayed,
             &archiver_runs,
-            &changes,
+            &wanted_history,
             &mut remarks,
             options,
             progress,
         )?;
     } else {
+        // A merged history has its own warning about earlier timelines.
         remarks.extend(describe_earlier_timelines(&replayed, &archiver_runs, options, progress)?);
     }
 
     let highest_revision = highest_revision_of_all_timelines(&replayed, &archiver_runs, options)
         .map_err(archive_error)?;
-    let ReplayedBase { mut opened, mut position, .. } = replayed;
+    let ReplayedSnapshot { mut opened, mut position, .. } = replayed;
     position.highest_revision = highest_revision;
     position.archiver_runs = archiver_runs.into();
     if position.damage.is_some() {
@@ -83,7 +85,7 @@ pub(in crate::input::member) fn open_point_in_time(
 }
 
 /// Only a question about a time needs the steps of the archiver's clock.
-fn read_clock_corrections(
+fn read_archiver_clock_jumps(
     archiver_runs: &[GaplessArchiveSection],
     goal: ReplayGoal,
     options: &Options,
@@ -98,9 +100,12 @@ fn read_clock_corrections(
         return Ok(ClockCorrections::default());
     };
 
-    let lists_all_chunks = false;
-    let clock_corrections =
-        ClockCorrections::read(archiver_runs, lists_all_chunks, &options.unpacking)?;
+    let always_searches_file_names_for_jumps = false;
+    let clock_corrections = ClockCorrections::read(
+        archiver_runs,
+        always_searches_file_names_for_jumps,
+        &options.unpacking,
+    )?;
     if changes_since.is_some() {
         remarks.extend(
             clock_corrections.describe_clock_jumps_since(requested_time).map(clock_warning),
@@ -114,7 +119,7 @@ fn read_clock_corrections(
 }
 
 fn highest_revision_of_all_timelines(
-    replayed: &ReplayedBase,
+    replayed: &ReplayedSnapshot,
     archiver_runs: &[GaplessArchiveSection],
     options: &Options,
 ) -> Result<i64, archive::Error> {

@@ -43,7 +43,7 @@ pub(crate) struct ArchivePosition {
     /// When the next entry was written, if that was read.
     pub(super) next_entry_time: Option<TimeWindow>,
     /// No later entry was committed before this time.
-    pub(super) has_all_writes_before: Time,
+    pub(super) complete_until_time: Time,
     /// The damage that ended the replay before its goal.
     pub damage: Option<String>,
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.

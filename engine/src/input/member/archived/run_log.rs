@@ -7,7 +7,7 @@ use crate::{
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
     input::continuous::{GaplessArchiveSection, block::EntryBlock, list_archived_log_files},
-    input::member::{Error, Opened, Options, origin::StateOrigin, other_wal::without_member_dir},
+    input::member::{Error, Opened, Options, origin::StateOrigin, other_wal::as_standalone_db},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
 };
@@ -15,7 +15,7 @@ use crate::{
 /// The readable entries of a run since one of its bases. There may be gaps between them.
 #[derive(Default)]
 pub(crate) struct ArchivedWal {
-    blocks: Vec<EntryBlock>,
+    entry_batches: Vec<EntryBlock>,
     /// The last entry that the name of a file shows.
     pub expected_last_index: u64,
     pub has_base_snapshot: bool,
@@ -36,31 +36,31 @@ impl ArchivedWal {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
-        let dir_start_indexes = &contents.log_folder_indexes;
+        let index_before_each_dir = &contents.log_folder_indexes;
 
         let last_base_index = contents.bases.last().map(|base| base.index);
-        let mut last_index_by_name =
-            last_base_index.max(dir_start_indexes.last().copied()).unwrap_or_default();
+        let mut last_index_in_file_names =
+            last_base_index.max(index_before_each_dir.last().copied()).unwrap_or_default();
 
-        let mut blocks = Vec::new();
+        let mut entry_batches = Vec::new();
         let dirs_before_first_index =
-            dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
-        for index_before_dir in dir_start_indexes.iter().skip(dirs_before_first_index) {
+            index_before_each_dir.partition_point(|index| *index < first_index).saturating_sub(1);
+        for index_before_dir in index_before_each_dir.iter().skip(dirs_before_first_index) {
             for chunk in
                 list_archived_log_files(&run.folder_for_entries_after(*index_before_dir), unpacking)
                     .map_err(archive_error)?
             {
-                last_index_by_name = last_index_by_name.max(chunk.end.index);
+                last_index_in_file_names = last_index_in_file_names.max(chunk.end.index);
 
                 let has_entries = chunk.end.index > chunk.preceding_index;
                 if has_entries && chunk.end.index >= first_index {
-                    blocks.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
+                    entry_batches.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
                 }
             }
         }
         Ok(Self {
-            blocks,
-            expected_last_index: last_index_by_name,
+            entry_batches,
+            expected_last_index: last_index_in_file_names,
             has_base_snapshot: last_base_index.is_some(),
         })
     }
@@ -89,9 +89,13 @@ impl ArchivedWal {
         Ok((no_final_state, all_entries))
     }
 
+    fn ignore_entries_after(&mut self, raft_index: u64) {
+        self.expected_last_index = raft_index;
+    }
+
     fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
         let mut entries = Vec::new();
-        for block in &self.blocks {
+        for block in &self.entry_batches {
             for stored in block.entries().filter(|entry| entry.index <= self.expected_last_index) {
                 let entry = EntryRef {
                     r#type: Some(stored.kind),
@@ -152,7 +156,7 @@ impl ArchivedWal {
         progress.go_on()?;
         let Ok(patch) = replayed else { return Ok(None) };
 
-        let located = without_member_dir(state.located.clone());
+        let located = as_standalone_db(state.located.clone());
         let patched_db = state.patched_copy(&patch)?;
         Ok(Some(Opened {
             still_compressed_db: state.still_compressed_db.clone(),
@@ -191,11 +195,11 @@ impl Opened {
         let wants_newest_data = position.requested_point_in_time.is_none();
         let has_skipped_damaged_file =
             self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
-        let is_archive_damaged =
+        let may_damage_hide_later_entries =
             position.damage.is_some() || (wants_newest_data && has_skipped_damaged_file);
-        if !is_archive_damaged && !include_applied {
+        if !may_damage_hide_later_entries && !include_applied {
             let no_entries = ArchivedWal {
-                blocks: Vec::new(),
+                entry_batches: Vec::new(),
                 expected_last_index: position.index,
                 has_base_snapshot: true,
             };
@@ -205,9 +209,9 @@ impl Opened {
         let base_index = position.index.saturating_sub(position.applied_entries);
         let first_index = if include_applied { base_index } else { position.index };
         let mut entries = ArchivedWal::read_from(run, first_index, options)?;
-        if !is_archive_damaged {
+        if !may_damage_hide_later_entries {
             // Later entries are not wanted, or an archiver has added them meanwhile.
-            entries.expected_last_index = position.index;
+            entries.ignore_entries_after(position.index);
         }
         Ok(Some(entries))
     }

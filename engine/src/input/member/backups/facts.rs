@@ -95,7 +95,7 @@ impl BackupFacts {
     /// Whether the file at `path` is a plain local db, which opens at once however large it is.
     pub fn can_be_mapped(path: &Path, options: &Options) -> bool {
         is_local(path)
-            && !matches!(options.access, Access::Read)
+            && matches!(options.access, Access::Map(_))
             && options
                 .unpacking
                 .read_first_bytes(path, FORMAT_DETECTION_BYTES, &Silent)
@@ -185,13 +185,23 @@ impl BackupFacts {
         options: &Options,
         progress: &dyn Progress,
     ) -> Option<bool> {
+        let has_proven_affordable_to_open = self.is_db_read;
+        if has_proven_affordable_to_open {
+            return self.are_keys_live_in_db_at(writes, options, progress);
+        }
+
+        let snapshot_with_key_index = self.open_compressed_snapshot(options)?;
+        snapshot_with_key_index.are_keys_live_at(writes)
+    }
+
+    fn are_keys_live_in_db_at(
+        &self,
+        writes: &BTreeMap<&[u8], Revision>,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Option<bool> {
         /// How many of the last records are searched for a later write.
         const BEST_EFFORT_SEARCH_RECORDS: usize = 4096;
-
-        let may_be_costly_to_unpack = !self.is_db_read;
-        if may_be_costly_to_unpack {
-            return self.open_compressed_snapshot(options)?.are_keys_live_at(writes);
-        }
 
         let opened = self.open_for_metadata(options, progress).ok()?;
         let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;

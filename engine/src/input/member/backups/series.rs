@@ -24,7 +24,7 @@ pub(crate) enum SeriesGrouping {
 }
 
 #[derive(Default)]
-struct GrowingSeries {
+struct BackupsOfOneCluster {
     /// The positions of its backups.
     positions: Vec<usize>,
     /// The members and the owner of the WAL of all its backups together.
@@ -43,18 +43,19 @@ pub(crate) fn group_into_series(
     let assumes_latest_cluster_if_ambiguous =
         grouping == SeriesGrouping::ClusterOrMemberIdElsePathPattern;
 
-    let mut all_series: Vec<GrowingSeries> = Vec::new();
+    let mut all_series: Vec<BackupsOfOneCluster> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
-        let accepts_backup = |series: &GrowingSeries| series.accepts(backup, backups, grouping);
+        let is_of_same_cluster =
+            |series: &BackupsOfOneCluster| series.seems_same_cluster_as(backup, backups, grouping);
         let matching_series = if assumes_latest_cluster_if_ambiguous {
-            all_series.iter().rposition(accepts_backup)
+            all_series.iter().rposition(is_of_same_cluster)
         } else {
-            all_series.iter().position(accepts_backup)
+            all_series.iter().position(is_of_same_cluster)
         };
 
         let series_index = matching_series.unwrap_or(all_series.len());
         if matching_series.is_none() {
-            all_series.push(GrowingSeries::default());
+            all_series.push(BackupsOfOneCluster::default());
         }
         all_series[series_index].add(position, backup);
 
@@ -66,8 +67,8 @@ pub(crate) fn group_into_series(
     all_series.into_iter().map(|series| series.positions).collect()
 }
 
-impl GrowingSeries {
-    fn accepts(
+impl BackupsOfOneCluster {
+    fn seems_same_cluster_as(
         &self,
         candidate: &BackupFacts,
         all_backups: &[&BackupFacts],
@@ -139,10 +140,10 @@ pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
     }
 
     for mut files in by_path_pattern.into_values() {
-        let times = set_of(files.iter().filter_map(|file| file.time));
-        let are_file_times_far_apart =
-            is_clearly_later(times.last().copied(), times.first().copied());
-        if are_file_times_far_apart {
+        let mtimes = set_of(files.iter().filter_map(|file| file.time));
+        let were_mtimes_reset_by_copying =
+            !is_clearly_later(mtimes.last().copied(), mtimes.first().copied());
+        if !were_mtimes_reset_by_copying {
             continue;
         }
 
