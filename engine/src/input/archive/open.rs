@@ -88,7 +88,7 @@ pub struct Unpacked {
     /// All files, if the archive holds a member.
     pub(crate) member: Option<Arc<PackedMember>>,
     /// All files, if the archive holds a series.
-    pub(crate) series: Option<Arc<PackedMultiFileBackup>>,
+    pub(crate) multi_file_backup: Option<Arc<PackedMultiFileBackup>>,
     /// The other entries that may hold data.
     pub(crate) unapplied_sources: Vec<UnappliedSource>,
 }
@@ -106,7 +106,7 @@ impl Unpacked {
             sha256_intermediate_states: hints,
             unpack_findings: remarks,
             member: None,
-            series: None,
+            multi_file_backup: None,
             unapplied_sources: Vec::new(),
         }
     }
@@ -153,7 +153,7 @@ impl Archive {
 
     /// Downloads a compressed snapshot in an object store to a temporary file, for a caller that reads it several times.
     /// It stays compressed and encrypted. Returns any other archive as it is.
-    pub(crate) fn downloaded(
+    pub(crate) fn download_if_remote(
         self,
         unpacking: &Unpacking,
         progress: &dyn Progress,
@@ -293,7 +293,10 @@ impl Archive {
                     (remarks, unapplied),
                     unpacking,
                 )?);
-                (Source::from_bytes(Vec::new()), Unpacked { series, ..Unpacked::of(self, kind) })
+                (
+                    Source::from_bytes(Vec::new()),
+                    Unpacked { multi_file_backup: series, ..Unpacked::of(self, kind) },
+                )
             }
             Kept::Member(name, files) => {
                 let member = PackedMember::new(

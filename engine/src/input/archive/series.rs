@@ -131,7 +131,9 @@ impl Unpacking {
         progress: &dyn Progress,
     ) -> Result<Option<Arc<PackedMultiFileBackup>>, Error> {
         let Some(archive) = Archive::open(path, self, progress)? else { return Ok(None) };
-        Ok(archive.unpack(self, None, access, progress)?.and_then(|(_, unpacked)| unpacked.series))
+        Ok(archive
+            .unpack(self, None, access, progress)?
+            .and_then(|(_, unpacked)| unpacked.multi_file_backup))
     }
 
     /// Opens a file of a series.

@@ -74,7 +74,7 @@ impl Clock {
             newest: last,
             made,
             starts: entries.processes.starts(),
-            archived: opened.archived().cloned(),
+            archived: opened.position_in_wal_archive().cloned(),
             findings,
         })
     }

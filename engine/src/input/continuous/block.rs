@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc};
 
-use super::{ArchivedLogEnd, GaplessArchiveSection, millis};
+use super::{ArchivedLogEnd, WalArchiverRun, millis};
 use crate::{
     base::{crc32c, raw::Raw, time::Time},
     input::archive::{Error, Recipients, Unpacking, is_encrypted},
@@ -75,7 +75,7 @@ impl<'b> TimedRaftEntry<'b> {
 
 /// Makes the frame for the encoded `entries`, which follow the entry `after`.
 pub fn seal(
-    run: &GaplessArchiveSection,
+    run: &WalArchiverRun,
     (after, end): (u64, &ArchivedLogEnd),
     entries: &[u8],
     recipients: Option<&Recipients>,
@@ -132,7 +132,7 @@ impl EntryBlock {
     /// Returns `None` unless `body` is a block of `run`.
     pub(super) fn open(
         body: &[u8],
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         unpacking: &Unpacking,
     ) -> Result<Option<Self>, Error> {
         if !is_encrypted(body) {
@@ -146,13 +146,13 @@ impl EntryBlock {
         }
     }
 
-    fn decompress(compressed: &[u8], run: &GaplessArchiveSection) -> Result<Option<Self>, Error> {
+    fn decompress(compressed: &[u8], run: &WalArchiverRun) -> Result<Option<Self>, Error> {
         let len = zstd::content_bytes(compressed).filter(|len| *len <= MOST_BYTES as u64);
         let Some(len) = len else { return Ok(None) };
         Ok(zstd::decompress(compressed, len as usize)?.and_then(|plain| Self::decode(plain, run)))
     }
 
-    fn decode(plain: Vec<u8>, run: &GaplessArchiveSection) -> Option<Self> {
+    fn decode(plain: Vec<u8>, run: &WalArchiverRun) -> Option<Self> {
         let raw = Raw::new(&plain);
         raw.u64_le(0).filter(|started| *started == millis(run.started))?;
         let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));

@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::{
-    ArchivedLogFile, BaseSnapshot, ClockChangeNote, FORMAT, GaplessArchiveSection,
-    names::noted_index, order,
+    ArchivedLogFile, BaseSnapshot, ClockChangeNote, FORMAT, WalArchiverRun, names::noted_index,
+    order,
 };
 use crate::base::collections::StableSort;
 use crate::input::archive::{Error, FolderListing, Unpacking};
@@ -24,23 +24,20 @@ fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error
             unpacking.list_folder(path, true)?.folders
         }
         None if !path.is_dir() => Vec::new(),
-        _ if GaplessArchiveSection::format_of(path).is_some() => vec![path.to_owned()],
+        _ if WalArchiverRun::format_of(path).is_some() => vec![path.to_owned()],
         Some(stores) => stores.folders(path)?,
         None => unpacking.list_folder(path, true)?.folders,
     };
-    folders.retain(|folder| GaplessArchiveSection::format_of(folder).is_some());
+    folders.retain(|folder| WalArchiverRun::format_of(folder).is_some());
     Ok(folders)
 }
 
 /// The runs at `path`, the oldest first.
-pub fn list_archive_runs(
-    path: &Path,
-    unpacking: &Unpacking,
-) -> Result<Vec<GaplessArchiveSection>, Error> {
+pub fn list_archive_runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<WalArchiverRun>, Error> {
     let folders = run_folders(path, unpacking)?;
     if let Some(format) = folders
         .iter()
-        .filter_map(|folder| GaplessArchiveSection::format_of(folder))
+        .filter_map(|folder| WalArchiverRun::format_of(folder))
         .find(|format| *format != FORMAT)
     {
         let message = format!(
@@ -49,7 +46,7 @@ pub fn list_archive_runs(
         return Err(Error::Io(io::Error::other(message)));
     }
     let mut runs =
-        Vec::from_iter(folders.iter().filter_map(|folder| GaplessArchiveSection::parse(folder)));
+        Vec::from_iter(folders.iter().filter_map(|folder| WalArchiverRun::parse(folder)));
     order::sort(&mut runs, unpacking)?;
     Ok(runs)
 }
@@ -57,9 +54,9 @@ pub fn list_archive_runs(
 /// What lies directly in a run, the oldest first.
 #[derive(Clone, Debug)]
 pub struct ArchiveRunListing {
-    pub bases: Vec<BaseSnapshot>,
+    pub base_snapshots: Vec<BaseSnapshot>,
     /// For each folder of pieces, the entry that they follow.
-    pub log_folder_indexes: Vec<u64>,
+    pub raft_index_before_each_wal_dir: Vec<u64>,
     pub steps: Vec<ClockChangeNote>,
     /// The files of the steps and those about the bases, each with its entry.
     pub notes: Vec<(u64, PathBuf)>,
@@ -67,7 +64,7 @@ pub struct ArchiveRunListing {
     pub bytes: u64,
 }
 
-impl GaplessArchiveSection {
+impl WalArchiverRun {
     pub fn contents(&self, unpacking: &Unpacking) -> Result<ArchiveRunListing, Error> {
         let listed = list(&self.path, true, unpacking)?;
         let mut bases =
@@ -83,8 +80,8 @@ impl GaplessArchiveSection {
         steps.dedup_by_key(|step| step.number);
         let notes = paths().filter_map(|path| Some((noted_index(path)?, path.clone()))).collect();
         Ok(ArchiveRunListing {
-            bases,
-            log_folder_indexes: folders,
+            base_snapshots: bases,
+            raft_index_before_each_wal_dir: folders,
             steps,
             notes,
             bytes: listed.files.iter().map(|file| file.bytes).sum(),
@@ -94,7 +91,7 @@ impl GaplessArchiveSection {
     /// An upper bound of its revisions, because an entry makes at most one. It is 0 without a base.
     pub fn highest_revision(&self, unpacking: &Unpacking) -> Result<i64, Error> {
         let contents = self.contents(unpacking)?;
-        let Some(base) = contents.bases.last() else { return Ok(0) };
+        let Some(base) = contents.base_snapshots.last() else { return Ok(0) };
         let last = self.last_log_file(&contents, unpacking)?.map_or(0, |piece| piece.end.index);
         Ok(base.revision.saturating_add_unsigned(last.saturating_sub(base.index)))
     }
@@ -105,7 +102,7 @@ impl GaplessArchiveSection {
         contents: &ArchiveRunListing,
         unpacking: &Unpacking,
     ) -> Result<Option<ArchivedLogFile>, Error> {
-        for &after in contents.log_folder_indexes.iter().rev() {
+        for &after in contents.raft_index_before_each_wal_dir.iter().rev() {
             let last = list_archived_log_files(&self.folder_for_entries_after(after), unpacking)?
                 .into_iter()
                 .max_by_key(|piece| piece.end.reach());

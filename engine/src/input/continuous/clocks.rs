@@ -5,7 +5,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use super::{ArchiveRunListing, ClockChangeNote, GaplessArchiveSection, list_archived_log_files};
+use super::{ArchiveRunListing, ClockChangeNote, WalArchiverRun, list_archived_log_files};
 use crate::{
     base::time::Time,
     input::archive::{Error, Unpacking},
@@ -134,18 +134,18 @@ impl Doubt {
 
 /// The steps of the clocks that wrote an archive. The default knows none.
 #[derive(Clone, Debug, Default)]
-pub struct ClockCorrections {
+pub struct ArchiverClockJumps {
     runs: Vec<PathBuf>,
     oldest_base: Option<Spot>,
     changes: Vec<Change>,
     doubts: Vec<Doubt>,
 }
 
-impl ClockCorrections {
+impl ArchiverClockJumps {
     /// Reads the writers' notes. Where there are none, the names of the pieces stand in for them. Listing those costs a request for
     /// each folder, so it is only done `thoroughly`, or if the bases are out of order.
     pub fn read(
-        runs: &[GaplessArchiveSection],
+        runs: &[WalArchiverRun],
         thoroughly: bool,
         unpacking: &Unpacking,
     ) -> Result<Self, Error> {
@@ -164,9 +164,9 @@ impl ClockCorrections {
             false => Vec::new(),
         };
         changes.extend(noted);
-        let oldest_base = (0..)
-            .zip(&all)
-            .find_map(|(run, contents)| Some(Spot { run, index: contents.bases.first()?.index }));
+        let oldest_base = (0..).zip(&all).find_map(|(run, contents)| {
+            Some(Spot { run, index: contents.base_snapshots.first()?.index })
+        });
         let runs = runs.iter().map(|run| run.path.clone()).collect();
         Ok(Self { runs, oldest_base, doubts: paired(&changes), changes })
     }
@@ -187,25 +187,20 @@ impl ClockCorrections {
             .map(Doubt::text)
     }
 
-    fn spot(&self, run: &GaplessArchiveSection, index: u64) -> Option<Spot> {
+    fn spot(&self, run: &WalArchiverRun, index: u64) -> Option<Spot> {
         self.doubts.first()?;
         Some(Spot { run: self.runs.iter().position(|path| *path == run.path)?, index })
     }
 
     /// Whether a step back is known after the entry `index`.
-    pub fn has_backward_jump_after(&self, run: &GaplessArchiveSection, index: u64) -> bool {
+    pub fn has_backward_jump_after(&self, run: &WalArchiverRun, index: u64) -> bool {
         self.spot(run, index).is_some_and(|spot| {
             self.changes.iter().any(|it| it.is_back() && (it.after..=it.until).contains(&spot))
         })
     }
 
     /// Corrects a `time` by which the entry `index` was committed.
-    pub fn corrected_upper_bound(
-        &self,
-        run: &GaplessArchiveSection,
-        index: u64,
-        time: Time,
-    ) -> Time {
+    pub fn corrected_upper_bound(&self, run: &WalArchiverRun, index: u64, time: Time) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -224,12 +219,7 @@ impl ClockCorrections {
     }
 
     /// Corrects a `time` before which the entry `index`, or the next one, was not committed.
-    pub fn corrected_lower_bound(
-        &self,
-        run: &GaplessArchiveSection,
-        index: u64,
-        time: Time,
-    ) -> Time {
+    pub fn corrected_lower_bound(&self, run: &WalArchiverRun, index: u64, time: Time) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -265,13 +255,13 @@ fn paired(changes: &[Change]) -> Vec<Doubt> {
 }
 
 fn is_out_of_order(
-    runs: &[GaplessArchiveSection],
+    runs: &[WalArchiverRun],
     all: &[ArchiveRunListing],
     unpacking: &Unpacking,
 ) -> Result<bool, Error> {
     let mut times = Vec::new();
     for (run, contents) in runs.iter().zip(all) {
-        times.extend(contents.bases.iter().map(|base| base.time));
+        times.extend(contents.base_snapshots.iter().map(|base| base.time));
         times.extend(
             run.last_log_file(contents, unpacking)?
                 .map(|piece| piece.end.earliest_time_of_next_commit),
@@ -282,7 +272,7 @@ fn is_out_of_order(
 
 /// The steps that the names of the pieces show, up to the first note.
 fn by_names(
-    runs: &[GaplessArchiveSection],
+    runs: &[WalArchiverRun],
     all: &[ArchiveRunListing],
     noted: Option<Spot>,
     unpacking: &Unpacking,
@@ -290,8 +280,10 @@ fn by_names(
     let mut ends = Vec::new();
     for (position, (run, contents)) in runs.iter().zip(all).enumerate() {
         let spot = |index| Spot { run: position, index };
-        for after in
-            contents.log_folder_indexes.iter().filter(|it| noted.is_none_or(|end| spot(**it) < end))
+        for after in contents
+            .raft_index_before_each_wal_dir
+            .iter()
+            .filter(|it| noted.is_none_or(|end| spot(**it) < end))
         {
             let pieces = list_archived_log_files(&run.folder_for_entries_after(*after), unpacking)?;
             ends.extend(pieces.iter().map(|it| {

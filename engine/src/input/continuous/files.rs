@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::{ArchivedLogFile, BaseSnapshot, GaplessArchiveSection, block};
+use super::{ArchivedLogFile, BaseSnapshot, WalArchiverRun, block};
 use crate::{
     base::{
         crc32c,
@@ -15,7 +15,7 @@ impl BaseSnapshot {
     /// Whether the file has the checksum in its name.
     pub fn is_sound(
         &self,
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         unpacking: &Unpacking,
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
@@ -44,7 +44,7 @@ impl ArchivedLogFile {
     /// The blocks that are intact. A piece that the writer has just merged has none.
     pub fn blocks(
         &self,
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         unpacking: &Unpacking,
     ) -> Result<Vec<block::EntryBlock>, Error> {
         let bytes = match self.read(unpacking) {
@@ -71,7 +71,7 @@ impl ArchivedLogFile {
 }
 
 /// Names the entries between `reached` and the piece that follows `after`.
-pub fn missing_entries_message(run: &GaplessArchiveSection, reached: u64, after: u64) -> String {
+pub fn missing_entries_message(run: &WalArchiverRun, reached: u64, after: u64) -> String {
     format!(
         "{} is missing the WAL chunk for entries {} to {after}",
         run.path.display(),

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, path::PathBuf};
 
 use super::{
-    ArchivedLogFile, GaplessArchiveSection,
+    ArchivedLogFile, WalArchiverRun,
     block::{EntryBlock, next_body},
     list_archived_log_files, missing_entries_message,
 };
@@ -27,7 +27,7 @@ pub enum ArchivedLogError {
 
 /// The blocks that follow an entry.
 pub struct ArchivedLogReader<'l> {
-    run: &'l GaplessArchiveSection,
+    run: &'l WalArchiverRun,
     folders: &'l [u64],
     unpacking: &'l Unpacking,
     reached: (u64, Time),
@@ -45,7 +45,7 @@ pub struct ArchivedLogReader<'l> {
 impl<'l> ArchivedLogReader<'l> {
     pub fn after(
         index: u64,
-        run: &'l GaplessArchiveSection,
+        run: &'l WalArchiverRun,
         folders: &'l [u64],
         unpacking: &'l Unpacking,
     ) -> Self {

@@ -1,6 +1,6 @@
 //! The continuous archive: base snapshots, and the committed entries of the log with their times.
 //!
-//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`GaplessArchiveSection`] and [`ArchivedLogFile`] need no key.
+//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`WalArchiverRun`] and [`ArchivedLogFile`] need no key.
 //! [`ArchivedLogReader`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
 //!
 //! Start at [`runs`].
@@ -18,12 +18,12 @@ pub use catalog::{
     ArchiveRunListing, group_by_covering_file, is_continuous, list_archive_runs,
     list_archived_log_files,
 };
-pub use clocks::{ClockCorrections, MIN_CLOCK_JUMP};
+pub use clocks::{ArchiverClockJumps, MIN_CLOCK_JUMP};
 pub use files::{crc_of, missing_entries_message};
 pub use log::{ArchivedLogError, ArchivedLogReader};
 pub use names::{
     ArchivedLogEnd, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockChangeNote, FORMAT,
-    GaplessArchiveSection, millis,
+    WalArchiverRun, millis,
 };
 pub use order::describe_misordered_runs;
 pub use tail::{Committed, Tail};

@@ -13,7 +13,7 @@ pub const FORMAT: u64 = 1;
 
 /// A stretch of one history without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GaplessArchiveSection {
+pub struct WalArchiverRun {
     pub path: PathBuf,
     pub number: u64,
     pub timeline_number: u64,
@@ -22,7 +22,7 @@ pub struct GaplessArchiveSection {
     pub started: Time,
 }
 
-impl GaplessArchiveSection {
+impl WalArchiverRun {
     pub fn new(
         dest: &Path,
         (number, history): (u64, u64),
@@ -104,7 +104,7 @@ pub struct BaseSnapshot {
 }
 
 impl BaseSnapshot {
-    pub fn path(&self, run: &GaplessArchiveSection) -> PathBuf {
+    pub fn path(&self, run: &WalArchiverRun) -> PathBuf {
         let Self { index, revision, crc, .. } = self;
         let (time, made, age) =
             (millis(self.time), self.origin.word(), if self.is_encrypted { ".age" } else { "" });
@@ -112,7 +112,7 @@ impl BaseSnapshot {
     }
 
     /// The path of the writer's note about this base.
-    pub fn note_path(&self, run: &GaplessArchiveSection) -> PathBuf {
+    pub fn note_path(&self, run: &WalArchiverRun) -> PathBuf {
         run.path.join(format!("about-{:012}-{:08x}.json", self.index, self.crc))
     }
 
@@ -158,7 +158,7 @@ impl ClockChangeNote {
         self.from.since(self.to) > MIN_CLOCK_JUMP
     }
 
-    pub fn path(&self, run: &GaplessArchiveSection) -> PathBuf {
+    pub fn path(&self, run: &WalArchiverRun) -> PathBuf {
         let Self { number, index, .. } = self;
         let (from, to) = (millis(self.from), millis(self.to));
         let kind = if self.is_measured { "step" } else { "start" };

@@ -2,12 +2,12 @@
 //!
 //! Their numbers give the order, unless a writer has counted anew: one that started before its file system was mounted saw no run.
 
-use super::GaplessArchiveSection;
+use super::WalArchiverRun;
 use crate::base::collections::StableSort;
 use crate::input::archive::{Error, Unpacking};
 
 /// Sorts `runs`, the oldest first, and lets their histories rise.
-pub(super) fn sort(runs: &mut [GaplessArchiveSection], unpacking: &Unpacking) -> Result<(), Error> {
+pub(super) fn sort(runs: &mut [WalArchiverRun], unpacking: &Unpacking) -> Result<(), Error> {
     runs.stable_sort_by_key(|run| (run.number, run.started));
     let mut is_counted_anew = false;
     for (one, next) in runs.iter().zip(runs.iter().skip(1)) {
@@ -38,21 +38,21 @@ pub(super) fn sort(runs: &mut [GaplessArchiveSection], unpacking: &Unpacking) ->
 
 /// Whether the log of `run` begins where that of `earlier` ends, or after it.
 fn may_follow(
-    run: &GaplessArchiveSection,
-    earlier: &GaplessArchiveSection,
+    run: &WalArchiverRun,
+    earlier: &WalArchiverRun,
     unpacking: &Unpacking,
 ) -> Result<bool, Error> {
     let (own, other) = (run.contents(unpacking)?, earlier.contents(unpacking)?);
     let ends = run.last_log_file(&own, unpacking)?.zip(earlier.last_log_file(&other, unpacking)?);
     Ok(run.cluster == earlier.cluster
         && ends.is_some_and(|(last, before)| {
-            own.log_folder_indexes.first() >= Some(&before.end.index)
+            own.raft_index_before_each_wal_dir.first() >= Some(&before.end.index)
                 && last.end.term >= before.end.term
         }))
 }
 
 /// Names two sorted runs whose numbers and times contradict each other.
-pub fn describe_misordered_runs(runs: &[GaplessArchiveSection]) -> Option<String> {
+pub fn describe_misordered_runs(runs: &[WalArchiverRun]) -> Option<String> {
     let mut pairs = runs.iter().zip(runs.iter().skip(1));
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;

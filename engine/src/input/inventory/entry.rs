@@ -16,7 +16,7 @@ pub(crate) enum EntryKind {
     /// A run of a continuous archive, with all its files.
     ContinuousArchiveDir,
     /// A folder that our own commands have set aside on request, with all its files.
-    DirSetAsideOnRequest,
+    DirMovedAsideByEtcdsnap,
     /// A device, a FIFO, or a link to something that is listed under another path.
     Special,
     /// A file that contains a db or a member. It may be packed or damaged.
@@ -82,7 +82,7 @@ impl Entry {
             EntryKind::UnreadableWithoutBackupName { may_hold_data, .. } => may_hold_data,
             EntryKind::Member
             | EntryKind::ContinuousArchiveDir
-            | EntryKind::DirSetAsideOnRequest
+            | EntryKind::DirMovedAsideByEtcdsnap
             | EntryKind::Backup
             | EntryKind::Segment
             | EntryKind::Delta

@@ -16,7 +16,7 @@ use crate::{
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
     input::archive::{Error, FolderListing, Holds, Stored, Unpacking, is_local, real_path},
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::datadir::MemberFiles,
     input::shelf::{NameHint, is_certs_and_config_bundle},
 };
@@ -179,8 +179,8 @@ impl<'i> Inventory<'i> {
             return;
         }
         let kind = if is_set_aside(&dir) {
-            EntryKind::DirSetAsideOnRequest
-        } else if GaplessArchiveSection::format_of(&dir).is_some() {
+            EntryKind::DirMovedAsideByEtcdsnap
+        } else if WalArchiverRun::format_of(&dir).is_some() {
             // One stretch of history without a gap: snapshots, and the WAL entries that were archived with them.
             EntryKind::ContinuousArchiveDir
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {

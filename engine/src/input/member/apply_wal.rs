@@ -12,7 +12,7 @@ use super::{
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
     foreign_files::find_leftovers_of_other_raft_log,
     new_wal::was_wal_recreated_for_existing_db,
-    on_disk::FileBeforeReplay,
+    on_disk::MetaBeforeReplay,
     origin::StateOrigin,
     wal_state::{ReplayOutcome, WalState},
 };
@@ -58,7 +58,7 @@ pub(super) fn apply_wal(
         page_findings.map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
     let file_before_replay = db_file
         .as_ref()
-        .and_then(|file| FileBeforeReplay::describe(&Image::of_member(file.bytes())));
+        .and_then(|file| MetaBeforeReplay::describe(&Image::of_member(file.bytes())));
 
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
@@ -153,7 +153,7 @@ impl BuiltState {
         mut db_check: DbCheck,
         replay_outcome: ReplayOutcome,
     ) -> Self {
-        db_check.findings.clear();
+        db_check.findings_hidden_by_replay.clear();
         Self { db, db_check, replay_outcome }
     }
 
@@ -228,19 +228,19 @@ impl SelectedDb {
     fn into_opened(
         self,
         located: Located,
-        file_before_replay: Option<FileBeforeReplay>,
+        file_before_replay: Option<MetaBeforeReplay>,
         still_compressed_db: Option<Arc<StillCompressedDb>>,
     ) -> Opened {
         let mut opened =
             Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
         if let Some(path_of_db_from_leader) = self.path_of_db_from_leader {
-            opened.located.db = path_of_db_from_leader;
+            opened.paths.db = path_of_db_from_leader;
             return opened;
         }
 
         // The file was read as a member's db, so no checksum at its end was verified.
-        opened.file_before_replay =
-            file_before_replay.map(FileBeforeReplay::without_unverified_checksum);
+        opened.meta_before_replay =
+            file_before_replay.map(MetaBeforeReplay::without_unverified_checksum);
         let is_based_on_given_db = opened.origin.db_before_rebuild().is_none();
         if is_based_on_given_db {
             opened.still_compressed_db = still_compressed_db;

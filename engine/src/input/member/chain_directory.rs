@@ -15,7 +15,7 @@ const GARDENER_V2_DIR: &str = "v2";
 
 /// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
 #[derive(Debug, Default)]
-pub(crate) struct ChainDirectory {
+pub(crate) struct GardenerBackupDir {
     /// In the order of their revisions.
     pub chains: Vec<DeltaChain>,
     orphaned_deltas: Vec<Stored>,
@@ -27,7 +27,7 @@ struct PendingDir {
     may_have_subdir_per_backup: bool,
 }
 
-impl ChainDirectory {
+impl GardenerBackupDir {
     /// Returns `None` if there is no full snapshot. `unapplied::find_other_backups` reports a
     /// directory that cannot be listed.
     pub(super) fn scan(root: &Path, unpacking: &Unpacking) -> Option<Self> {
@@ -68,7 +68,7 @@ impl ChainDirectory {
     }
 
     /// The files outside `opened_chain` that its state at `reached_revision` may lack.
-    pub(super) fn unapplied_files(
+    pub(super) fn ignored_data_files(
         &self,
         opened_chain: &DeltaChain,
         reached_revision: i64,

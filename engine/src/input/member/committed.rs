@@ -57,7 +57,7 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(before_rewind) = self.original_with_later_revisions() {
+        if let Some(before_rewind) = self.input_before_rewind() {
             let commit_state_before_rewind = before_rewind.committed();
             let includes_uncommitted = revision.is_some_and(|revision| {
                 commit_state_before_rewind.is_uncommitted_revision(revision)

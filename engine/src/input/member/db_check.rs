@@ -35,7 +35,7 @@ pub(super) struct DbCheck {
     /// Its members, if it is sound and has a log.
     pub members: Option<DbMembers>,
     /// The findings in the file, if the state was created without it.
-    pub findings: Vec<Finding>,
+    pub findings_hidden_by_replay: Vec<Finding>,
     /// The findings in its pages, or `None` if they were not checked.
     pub page_findings: Option<Vec<Finding>>,
     /// Whether it has a stored freelist.
@@ -49,7 +49,7 @@ impl DbCheck {
             state,
             meta: None,
             members: None,
-            findings: Vec::new(),
+            findings_hidden_by_replay: Vec::new(),
             page_findings: None,
             has_freelist: false,
             open_error: None,
@@ -121,7 +121,7 @@ pub(super) fn check_db(
         state: if is_damaged || meta.is_none() { DbState::Damaged } else { DbState::Sound },
         meta,
         members: if is_damaged { None } else { DbMembers::read(&Store::new(db)) },
-        findings,
+        findings_hidden_by_replay: findings,
         page_findings: Some(page_findings),
         has_freelist: db.meta().freelist.is_some(),
         open_error: None,
@@ -145,7 +145,7 @@ impl Opened {
 
     /// The findings in the member's database file that are not visible in the resulting state.
     pub fn file_findings(&self) -> &[Finding] {
-        self.db_check().map_or(&[], |check| &check.findings)
+        self.db_check().map_or(&[], |check| &check.findings_hidden_by_replay)
     }
 
     /// The findings in the pages of the resulting state, if they were checked on opening and are
@@ -172,7 +172,7 @@ impl Opened {
                     Base::Received(_unchecked_leader_db_index) => None,
                 }
             }
-            ReplayOutcome::Failed(_) if self.bypassed_db_file().is_none() => {
+            ReplayOutcome::Failed(_) if self.db_before_rebuild().is_none() => {
                 harmless_findings_in_file
             }
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,

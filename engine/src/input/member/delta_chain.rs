@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     Error, NeededContent, Opened, Options,
-    chain_directory::{ChainDirectory, list_chains},
+    chain_directory::{GardenerBackupDir, list_chains},
     db_file::{patch_in_memory, verify_and_strip_checksum},
     origin::StateOrigin,
     single_file::open_file,
@@ -25,7 +25,7 @@ use crate::{
 /// [`Options::to`].
 pub(super) fn open_chain_with_highest_wanted_revision(
     path: &Path,
-    directory: &ChainDirectory,
+    directory: &GardenerBackupDir,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
@@ -39,7 +39,7 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     };
 
     let mut opened = open_chain(path, chain, options, progress)?;
-    opened.revision_times_from_names =
+    opened.revision_times_from_file_names =
         timeline_chains.flat_map(revision_times_from_file_names).collect();
 
     let ignores_later_revisions = options.requested_delta_revision().is_some();
@@ -48,7 +48,7 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     } else {
         opened.known_current_revision().unwrap_or(*chain.revisions().start())
     };
-    opened.warn_of_unapplied_files(directory.unapplied_files(chain, warn_above_revision));
+    opened.warn_of_ignored_data_files(directory.ignored_data_files(chain, warn_above_revision));
     Ok(opened)
 }
 
@@ -64,16 +64,17 @@ pub(super) fn open_chain(
     }
 
     let mut opened = open_full_snapshot(chain, options, progress)?;
-    opened.located.path = path.to_path_buf();
+    opened.paths.path = path.to_path_buf();
     let is_snapshot_usable = opened.database().is_ok() && !opened.lost_data_in_unpacking();
     if is_snapshot_usable && !chain.deltas.is_empty() {
         opened = apply_deltas(opened, chain, options, progress)?;
     }
 
-    opened.revision_times_from_names = revision_times_from_file_names(chain).collect();
+    opened.revision_times_from_file_names = revision_times_from_file_names(chain).collect();
     opened.remarks.extend(warn_that_exclude_tags_are_ignored(path, chain, &options.unpacking));
     report_if_target_revision_missed(&mut opened, chain, options);
-    opened.warn_of_unapplied_files(overlapping_deltas(chain, requested_revision_or_max(options)));
+    opened
+        .warn_of_ignored_data_files(overlapping_deltas(chain, requested_revision_or_max(options)));
     Ok(opened)
 }
 
@@ -108,8 +109,9 @@ fn apply_deltas(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let file_before_replay = full_snapshot.file_before_replay();
-    let Opened { located, source, unpacked, mut remarks, .. } = full_snapshot;
+    let file_before_replay = full_snapshot.meta_before_replay();
+    let Opened { paths: located, db_bytes: source, unpack_report: unpacked, mut remarks, .. } =
+        full_snapshot;
     let db_file = verify_and_strip_checksum(&chain.full_snapshot.path, source, unpacked.as_ref())?;
     let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
 
@@ -122,11 +124,14 @@ fn apply_deltas(
 
     remarks.extend(applied.findings(chain, new_lease_count));
     Ok(Opened {
-        file_before_replay,
+        meta_before_replay: file_before_replay,
         // The metadata describes the full snapshot alone.
-        unpacked: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
+        unpack_report: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
-        last_lost_revision: applied.damage.is_some().then(|| *chain.revisions().end()),
+        highest_revision_lost_from_backup: applied
+            .damage
+            .is_some()
+            .then(|| *chain.revisions().end()),
         origin: StateOrigin::from_deltas(applied.paths),
         ..Opened::without_wal(located, patched_db)
     })
@@ -246,7 +251,7 @@ fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, opt
         let reason = "a delta snapshot that cannot be applied because of damage or a gap";
         for delta in &chain.deltas {
             if Some(last_revision_by_name(delta)) > reached_revision {
-                opened.unapplied_files.push(unapplied_delta(delta, reason));
+                opened.ignored_data_files.push(unapplied_delta(delta, reason));
             }
         }
     }
@@ -285,7 +290,7 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
     let chains = match list_chains(dir, unpacking) {
         Ok(chains) => chains,
         Err(error) => {
-            opened.warn_of_unapplied_files(vec![unlistable_directory(dir, &error)]);
+            opened.warn_of_ignored_data_files(vec![unlistable_directory(dir, &error)]);
             return;
         }
     };
@@ -317,7 +322,7 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
 
     let reason = "a delta snapshot that is newer than the specified file";
     opened
-        .unapplied_files
+        .ignored_data_files
         .extend(later_deltas.into_iter().map(|delta| unapplied_delta(delta, reason)));
 }
 

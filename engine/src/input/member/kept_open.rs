@@ -120,7 +120,7 @@ fn has_needed_content(opened: &Opened, parts_to_scan: Option<StreamingScanNeeds>
 fn is_up_to_date(opened: &Opened) -> bool {
     // A directory of deltas or WAL chunks grows without a change to any file.
     let is_directory_that_may_grow =
-        !opened.has_member_dir() && opened.located.path != opened.located.db;
+        !opened.has_member_dir() && opened.paths.path != opened.paths.db;
     !is_directory_that_may_grow
         && opened.check_files_unchanged().is_ok()
         && opened.unpacked().is_none_or(|unpacked| unpacked.archive.check().is_ok())
@@ -132,7 +132,7 @@ impl Options {
         let Some(kept_inputs) = &self.open_input_cache else { return false };
         let inputs = kept_inputs.lock();
         inputs.iter().any(|input| {
-            input.opened.located.path == path && input.opened.still_compressed_db.is_some()
+            input.opened.paths.path == path && input.opened.still_compressed_db.is_some()
         })
     }
 }

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use super::{
     Error, Options,
-    chain_directory::{ChainDirectory, chain_ending_with_delta},
+    chain_directory::{GardenerBackupDir, chain_ending_with_delta},
     is_continuous,
 };
 use crate::input::{
@@ -24,7 +24,7 @@ pub(crate) enum InputKind {
     /// A chain of etcd-backup-restore, named by one of its files.
     SnapshotWithDeltas(Arc<DeltaChain>),
     /// A folder of such chains.
-    DirOfSnapshotsAndDeltas(ChainDirectory),
+    DirOfSnapshotsAndDeltas(GardenerBackupDir),
     /// A continuous archive, or one of its runs.
     ContinuousArchive,
 }
@@ -90,9 +90,11 @@ impl InputKind {
 
         match locate(path) {
             Ok(located) => Ok(Self::member_or_file(located)),
-            Err(error @ datadir::Error::NoDatabase { .. }) => ChainDirectory::scan(path, unpacking)
-                .map(Self::DirOfSnapshotsAndDeltas)
-                .ok_or(error.into()),
+            Err(error @ datadir::Error::NoDatabase { .. }) => {
+                GardenerBackupDir::scan(path, unpacking)
+                    .map(Self::DirOfSnapshotsAndDeltas)
+                    .ok_or(error.into())
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -105,7 +107,7 @@ impl InputKind {
         if is_continuous(dir, unpacking) {
             return Some(Self::ContinuousArchive);
         }
-        ChainDirectory::scan(dir, unpacking).map(Self::DirOfSnapshotsAndDeltas)
+        GardenerBackupDir::scan(dir, unpacking).map(Self::DirOfSnapshotsAndDeltas)
     }
 
     /// The kind of the backup that was unpacked from `path`. It was unpacked because it has the
@@ -129,9 +131,9 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LikelihoodOfHavingWal {
     File,
-    Folder,
+    BackupDir,
     /// A data dir, or a directory that may have been one.
-    Member,
+    PossibleDataDir,
 }
 
 impl LikelihoodOfHavingWal {
@@ -148,6 +150,6 @@ impl LikelihoodOfHavingWal {
             })) => files_found_instead.may_have_backups(path),
             _ => false,
         };
-        if is_backup_dir { Self::Folder } else { Self::Member }
+        if is_backup_dir { Self::BackupDir } else { Self::PossibleDataDir }
     }
 }

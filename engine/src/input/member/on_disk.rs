@@ -24,7 +24,7 @@ pub(crate) enum DbOnDisk<'a> {
     Unchanged,
     /// The data is the file with WAL entries or deltas applied in memory. The pages of the file
     /// were found intact before.
-    BaseOfReplay(&'a FileBeforeReplay),
+    BaseOfReplay(&'a MetaBeforeReplay),
     /// The data does not come from this file, which has these bytes. There are none if it is
     /// missing.
     BypassedByRebuildOrSalvage(&'a [u8]),
@@ -32,14 +32,14 @@ pub(crate) enum DbOnDisk<'a> {
 
 /// A db or snapshot file before anything was applied to it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FileBeforeReplay {
+pub(crate) struct MetaBeforeReplay {
     /// Its active meta page.
     pub meta: Meta,
     /// Its SHA-256 checksum, if it has one. Nothing is applied to a file whose checksum is wrong.
     pub sha256: Option<Digest>,
 }
 
-impl FileBeforeReplay {
+impl MetaBeforeReplay {
     /// Describes `image`, or returns `None` if it is no database.
     pub(super) fn describe(image: &Image<'_>) -> Option<Self> {
         let meta = *image.db(Limits::default()).ok()?.meta();
@@ -83,15 +83,15 @@ impl Opened {
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
         if self.was_db_rebuilt() {
             return DbOnDisk::BypassedByRebuildOrSalvage(
-                self.bypassed_db_file().unwrap_or_default(),
+                self.db_before_rebuild().unwrap_or_default(),
             );
         }
-        self.file_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::BaseOfReplay)
+        self.meta_before_replay.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::BaseOfReplay)
     }
 
     /// The file that this data begins with, for data that continues it.
-    pub(super) fn file_before_replay(&self) -> Option<FileBeforeReplay> {
-        self.file_before_replay.or_else(|| FileBeforeReplay::describe(&self.image()))
+    pub(super) fn meta_before_replay(&self) -> Option<MetaBeforeReplay> {
+        self.meta_before_replay.or_else(|| MetaBeforeReplay::describe(&self.image()))
     }
 
     /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.
@@ -103,7 +103,7 @@ impl Opened {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => {
-                let db_from_leader = self.located.db.clone();
+                let db_from_leader = self.paths.db.clone();
                 vec![db_from_leader, files.wal_dir.clone()]
             }
         };

@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     Error, InputKind, Opened, Options, archived,
-    chain_directory::ChainDirectory,
+    chain_directory::GardenerBackupDir,
     data_dir::{open_member, open_packed_member},
     delta_chain,
     single_file::open_file,
@@ -42,7 +42,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
 
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
     opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
-    opened.unpacking = unpacking.clone();
+    opened.unpack_settings = unpacking.clone();
     opened.time_to_revision_warnings.clone_from(&options.time_to_revision_warnings);
     Ok(opened)
 }
@@ -83,7 +83,7 @@ fn open_continuous_archive(
 
 fn open_dir_of_snapshots_and_deltas(
     path: &Path,
-    directory: &ChainDirectory,
+    directory: &GardenerBackupDir,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
@@ -126,7 +126,7 @@ fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options:
     }
 
     delta_chain::report_later_deltas(opened, path, &options.unpacking);
-    opened.warn_of_unapplied_files(wal_chunks_after_base(path, &options.unpacking));
+    opened.warn_of_ignored_data_files(wal_chunks_after_base(path, &options.unpacking));
 }
 
 fn warn_of_other_backups_in_directory(
@@ -135,7 +135,7 @@ fn warn_of_other_backups_in_directory(
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    let directory = &opened.located.path;
+    let directory = &opened.paths.path;
     let mut ignored_backups =
         find_other_backups(directory, paths_of_opened_backup, unpacking, progress)?;
 
@@ -146,6 +146,6 @@ fn warn_of_other_backups_in_directory(
         ignored_backups.extend_from_slice(&packed_backup.unapplied_sources);
     }
 
-    opened.warn_of_unapplied_files(ignored_backups);
+    opened.warn_of_ignored_data_files(ignored_backups);
     Ok(())
 }

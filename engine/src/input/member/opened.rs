@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Error, RevisionBounds, WalComparison, db_file::split_into_db_and_checksum,
-    delta_chain::RevisionTime, on_disk::FileBeforeReplay, origin::StateOrigin,
+    delta_chain::RevisionTime, on_disk::MetaBeforeReplay, origin::StateOrigin,
     read_cache::ReadCache, wal_state::WalState,
 };
 use crate::{
@@ -28,17 +28,17 @@ use crate::{
 /// An opened path.
 #[derive(Debug)]
 pub struct Opened {
-    pub(super) located: Located,
+    pub(super) paths: Located,
     /// The resulting state.
-    pub(super) source: Source,
+    pub(super) db_bytes: Source,
     pub(super) origin: StateOrigin,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
-    pub(super) file_before_replay: Option<FileBeforeReplay>,
+    pub(super) meta_before_replay: Option<MetaBeforeReplay>,
     /// Set once the db has been compared with its WAL.
     pub(crate) wal_comparison: OnceLock<WalComparison>,
     pub(super) wal_state: Option<WalState>,
     /// The archive that held the file, if any.
-    pub(super) unpacked: Option<Unpacked>,
+    pub(super) unpack_report: Option<Unpacked>,
     /// Set if `db_bytes` lacks its values, which are still in a compressed snapshot.
     pub(super) still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub(super) cached_revisions: OnceLock<Option<RevisionBounds>>,
@@ -46,19 +46,19 @@ pub struct Opened {
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a WAL chunk is lost: the last revision that those after it can have.
-    pub(crate) last_lost_revision: Option<i64>,
+    pub(crate) highest_revision_lost_from_backup: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
-    pub(crate) revision_times_from_names: Vec<RevisionTime>,
+    pub(crate) revision_times_from_file_names: Vec<RevisionTime>,
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
-    pub(crate) unapplied_files: Vec<UnappliedSource>,
+    pub(crate) ignored_data_files: Vec<UnappliedSource>,
     /// Keeps the files of a series in a tar or zip archive readable.
     pub(super) backup_files_in_tar_or_zip: Option<Arc<PackedMultiFileBackup>>,
     /// The folder in a tar or zip archive that has its files.
     pub(super) dir_in_tar_or_zip: Option<Arc<PackedTree>>,
     /// Opens the files around it.
-    pub(crate) unpacking: Unpacking,
+    pub(crate) unpack_settings: Unpacking,
     /// What was uncertain when the caller's time became a revision.
     pub(crate) time_to_revision_warnings: Vec<Finding>,
 }
@@ -73,31 +73,31 @@ impl Opened {
     /// A file without a log.
     pub(crate) fn without_wal(paths: Located, db_bytes: Source) -> Self {
         Self {
-            located: paths,
-            source: db_bytes,
+            paths,
+            db_bytes,
             origin: StateOrigin::File,
-            file_before_replay: None,
+            meta_before_replay: None,
             wal_comparison: OnceLock::new(),
             wal_state: None,
-            unpacked: None,
+            unpack_report: None,
             still_compressed_db: None,
             cached_revisions: OnceLock::new(),
             read_cache: ReadCache::default(),
             remarks: Vec::new(),
-            last_lost_revision: None,
-            revision_times_from_names: Vec::new(),
-            unapplied_files: Vec::new(),
+            highest_revision_lost_from_backup: None,
+            revision_times_from_file_names: Vec::new(),
+            ignored_data_files: Vec::new(),
             backup_files_in_tar_or_zip: None,
             dir_in_tar_or_zip: None,
-            unpacking: Unpacking::default(),
+            unpack_settings: Unpacking::default(),
             time_to_revision_warnings: Vec::new(),
         }
     }
 
     pub(super) fn unpacked_from(mut self, mut unpacked: Unpacked) -> Self {
         self.remarks = mem::take(&mut unpacked.unpack_findings);
-        self.warn_of_unapplied_files(mem::take(&mut unpacked.unapplied_sources));
-        self.unpacked = Some(unpacked);
+        self.warn_of_ignored_data_files(mem::take(&mut unpacked.unapplied_sources));
+        self.unpack_report = Some(unpacked);
         self
     }
 
@@ -112,7 +112,7 @@ impl Opened {
         Self {
             remarks,
             origin: StateOrigin::EarlierRevision { original: Arc::clone(original) },
-            ..Self::without_wal(Located::file(&original.located.path), source)
+            ..Self::without_wal(Located::file(&original.paths.path), source)
         }
     }
 
@@ -131,7 +131,7 @@ impl Opened {
     }
 
     pub(super) fn has_member_dir(&self) -> bool {
-        self.located.member.is_some()
+        self.paths.member.is_some()
     }
 
     pub(super) fn lost_data_in_unpacking(&self) -> bool {
@@ -151,7 +151,7 @@ impl Opened {
 
     /// The size of a file or folder of the member in bytes, or `None` if that is unknown.
     pub(crate) fn size_of(&self, path: &Path) -> Option<u64> {
-        match self.unpacking.file_metadata(path).ok()? {
+        match self.unpack_settings.file_metadata(path).ok()? {
             Some(file) => Some(file.bytes),
             None => path.is_dir().then(|| size_bytes(path)),
         }
@@ -159,12 +159,12 @@ impl Opened {
 
     /// The files that belong to the path.
     pub fn located(&self) -> &Located {
-        &self.located
+        &self.paths
     }
 
     /// The type of the path.
     pub fn kind(&self) -> Kind {
-        if let Some((member_kind, _)) = self.located.member {
+        if let Some((member_kind, _)) = self.paths.member {
             return member_kind;
         }
         if let Some(packed_kind) = self.unpacked().and_then(|unpacked| unpacked.kind) {
@@ -186,7 +186,7 @@ impl Opened {
 
     /// The archive that held the file, and its damage.
     pub fn unpacked(&self) -> Option<&Unpacked> {
-        self.unpacked.as_ref()
+        self.unpack_report.as_ref()
     }
 
     /// The database and its digest. For a member, the database with the log applied.
@@ -206,7 +206,7 @@ impl Opened {
     /// All bytes of the file, including those after the database. If the log was applied, they
     /// include its changes.
     pub fn bytes(&self) -> &[u8] {
-        self.source.bytes()
+        self.db_bytes.bytes()
     }
 
     /// The database, whatever happened to the log.
@@ -231,16 +231,16 @@ impl Opened {
                 None => Ok(Source::from_bytes(Vec::new())),
             }
         } else if may_replay_have_modified_open_copy {
-            self.open_member_file(&self.located.db, access)
+            self.open_member_file(&self.paths.db, access)
         } else {
-            self.damaged_db_before_salvage().unwrap_or(&self.source).try_clone()
+            self.damaged_db_before_salvage().unwrap_or(&self.db_bytes).try_clone()
         };
         db_file.map_err(|source| self.file_changed_error(source))
     }
 
     /// The size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
-        self.located.db.metadata().map_or(self.uncompressed_size(), |file| file.len())
+        self.paths.db.metadata().map_or(self.uncompressed_size(), |file| file.len())
     }
 
     /// A copy of [`Opened::bytes`] with further changes. The files stay as they are.
@@ -258,17 +258,17 @@ impl Opened {
         let copy = self.clone_db_bytes()?;
         Ok(Self {
             still_compressed_db: self.still_compressed_db.clone(),
-            file_before_replay: self.file_before_replay(),
+            meta_before_replay: self.meta_before_replay(),
             ..Self::without_wal(Located::file(path), copy)
         })
     }
 
     pub(super) fn clone_db_bytes(&self) -> Result<Source, Error> {
-        self.source.try_clone().map_err(|source| self.file_changed_error(source))
+        self.db_bytes.try_clone().map_err(|source| self.file_changed_error(source))
     }
 
     /// Returns the bytes of the data, and closes all other files.
     pub(crate) fn into_source(self) -> Source {
-        self.source
+        self.db_bytes
     }
 }

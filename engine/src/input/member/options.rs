@@ -80,7 +80,7 @@ pub(crate) enum NeededContent {
     Records,
     /// These parts of an intact compressed snapshot. Any other packed backup is unpacked. The db
     /// file, or the live records, go to this directory.
-    ScanWithoutUnpacking(StreamingScanNeeds, Option<PathBuf>),
+    ScanOrElseUnpack(StreamingScanNeeds, Option<PathBuf>),
 }
 
 impl NeededContent {
@@ -88,7 +88,7 @@ impl NeededContent {
 
     pub(super) fn scan_of(wanted_parts: StreamingScanNeeds) -> Self {
         let no_output_dir = None;
-        Self::ScanWithoutUnpacking(wanted_parts, no_output_dir)
+        Self::ScanOrElseUnpack(wanted_parts, no_output_dir)
     }
 
     pub(super) fn parts_to_scan_instead_of_unpacking(&self) -> Option<StreamingScanNeeds> {
@@ -97,19 +97,19 @@ impl NeededContent {
             Self::Records => {
                 Some(StreamingScanNeeds { reads_values: true, ..StreamingScanNeeds::default() })
             }
-            Self::ScanWithoutUnpacking(wanted_parts, _) => Some(*wanted_parts),
+            Self::ScanOrElseUnpack(wanted_parts, _) => Some(*wanted_parts),
         }
     }
 
     fn forbid_moving_unpacked_file_to_output(&mut self) {
-        if let Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) = self {
+        if let Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) = self {
             *output_dir = None;
         }
     }
 
     pub(super) fn output_dir_if_any(&self) -> Option<&Path> {
         match self {
-            Self::UnpackedDbFile(output_dir) | Self::ScanWithoutUnpacking(_, output_dir) => {
+            Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) => {
                 output_dir.as_deref()
             }
             Self::Records => None,
@@ -164,7 +164,7 @@ impl Options {
     }
 
     /// The same for a job that writes. It must not turn a file that stays open into its output.
-    pub(crate) fn without_salvage_or_consuming_cached_input(&self) -> Self {
+    pub(crate) fn for_job_that_writes_files(&self) -> Self {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.open_input_cache.is_some();
         if will_input_be_reused {

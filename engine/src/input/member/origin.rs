@@ -115,12 +115,12 @@ impl Opened {
     }
 
     /// The member's own db file, if the WAL, a db from the leader or a salvage has taken its place.
-    pub(crate) fn bypassed_db_file(&self) -> Option<&[u8]> {
+    pub(crate) fn db_before_rebuild(&self) -> Option<&[u8]> {
         self.origin.db_before_rebuild().map(Source::bytes)
     }
 
     /// The point in time of a continuous archive that the data comes from, before any WAL.
-    pub(crate) fn archived(&self) -> Option<&ArchivePosition> {
+    pub(crate) fn position_in_wal_archive(&self) -> Option<&ArchivePosition> {
         match &self.origin {
             ContinuousArchive { archived, .. } => Some(archived),
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
@@ -128,7 +128,7 @@ impl Opened {
     }
 
     pub(crate) fn is_continuous_archive(&self) -> bool {
-        self.archived().is_some()
+        self.position_in_wal_archive().is_some()
     }
 
     pub(crate) fn applied_deltas(&self) -> &[PathBuf] {
@@ -147,7 +147,7 @@ impl Opened {
     }
 
     /// The input that this one was copied from, if the copy leaves out its later revisions.
-    pub(crate) fn original_with_later_revisions(&self) -> Option<&Arc<Self>> {
+    pub(crate) fn input_before_rewind(&self) -> Option<&Arc<Self>> {
         match &self.origin {
             EarlierRevision { original } => Some(original),
             File | Deltas(_) | ContinuousArchive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
@@ -156,7 +156,7 @@ impl Opened {
 
     /// This input as it was opened, before an earlier revision was selected.
     pub(crate) fn as_originally_opened(&self) -> &Self {
-        self.original_with_later_revisions().map_or(self, Arc::as_ref)
+        self.input_before_rewind().map_or(self, Arc::as_ref)
     }
 
     /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage)

@@ -93,16 +93,17 @@ impl Opened {
     ) -> Result<Self, Error> {
         self.check_files_unchanged()?;
 
-        let file_before_replay = self.file_before_replay();
-        let located = as_standalone_db(self.located);
-        let replayed = apply_wal_from_other_dir(located, self.source, wal_dir, options, progress)?;
+        let file_before_replay = self.meta_before_replay();
+        let located = as_standalone_db(self.paths);
+        let replayed =
+            apply_wal_from_other_dir(located, self.db_bytes, wal_dir, options, progress)?;
 
         Ok(Self {
             origin: self.origin.after_applying_other_wal(replayed.origin),
-            file_before_replay,
-            unpacked: self.unpacked,
+            meta_before_replay: file_before_replay,
+            unpack_report: self.unpack_report,
             remarks: self.remarks,
-            unapplied_files: self.unapplied_files,
+            ignored_data_files: self.ignored_data_files,
             backup_files_in_tar_or_zip: self.backup_files_in_tar_or_zip,
             dir_in_tar_or_zip: self.dir_in_tar_or_zip,
             time_to_revision_warnings: self.time_to_revision_warnings,
@@ -118,17 +119,15 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let input = DbAndWal {
-            member_files: options
-                .unpacking
-                .member_files_for_db_and_wal(&self.located.db, wal_dir)?,
-            located: as_standalone_db(self.located.clone()),
+            member_files: options.unpacking.member_files_for_db_and_wal(&self.paths.db, wal_dir)?,
+            located: as_standalone_db(self.paths.clone()),
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
             must_verify_wal_continues_db: true,
         };
 
         let replayed = apply_wal(input, options, progress)?;
-        Ok(Self { file_before_replay: self.file_before_replay(), ..replayed })
+        Ok(Self { meta_before_replay: self.meta_before_replay(), ..replayed })
     }
 
     /// This file as a restore that began at `revision_after_restore` left it, with the WAL in
@@ -141,7 +140,7 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let member_files =
-            options.unpacking.member_files_for_db_and_wal(&self.located.db, wal_dir)?;
+            options.unpacking.member_files_for_db_and_wal(&self.paths.db, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let Ok(restore_patch) = restored::patch_as_restored(
             &self.database()?,
@@ -152,14 +151,14 @@ impl Opened {
         };
 
         let input = DbAndWal {
-            located: as_standalone_db(self.located.clone()),
+            located: as_standalone_db(self.paths.clone()),
             db_file: Some(self.patched_copy(&restore_patch)?),
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,
             must_verify_wal_continues_db: false,
         };
         let replayed = apply_wal(input, options, progress)?;
-        Ok(Some(Self { file_before_replay: self.file_before_replay(), ..replayed }))
+        Ok(Some(Self { meta_before_replay: self.meta_before_replay(), ..replayed }))
     }
 
     /// The state that its WAL gives alone. `options` must be those that it was opened with.
@@ -173,7 +172,7 @@ impl Opened {
         let is_backup = !self.has_member_dir();
         match self.member_files() {
             Some(files) if is_backup => self.copy_with_wal(&files.wal_dir, wal_only, progress),
-            _ => open(&self.located.path, wal_only, progress),
+            _ => open(&self.paths.path, wal_only, progress),
         }
     }
 }

@@ -42,7 +42,7 @@ impl Opened {
     ) -> Result<Option<Self>, Error> {
         let Some(compressed_snapshot) = self.still_compressed_db() else { return Ok(None) };
         let decompressed = self.decompress_snapshot(compressed_snapshot, progress);
-        decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.located.db, error))
+        decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.paths.db, error))
     }
 
     fn decompress_snapshot(
@@ -68,8 +68,8 @@ impl Opened {
             return Err(archive::Error::Undecodable(finding.message));
         }
 
-        let source = temp_file.source(&self.located.db, compressed_snapshot.access)?;
-        Ok(Self::without_wal(self.located.clone(), source))
+        let source = temp_file.source(&self.paths.db, compressed_snapshot.access)?;
+        Ok(Self::without_wal(self.paths.clone(), source))
     }
 
     /// Replaces a db without values by its decompressed snapshot.
@@ -78,11 +78,11 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         let Some(compressed_snapshot) = &self.still_compressed_db else { return Ok(()) };
-        let archive_error = |error| Error::from_archive_error(&self.located.db, error);
+        let archive_error = |error| Error::from_archive_error(&self.paths.db, error);
         let decompressed =
             self.decompress_snapshot(compressed_snapshot, progress).map_err(archive_error);
 
-        if let Some(unpacked) = &mut self.unpacked {
+        if let Some(unpacked) = &mut self.unpack_report {
             let midstates_for_parallel_hashing = compressed_snapshot
                 .container
                 .sha256_intermediate_states()
@@ -93,7 +93,7 @@ impl Opened {
 
         // What was verified must be what was decompressed.
         self.check_db_file_unchanged()?;
-        self.source = decompressed?.source;
+        self.db_bytes = decompressed?.db_bytes;
         self.still_compressed_db = None;
         self.read_cache = ReadCache::default();
         Ok(())

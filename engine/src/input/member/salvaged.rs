@@ -103,9 +103,9 @@ impl Opened {
         }
 
         Self {
-            source,
+            db_bytes: source,
             origin: StateOrigin::Salvaged { damaged_db, losses: Box::new(losses) },
-            file_before_replay: None,
+            meta_before_replay: None,
             still_compressed_db: None,
             cached_revisions: OnceLock::new(),
             read_cache: Default::default(),
@@ -124,7 +124,7 @@ impl Opened {
     }
 
     /// Whether a salvage may have given `record` another version than the member did.
-    pub(crate) fn has_guessed_version(&self, record: &Record<'_>) -> bool {
+    pub(crate) fn is_kv_version_guessed(&self, record: &Record<'_>) -> bool {
         let Some(losses) = self.losses() else { return false };
         if record.key.tombstone {
             return false;
@@ -145,6 +145,6 @@ impl Opened {
     /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes
     /// of the damaged file.
     pub fn carvable_bytes(&self) -> &[u8] {
-        self.damaged_db_before_salvage().unwrap_or(&self.source).bytes()
+        self.damaged_db_before_salvage().unwrap_or(&self.db_bytes).bytes()
     }
 }

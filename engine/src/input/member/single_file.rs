@@ -36,7 +36,7 @@ pub(super) fn open_file(
         return open_packed_member(member, options, progress);
     }
     let contains_multi_file_backup =
-        opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some());
+        opened.unpacked().is_some_and(|unpacked| unpacked.multi_file_backup.is_some());
     if contains_multi_file_backup {
         let kind = InputKind::detect_packed_multi_file_backup(&located.db, &options.unpacking)?;
         return open_by_kind(kind, &located.db, options, progress);
@@ -69,13 +69,26 @@ fn apply_wal_to_backup(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let file_before_replay = backup.file_before_replay();
-    let Opened { located, source, unpacked, remarks, unapplied_files: unapplied, .. } = backup;
+    let file_before_replay = backup.meta_before_replay();
+    let Opened {
+        paths: located,
+        db_bytes: source,
+        unpack_report: unpacked,
+        remarks,
+        ignored_data_files: unapplied,
+        ..
+    } = backup;
     let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
 
     let first_attempt = apply_wal_from_other_dir(located, db_file, wal_dir, options, progress)?;
     let replayed = simulate_restore_and_retry_if_replay_failed(first_attempt, options, progress)?;
-    Ok(Opened { file_before_replay, unpacked, remarks, unapplied_files: unapplied, ..replayed })
+    Ok(Opened {
+        meta_before_replay: file_before_replay,
+        unpack_report: unpacked,
+        remarks,
+        ignored_data_files: unapplied,
+        ..replayed
+    })
 }
 
 fn unpack_if_packed(
@@ -91,7 +104,7 @@ fn unpack_if_packed(
 
     if let Some(wanted_parts) = options.needed_content.parts_to_scan_instead_of_unpacking() {
         if wanted_parts.reads_values {
-            archive = archive.downloaded(unpacking, progress)?;
+            archive = archive.download_if_remote(unpacking, progress)?;
         }
         let scanned =
             StillCompressedDb::read(&archive, options.access, wanted_parts, output_dir, progress)?;

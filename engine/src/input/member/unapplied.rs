@@ -11,7 +11,7 @@ use crate::{
     base::finding::{Code, Finding, Place, comma_list_up_to},
     base::progress::Progress,
     input::archive::{self, UnappliedSource, Unpacking},
-    input::continuous::{BaseSnapshot, GaplessArchiveSection, list_archived_log_files},
+    input::continuous::{BaseSnapshot, WalArchiverRun, list_archived_log_files},
     input::datadir::{self, Near},
     input::inventory::{Entry, EntryKind, Inventory},
     input::shelf::FullOrDeltaSnapshotName,
@@ -20,9 +20,9 @@ use crate::{
 const MAX_PATHS_IN_MESSAGE: usize = 3;
 
 impl Opened {
-    pub(super) fn warn_of_unapplied_files(&mut self, files: Vec<UnappliedSource>) {
+    pub(super) fn warn_of_ignored_data_files(&mut self, files: Vec<UnappliedSource>) {
         self.remarks.extend(one_warning_per_reason(&files));
-        self.unapplied_files.extend(files);
+        self.ignored_data_files.extend(files);
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) fn find_other_backups(
 fn describe_other_backup(entry: Entry) -> UnappliedSource {
     let description = match entry.kind {
         EntryKind::ContinuousArchiveDir => "an archiver run from a continuous archive".to_owned(),
-        EntryKind::Member | EntryKind::DirSetAsideOnRequest => "a member".to_owned(),
+        EntryKind::Member | EntryKind::DirMovedAsideByEtcdsnap => "a member".to_owned(),
         EntryKind::Unread(error) | EntryKind::UnreadableWithoutBackupName { error, .. } => {
             format!("something that cannot be read ({error})")
         }
@@ -111,7 +111,7 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
             let chunk_dirs = listing
                 .folders
                 .into_iter()
-                .filter(|dir| GaplessArchiveSection::parse_folder(dir).is_some());
+                .filter(|dir| WalArchiverRun::parse_folder(dir).is_some());
             chunk_dirs.filter(may_have_later_entries).collect()
         }
         Err(_) => vec![run_dir.to_owned()],
@@ -157,6 +157,6 @@ pub(super) fn suggest_wal_archives_found_nearby(mut error: Error) -> Error {
 }
 
 fn enclosing_wal_archive(path: &Path) -> Option<PathBuf> {
-    let run_dir = path.ancestors().find(|dir| GaplessArchiveSection::format_of(dir).is_some())?;
+    let run_dir = path.ancestors().find(|dir| WalArchiverRun::format_of(dir).is_some())?;
     run_dir.parent().map(Path::to_owned)
 }

@@ -42,7 +42,7 @@ impl Opened {
     }
 
     pub(crate) fn check_db_file_unchanged(&self) -> Result<(), Error> {
-        self.source
+        self.db_bytes
             .require_readable_and_unchanged()
             .map_err(|source| self.file_changed_error(source))?;
         self.check_compressed_snapshot_unchanged()
@@ -51,7 +51,7 @@ impl Opened {
     /// Like [`Opened::check_state`] once that has passed, but only fails if the bytes of the state
     /// may have changed since.
     pub(crate) fn check_contents_unchanged(&self) -> Result<(), Error> {
-        self.source.check_contents().map_err(|source| self.file_changed_error(source))?;
+        self.db_bytes.check_contents().map_err(|source| self.file_changed_error(source))?;
         match self.check_compressed_snapshot_unchanged() {
             Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
             result => result,
@@ -67,13 +67,13 @@ impl Opened {
 
         unpacked.archive.check().map_err(|error| match error {
             archive::Error::Source(source) => self.file_changed_error(source),
-            error => Error::from_archive_error(&self.located.db, error),
+            error => Error::from_archive_error(&self.paths.db, error),
         })
     }
 
     /// The error if the file can no longer be read.
     pub(crate) fn file_changed_error(&self, source: source::Error) -> Error {
-        Error::Moved { path: self.located.db.clone(), source }
+        Error::Moved { path: self.paths.db.clone(), source }
     }
 }
 

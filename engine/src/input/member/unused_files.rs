@@ -74,8 +74,8 @@ impl Opened {
         }
 
         // The opened db is a received one if the state begins with that.
-        let is_not_opened_db = |path: &Path| path != self.located.db;
-        Inventory::new(&self.unpacking, progress)
+        let is_not_opened_db = |path: &Path| path != self.paths.db;
+        Inventory::new(&self.unpack_settings, progress)
             .only(&is_not_opened_db)
             .list_files_unused_by_etcd(files, self.root_dir())
     }
@@ -84,7 +84,7 @@ impl Opened {
     pub(crate) fn root_dir(&self) -> &Path {
         match &self.dir_in_tar_or_zip {
             Some(tree) if self.is_packed_member() => &tree.root,
-            _ => &self.located.path,
+            _ => &self.paths.path,
         }
     }
 
@@ -95,7 +95,7 @@ impl Opened {
     pub fn strays(&self, access: Access) -> Result<Vec<Stray>, Error> {
         let Some(files) = self.member_files() else { return Ok(Vec::new()) };
         let member_revision = self.database().ok().and_then(read_revision);
-        let options = &Options { unpacking: self.unpacking.clone(), ..Options::new(access) };
+        let options = &Options { unpacking: self.unpack_settings.clone(), ..Options::new(access) };
         // Reading the WAL takes long, and few members have an unused segment.
         let member_raft_log = LazyCell::new(|| self.read_member_raft_log());
 

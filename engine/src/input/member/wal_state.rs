@@ -109,7 +109,7 @@ impl Opened {
     pub(crate) fn applied_entry_count(&self) -> Option<u64> {
         self.wal_replay()
             .map(|report| report.applied)
-            .or(self.archived().map(|archived| archived.applied_entries))
+            .or(self.position_in_wal_archive().map(|archived| archived.applied_entries))
     }
 
     /// Why the log was not applied, if it should have been.

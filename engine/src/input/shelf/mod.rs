@@ -35,6 +35,6 @@ pub(crate) use node_files::{backup_of, certs_and_config_bundle_of, is_certs_and_
 pub(crate) use path_pattern::mask_varying_parts;
 pub use policy::{Age, Policy};
 pub(crate) use retention::{
-    CONCURRENT_BACKUP_WINDOW, RetentionCandidate, RetentionPlan, has_revision_dropped_beyond_lag,
+    CONCURRENT_BACKUP_WINDOW, RetentionCandidate, RetentionPlan, has_cluster_revision_dropped,
 };
 pub use state::{Note, State};

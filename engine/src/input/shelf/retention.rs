@@ -17,24 +17,25 @@ pub(crate) const CONCURRENT_BACKUP_WINDOW: Duration = Duration::from_secs(300);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetentionCandidate {
     /// By the clock of its writer.
-    pub time: Time,
+    pub time_by_writer_clock: Time,
     /// By the clock of the storage. A copy changes it, so it only ever keeps more backups.
     pub stored_at: Time,
     pub revision: Option<i64>,
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
-    pub exclusion_reason: Option<&'static str>,
+    pub reason_to_exempt_from_policy: Option<&'static str>,
     pub has_certs_and_config: bool,
-    pub is_new: bool,
+    pub was_just_saved: bool,
 }
 
 impl RetentionCandidate {
     fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
-        self.exclusion_reason.or((self.time > now).then_some(DATED_IN_FUTURE))
+        self.reason_to_exempt_from_policy
+            .or((self.time_by_writer_clock > now).then_some(DATED_IN_FUTURE))
     }
 
     fn is_writer_clock_ahead(&self) -> bool {
-        self.time > self.stored_at.plus(CONCURRENT_BACKUP_WINDOW)
+        self.time_by_writer_clock > self.stored_at.plus(CONCURRENT_BACKUP_WINDOW)
     }
 }
 
@@ -68,7 +69,7 @@ impl RevisionDrop<'_> {
         // it too.
         let is_between_both_backups = listed.is_newer_by_writer_clock(self.before);
         let still_has_high_revision =
-            || has_revision_dropped_beyond_lag(&listed.backup, &self.after.backup);
+            || has_cluster_revision_dropped(&listed.backup, &self.after.backup);
         is_between_both_backups && !still_has_high_revision()
     }
 }
@@ -102,7 +103,7 @@ impl<'b> RevisionHistory<'b> {
             // Of two equal states, the one that the rules prefer stays.
             let wins_tie =
                 next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
-            if has_revision_dropped_beyond_lag(&peak.backup, &next.backup) {
+            if has_cluster_revision_dropped(&peak.backup, &next.backup) {
                 revision_drops.push(RevisionDrop { before: peak, after: next });
                 highest_since_last_drop = Some(next);
             } else if next.backup.revision > peak.backup.revision || wins_tie {
@@ -162,7 +163,7 @@ impl RetentionPlan {
             plan.keep_those_selected_by_policy(policy, &plausibly_dated, now);
         }
 
-        for listed in all_backups.iter().filter(|listed| listed.backup.is_new) {
+        for listed in all_backups.iter().filter(|listed| listed.backup.was_just_saved) {
             plan.keep(listed.position, "new");
         }
 
@@ -196,19 +197,24 @@ impl RetentionPlan {
         newest_first: &[ListedBackup],
         now: Time,
     ) {
-        let times = Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time));
+        let times =
+            Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time_by_writer_clock));
         let history = RevisionHistory::find_revision_drops(newest_first.iter().rev());
 
         for (chosen_by_time, rules) in newest_first.iter().zip(policy.reasons(&times, now)) {
             for rule in rules {
-                let Some(period) = calendar_period(rule, chosen_by_time.backup.time) else {
+                let Some(period) =
+                    calendar_period(rule, chosen_by_time.backup.time_by_writer_clock)
+                else {
                     self.keep(chosen_by_time.position, rule);
                     continue;
                 };
                 let same_period: Vec<_> = newest_first
                     .iter()
                     .skip_while(|listed| listed.is_newer_by_writer_clock(chosen_by_time))
-                    .take_while(|listed| calendar_period(rule, listed.backup.time) == Some(period))
+                    .take_while(|listed| {
+                        calendar_period(rule, listed.backup.time_by_writer_clock) == Some(period)
+                    })
                     .collect();
 
                 // An unknown revision is not a low one.
@@ -273,18 +279,18 @@ impl RetentionPlan {
 /// Also dates each backup no later than its arrival.
 fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
-    backups.retain(|listed| listed.backup.exclusion_reason.is_none());
+    backups.retain(|listed| listed.backup.reason_to_exempt_from_policy.is_none());
     backups.stable_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
         let latest_possible_time = backup.stored_at;
-        backup.time = backup.time.min(latest_possible_time);
+        backup.time_by_writer_clock = backup.time_by_writer_clock.min(latest_possible_time);
     }
     backups
 }
 
 /// Whether `next` has a lower revision than `peak`, and the lag of a member does not explain that.
-pub(crate) fn has_revision_dropped_beyond_lag(
+pub(crate) fn has_cluster_revision_dropped(
     peak: &RetentionCandidate,
     next: &RetentionCandidate,
 ) -> bool {
@@ -295,7 +301,9 @@ pub(crate) fn has_revision_dropped_beyond_lag(
     let is_same_member = peak.member.is_some() && peak.member == next.member;
     let tolerated_lag =
         if is_same_member { Duration::from_secs(1) } else { CONCURRENT_BACKUP_WINDOW };
-    let is_clearly_later = next.time > peak.time.plus(tolerated_lag);
+    let is_clearly_later =
+        next.time_by_writer_clock > peak.time_by_writer_clock.plus(tolerated_lag);
     let is_drop_too_large_for_lag = next.revision < peak.revision.map(|revision| revision / 2);
-    is_clearly_later || (is_drop_too_large_for_lag && next.time >= peak.time)
+    is_clearly_later
+        || (is_drop_too_large_for_lag && next.time_by_writer_clock >= peak.time_by_writer_clock)
 }

@@ -195,13 +195,13 @@ impl SimulatedDirectory {
         });
 
         let candidates = Vec::from_iter(self.retained.iter().map(|backup| RetentionCandidate {
-            time: Time::from_seconds(backup.time_by_host_clock),
+            time_by_writer_clock: Time::from_seconds(backup.time_by_host_clock),
             stored_at: Time::from_seconds(backup.actually_taken_at),
             revision: Some(backup.timeline_and_revision.revision),
             member: None,
-            exclusion_reason: backup.is_from_partitioned_member.then_some("no leader"),
+            reason_to_exempt_from_policy: backup.is_from_partitioned_member.then_some("no leader"),
             has_certs_and_config: backup.has_certs_and_config,
-            is_new: backup.actually_taken_at == new_backup.actually_taken_at,
+            was_just_saved: backup.actually_taken_at == new_backup.actually_taken_at,
         }));
         let plan = planner(&candidates, policy, Time::from_seconds(new_backup.time_by_host_clock));
 
@@ -402,13 +402,13 @@ fn naive_plan_by_backup_times(
     policy: &Policy,
     now: Time,
 ) -> RetentionPlan {
-    let times = Vec::from_iter(backups.iter().map(|backup| backup.time));
+    let times = Vec::from_iter(backups.iter().map(|backup| backup.time_by_writer_clock));
     let mut reasons = policy.reasons(&times, now);
 
     let with_highest_revision =
         (0..backups.len()).rev().max_by_key(|position| backups[*position].revision).unwrap();
     reasons[with_highest_revision].push("highest");
-    let new_backup = backups.iter().position(|backup| backup.is_new).unwrap();
+    let new_backup = backups.iter().position(|backup| backup.was_just_saved).unwrap();
     reasons[new_backup].push("new");
 
     RetentionPlan { keep_reasons: reasons, revision_drops: Vec::new() }

@@ -33,7 +33,7 @@ impl<'a> StoredState<'a> {
     pub fn of(opened: &'a Opened) -> Option<Self> {
         // A salvaged db has the results of a replay on incomplete data, so the damaged file is the better evidence.
         let (image, report) = match opened.losses() {
-            Some(_) => (Image::of_member(opened.bypassed_db_file()?), None),
+            Some(_) => (Image::of_member(opened.db_before_rebuild()?), None),
             None => (opened.image(), opened.report()),
         };
         let db = image

@@ -65,9 +65,9 @@ pub fn convert(
             return no_file();
         }
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        order.write_keeping_backup_with_higher_revision(input, None, || {
+        order.set_aside_newer_backup_and_write(input, None, || {
             if let Some((written, verification)) =
-                try_compress_while_verifying_checksum(&order, input, &origin)?
+                compress_if_plain_snapshot_to_file(&order, input, &origin)?
             {
                 return order.finish(input, &written, verification);
             }
@@ -80,7 +80,7 @@ pub fn convert(
 
 /// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came first, all cores but one would wait.
 /// Returns `None` for other work, such as a stream, whose bytes cannot be taken back.
-pub(super) fn try_compress_while_verifying_checksum(
+pub(super) fn compress_if_plain_snapshot_to_file(
     order: &SaveJob<'_>,
     input: &Input,
     origin: ReadProvenance<'_>,

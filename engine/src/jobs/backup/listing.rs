@@ -84,13 +84,13 @@ impl Listing {
         let mut own = Vec::from_iter(self.named().filter(|(it, _)| it.cluster == new.cluster));
         own.stable_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
         let candidates = Vec::from_iter(own.iter().map(|(name, file)| RetentionCandidate {
-            time: name.time,
+            time_by_writer_clock: name.time,
             stored_at: file.modified,
             revision: Some(name.revision),
             member: None,
-            exclusion_reason: name.suspect.map(Suspect::as_str),
+            reason_to_exempt_from_policy: name.suspect.map(Suspect::as_str),
             has_certs_and_config: false,
-            is_new: *name == new,
+            was_just_saved: *name == new,
         }));
         let falls = RetentionPlan::new(&candidates, &Policy::default(), new.time)
             .revision_drops

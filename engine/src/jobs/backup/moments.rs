@@ -13,8 +13,8 @@ use crate::{
     error::{Error, ErrorKind},
     input::archive,
     input::continuous::{
-        ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, FORMAT,
-        GaplessArchiveSection, describe_misordered_runs, group_by_covering_file, list_archive_runs,
+        ArchivedLogFile, ArchiverClockJumps, BaseSnapshot, BaseSnapshotOrigin, FORMAT,
+        WalArchiverRun, describe_misordered_runs, group_by_covering_file, list_archive_runs,
         list_archived_log_files, missing_entries_message,
     },
     input::member::{Options, ReplayGoal, ReplayStart},
@@ -137,14 +137,15 @@ pub(super) fn verify(
     let (mut states, mut failed) = (Some(0), Vec::new());
     let runs = list_archive_runs(path, &reading.unpacking).map_err(archive_error_at(path))?;
     let clocks = Arc::new(
-        ClockCorrections::read(&runs, true, &reading.unpacking).map_err(archive_error_at(path))?,
+        ArchiverClockJumps::read(&runs, true, &reading.unpacking)
+            .map_err(archive_error_at(path))?,
     );
     for run in &runs {
         let starts = ReplayStart::list_for_run(run, reading)
             .map_err(|error| explain_open_error(path, error))?;
         for (place, start) in starts.iter().enumerate() {
             let why = match replay(
-                &ReplayStart { clock_corrections: Arc::clone(&clocks), ..start.clone() },
+                &ReplayStart { archiver_clock_jumps: Arc::clone(&clocks), ..start.clone() },
                 starts.get(place + 1).map(|next| &next.base_snapshot),
                 &mut failed,
                 reading,
@@ -243,7 +244,7 @@ impl Survey<'_> {
             list_archive_runs(path, &self.reading.unpacking).map_err(archive_error_at(path))?;
         runs.iter()
             .try_for_each(|run| self.run(run, &mut found).map_err(archive_error_at(&run.path)))?;
-        let clocks = ClockCorrections::read(&runs, true, &self.reading.unpacking)
+        let clocks = ArchiverClockJumps::read(&runs, true, &self.reading.unpacking)
             .map_err(archive_error_at(path))?;
         found.findings.extend(
             clocks.describe_clock_jumps(None).chain(describe_misordered_runs(&runs)).map(doubtful),
@@ -267,11 +268,11 @@ impl Survey<'_> {
         Ok(found)
     }
 
-    fn run(&self, run: &GaplessArchiveSection, found: &mut Moments) -> Result<(), archive::Error> {
+    fn run(&self, run: &WalArchiverRun, found: &mut Moments) -> Result<(), archive::Error> {
         let unpacking = &self.reading.unpacking;
         let contents = run.contents(unpacking)?;
         let mut all = Vec::new();
-        for after in &contents.log_folder_indexes {
+        for after in &contents.raft_index_before_each_wal_dir {
             all.extend(self.folder(&run.folder_for_entries_after(*after))?);
         }
         found.pieces += all.len() as u64;
@@ -283,13 +284,13 @@ impl Survey<'_> {
         found.findings.extend(damaged.iter().map(|(piece, _)| lost(piece.damage_message())));
         let sound = group_by_covering_file(sound.into_iter().map(|(piece, _)| piece).collect());
         let promised = contents
-            .bases
+            .base_snapshots
             .iter()
             .map(|base| base.index)
-            .chain(contents.log_folder_indexes.iter().copied());
+            .chain(contents.raft_index_before_each_wal_dir.iter().copied());
         let promised =
             Vec::from_iter(promised.chain(sound.iter().map(|(piece, _)| piece.preceding_index)));
-        for (place, base) in contents.bases.iter().enumerate() {
+        for (place, base) in contents.base_snapshots.iter().enumerate() {
             (found.bases, found.encrypted) = (found.bases + 1, base.is_encrypted);
             match if self.reads { base.is_sound(run, unpacking, self.progress) } else { Ok(true) } {
                 Ok(true) => {}
@@ -300,7 +301,7 @@ impl Survey<'_> {
                 }
             }
             if let (BaseSnapshotOrigin::SentAfterHashMismatch, Some(before)) =
-                (base.origin, contents.bases.get(place.wrapping_sub(1)))
+                (base.origin, contents.base_snapshots.get(place.wrapping_sub(1)))
             {
                 let message = format!(
                     "the data from {} to {} may be wrong: replaying the WAL chunks produced keys that do not match the member's keys",
@@ -356,7 +357,7 @@ impl Survey<'_> {
 
 /// How far `pieces` lead from `base`.
 fn span<'p>(
-    run: &GaplessArchiveSection,
+    run: &WalArchiverRun,
     base: &BaseSnapshot,
     pieces: impl Iterator<Item = &'p ArchivedLogFile>,
 ) -> Span {

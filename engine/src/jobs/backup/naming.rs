@@ -40,7 +40,7 @@ impl SaveJob<'_> {
     pub(super) fn with_file_name(&self, name: GeneratedName) -> Result<Self, Error> {
         let out = self.destination.output.path.join(name.to_string());
         Ok(Self {
-            distrust_mark_in_file_name: name.suspect,
+            reason_to_distrust_backup: name.suspect,
             ..Self::new(&[], &out, self.options, self.progress)?
         })
     }

@@ -561,16 +561,16 @@ impl<'i> Judged<'i> {
     fn candidate(&self, listing: &Listing) -> RetentionCandidate {
         let Backup { path, time, revision, facts, .. } = &self.backup;
         RetentionCandidate {
-            time: *time,
+            time_by_writer_clock: *time,
             stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            exclusion_reason: Suspect::of(path)
+            reason_to_exempt_from_policy: Suspect::of(path)
                 .map(Suspect::as_str)
                 .or(path_before_backup_was_renamed_aside(path)
                     .map(|_| "replaced by a lower revision")),
             has_certs_and_config: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
-            is_new: self.is_new,
+            was_just_saved: self.is_new,
         }
     }
 

@@ -22,7 +22,7 @@ use crate::{
     input::{
         member,
         shelf::{
-            RetentionCandidate, certs_and_config_bundle_of, has_revision_dropped_beyond_lag,
+            RetentionCandidate, certs_and_config_bundle_of, has_cluster_revision_dropped,
             path_before_backup_was_renamed_aside, path_for_displaced_backup,
         },
     },
@@ -53,7 +53,7 @@ pub(super) fn refuse_replacing_kept_backup(output: &Output) -> Result<(), Error>
 impl SaveJob<'_> {
     /// Calls `write`, which saves `input` of `member`. If the revision has dropped, the old file
     /// gets a second name first, so no crash can leave either name without a backup.
-    pub(super) fn write_keeping_backup_with_higher_revision(
+    pub(super) fn set_aside_newer_backup_and_write(
         &self,
         input: &Input,
         member: Option<MemberId>,
@@ -93,10 +93,15 @@ impl SaveJob<'_> {
         // The verification reports an input without a revision.
         let revision = input.revisions().ok()?.current;
         let member = input.manifest().and_then(|it| it.facts.member_id).or(member);
-        let new = RetentionCandidate { time: now, revision: Some(revision), member, ..old };
+        let new = RetentionCandidate {
+            time_by_writer_clock: now,
+            revision: Some(revision),
+            member,
+            ..old
+        };
 
         let is_emptied = revision <= 1 && old.revision > new.revision;
-        old.revision.filter(|_| is_emptied || has_revision_dropped_beyond_lag(&old, &new))
+        old.revision.filter(|_| is_emptied || has_cluster_revision_dropped(&old, &new))
     }
 
     /// Returns `None` if `file` is no snapshot, or cannot be read.
@@ -124,13 +129,13 @@ impl SaveJob<'_> {
         let stored = Time::from(FileStamp::of(file)?.modified);
         Some(RetentionCandidate {
             // A wrong clock must not hide the drop.
-            time: facts.as_ref().map_or(stored, |facts| facts.created).min(now),
+            time_by_writer_clock: facts.as_ref().map_or(stored, |facts| facts.created).min(now),
             stored_at: stored,
             revision: Some(revision),
             member: facts.and_then(|facts| facts.member_id),
-            exclusion_reason: None,
+            reason_to_exempt_from_policy: None,
             has_certs_and_config: false,
-            is_new: false,
+            was_just_saved: false,
         })
     }
 }

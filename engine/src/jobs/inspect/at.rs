@@ -111,7 +111,7 @@ pub(crate) fn choose(
     let clock = Clock::shared(input, progress)?;
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
-    let archived = input.archived().filter(
+    let archived = input.position_in_wal_archive().filter(
         |it| matches!(it.requested_point_in_time, Some(Moment::At(own) | Moment::Before(own)) if own == time),
     );
     if let Some(archived) = archived.filter(|it| it.revision == newest) {
@@ -134,7 +134,7 @@ pub(crate) fn choose(
         return Err(if may_be_in_wal { error.hint(Hint::Past) } else { error });
     }
     let stored = input
-        .revision_times_from_names
+        .revision_times_from_file_names
         .iter()
         .filter(|file| file.written_by <= time)
         .map(|file| file.revision)

@@ -261,7 +261,7 @@ fn scan<T>(
     job: impl Fn(One<'_, '_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
     input.require_db_records()?;
-    let result = input.scan_with_page_check(Passes::Several, progress, |db| {
+    let result = input.verify_pages_and_scan(Passes::Several, progress, |db| {
         let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
         job(One { space: &space, path, committed: input.committed() })
     });

@@ -52,7 +52,7 @@ pub fn hashkv(
         ..StreamingScanNeeds::default()
     });
     ask(path, &reading.at_revision(options.revision), progress, |input| {
-        let hash = input.scan_with_page_check(Passes::One, progress, |db| {
+        let hash = input.verify_pages_and_scan(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
         })??;
         Ok(HashKv {

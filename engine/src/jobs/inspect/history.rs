@@ -120,8 +120,8 @@ pub fn history(
         let clock = Clock::shared(input, progress)?;
         let describer = ChangeDescriber {
             input,
-            committed: input.committed(),
-            clock: &clock,
+            commit_status: input.committed(),
+            revision_timeline: &clock,
             wal_history: &past,
             shows_keys: false,
             shows_values: !options.no_values,

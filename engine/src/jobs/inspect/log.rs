@@ -127,8 +127,8 @@ pub fn log<T: Send, S: Sink<T>>(
         };
         let describer = ChangeDescriber {
             input,
-            committed,
-            clock: &clock,
+            commit_status: committed,
+            revision_timeline: &clock,
             wal_history: &past,
             shows_keys: true,
             shows_values: !options.no_values,

@@ -85,7 +85,7 @@ pub fn status(
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
         let (numbers, findings) =
-            match input.try_scan_during_page_check(Passes::One, progress, count)? {
+            match input.try_verify_pages_and_scan_in_one_pass(Passes::One, progress, count)? {
                 Some(regular) => (regular.result?, regular.findings),
                 None => {
                     let db = input.db()?;

@@ -274,13 +274,14 @@ pub(crate) fn measure<T>(
     // The prediction for an older revision reads the records again.
     let is_newest = wanted.revision.is_none_or(|it| it == 0) && wanted.compaction.is_none();
     let passes = if is_newest { Passes::One } else { Passes::Several };
-    let (result, totals) = match input.try_scan_during_page_check(passes, progress, job)? {
-        Some(regular) => (regular.result, regular.totals),
-        None => {
-            let db = input.sound_db(progress)?;
-            (job(&db), PageMap::read(&db, progress)?.totals())
-        }
-    };
+    let (result, totals) =
+        match input.try_verify_pages_and_scan_in_one_pass(passes, progress, job)? {
+            Some(regular) => (regular.result, regular.totals),
+            None => {
+                let db = input.sound_db(progress)?;
+                (job(&db), PageMap::read(&db, progress)?.totals())
+            }
+        };
     let totals = input.still_compressed_db().map_or(totals, |outline| outline.tree_summary.totals);
     let ((summary, tally), size) = (result?, input.db()?.page_size());
     Ok((summary, Account::new(&tally, &totals, size), Pages::of(totals.pages, size)))

@@ -292,7 +292,7 @@ impl Reader<'_> {
         };
         let mut event = of.event(self.id(change, &of), verb, author.clone());
         if let Some(logged) = change.only_logged() {
-            let outcome = logged.outcome.to_string().replace(' ', "-");
+            let outcome = logged.request_outcome.to_string().replace(' ', "-");
             event.annotations.insert("etcdsnap/source", "WAL".to_owned());
             event.annotations.insert("etcdsnap/raft-index", logged.index.to_string());
             event.annotations.insert("etcdsnap/outcome", outcome);

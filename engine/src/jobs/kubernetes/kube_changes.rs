@@ -121,7 +121,7 @@ impl<'a> Change<'a> {
 
     pub(crate) fn is_uncommitted(&self, committed: Committed) -> bool {
         match self.only_logged() {
-            Some(logged) => logged.outcome == Outcome::PossiblyUncommitted,
+            Some(logged) => logged.request_outcome == Outcome::PossiblyUncommitted,
             None => committed.lacks(self.revision()),
         }
     }

@@ -305,7 +305,7 @@ impl Reader<'_> {
             author: None,
             fields: None,
             requested: Vec::new(),
-            version_guessed: change.is_stored && self.input.has_guessed_version(&change.record),
+            version_guessed: change.is_stored && self.input.is_kv_version_guessed(&change.record),
             more_fields: 0,
             missing_versions: change.missing,
             owned: Vec::new(),

@@ -338,7 +338,7 @@ pub(super) fn with_store<T>(
     let space = input.key_space(progress)?;
     // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
     let newest = input
-        .archived()
+        .position_in_wal_archive()
         .and_then(|it| it.merged_key_history.as_ref()?.unfiltered_state.clone())
         .map(Input);
     let view = match &newest {

@@ -108,7 +108,7 @@ fn is_adjacent(
         return compared == earlier.mod_revision;
     }
     let is_unbroken = match (put.wal_details, change.wal_details) {
-        (Some(earlier), Some(later)) => earlier.entry_range == later.entry_range,
+        (Some(earlier), Some(later)) => earlier.wal_part_index == later.wal_part_index,
         _ => put.is_in_db && change.is_in_db,
     };
     is_unbroken && !is_in_doubt

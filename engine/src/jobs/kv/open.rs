@@ -32,7 +32,7 @@ impl IndexedInput {
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         let answered =
             ask(path, &reading.with_needed_content(NeededContent::Records), progress, |input| {
-                let index = input.complete_index(progress)?;
+                let index = input.index_of_all_key_versions(progress)?;
                 let may_lack_writes = match require_all_writes(input, reading) {
                     Err(error) if !reading.salvage => return Err(error),
                     result => result.is_err(),
@@ -98,7 +98,7 @@ fn with_first_finding(error: Error) -> Error {
 
 fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
     let is_damage_harmless = input.lacking().is_some_and(|lacking| lacking.0.bridged);
-    if !is_damage_harmless || input.last_lost_revision.is_some() {
+    if !is_damage_harmless || input.highest_revision_lost_from_backup.is_some() {
         input.require_all_entries()?;
     }
 

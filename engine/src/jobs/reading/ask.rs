@@ -90,7 +90,7 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(input_before_rewind) = input.original_with_later_revisions() {
+        if let Some(input_before_rewind) = input.input_before_rewind() {
             // Only the original knows the files that were read.
             return Self {
                 remarks: input.remarks().to_vec(),

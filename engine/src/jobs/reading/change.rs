@@ -114,8 +114,8 @@ impl FromWal {
     pub(crate) fn from_details(wal_details: &WalChangeDetails<'_>) -> Self {
         Self {
             source: "wal",
-            outcome: wal_details.outcome,
-            branch: wal_details.branch,
+            outcome: wal_details.request_outcome,
+            branch: wal_details.txn_branch,
             nested_transaction: wal_details.nested_transaction,
             user: wal_details.user.map(|user| String::from_utf8_lossy(user).into_owned()),
             range_end: wal_details.is_range_deletion().then(|| wal_details.range_end.to_vec()),
@@ -240,8 +240,8 @@ impl Change {
 /// Describes the changes of one input, which may come from its db or its WAL.
 pub(crate) struct ChangeDescriber<'d> {
     pub input: &'d Opened,
-    pub committed: Committed,
-    pub clock: &'d Clock,
+    pub commit_status: Committed,
+    pub revision_timeline: &'d Clock,
     pub wal_history: &'d WalHistory<'d>,
     pub shows_keys: bool,
     pub shows_values: bool,
@@ -250,7 +250,12 @@ pub(crate) struct ChangeDescriber<'d> {
 impl ChangeDescriber<'_> {
     pub(crate) fn describe(&self, merged: &MergedChange<'_, '_>) -> Change {
         let included = IncludedFields { key: self.shows_keys, value: self.shows_values };
-        let mut change = Change::from_record(&merged.record, included, self.committed, self.clock);
+        let mut change = Change::from_record(
+            &merged.record,
+            included,
+            self.commit_status,
+            self.revision_timeline,
+        );
         let db_time_bounds = change.written;
         change.written = merged.write_time_bounds(|_revision| db_time_bounds);
         change.raft_index =
@@ -266,7 +271,7 @@ impl ChangeDescriber<'_> {
     }
 
     fn add_details_of_db_record(&self, change: &mut Change, merged: &MergedChange<'_, '_>) {
-        change.version_guessed = self.input.has_guessed_version(&merged.record);
+        change.version_guessed = self.input.is_kv_version_guessed(&merged.record);
 
         // In a salvaged db, a record may have the revision of another request.
         let is_confirmed_by_wal = merged.wal_details.is_some();
@@ -288,7 +293,7 @@ fn add_details_of_wal_only_change(
     key_or_range_start: &[u8],
 ) {
     change.from_wal = Some(FromWal::from_details(wal_details));
-    change.uncommitted = wal_details.outcome == Outcome::PossiblyUncommitted;
+    change.uncommitted = wal_details.request_outcome == Outcome::PossiblyUncommitted;
     change.lease_ended = wal_details.revokes_lease;
     // The proposer was looked up by the revision, which may be unknown for such a change.
     change.proposer = None;

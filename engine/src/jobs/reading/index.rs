@@ -26,7 +26,10 @@ pub(crate) enum IndexScope<'k> {
 
 impl Input {
     /// Checks the pages and indexes all versions, unless an earlier query has done so.
-    pub(crate) fn complete_index(&self, progress: &dyn Progress) -> Result<Arc<Versions>, Error> {
+    pub(crate) fn index_of_all_key_versions(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<Arc<Versions>, Error> {
         let cache = &self.read_cache.complete_index;
         if let Some(index) = cache.get() {
             return Ok(Arc::clone(index));
@@ -34,7 +37,7 @@ impl Input {
 
         let up_to_latest_revision = None;
         let expected_read_passes = Passes::Several;
-        let index = self.scan_with_page_check(expected_read_passes, progress, |db| {
+        let index = self.verify_pages_and_scan(expected_read_passes, progress, |db| {
             Versions::build(&KeySpace::open(&Store::new(*db))?, up_to_latest_revision, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
@@ -51,7 +54,7 @@ impl Input {
         let expects_more_queries =
             reading.builds_key_index_eagerly || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
         if expects_more_queries {
-            match self.complete_index(progress) {
+            match self.index_of_all_key_versions(progress) {
                 // The damaged record may be later than the revision of this query.
                 Err(error) if error.kind() == ErrorKind::Damage => {}
                 result => return result,

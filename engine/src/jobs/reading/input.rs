@@ -83,7 +83,7 @@ impl Input {
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let options_for_writing_job = options.without_salvage_or_consuming_cached_input();
+        let options_for_writing_job = options.for_job_that_writes_files();
         let input = require_enough_memory(|| {
             let opened = member::open_cached(path, &options_for_writing_job, progress);
             opened.map(Self).map_err(|error| explain_open_error(path, error))
@@ -258,7 +258,7 @@ impl Input {
     ///
     /// # Errors
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
-    pub(crate) fn scan_with_page_check<T>(
+    pub(crate) fn verify_pages_and_scan<T>(
         &self,
         expected_read_passes: Passes,
         progress: &dyn Progress,
@@ -267,7 +267,7 @@ impl Input {
         let are_pages_verified = self.read_cache.has_readable_pages();
         if !are_pages_verified
             && let Some(scan_of_intact_pages) =
-                self.try_scan_during_page_check(expected_read_passes, progress, &job)?
+                self.try_verify_pages_and_scan_in_one_pass(expected_read_passes, progress, &job)?
         {
             self.read_cache.note_readable_pages();
             return Ok(scan_of_intact_pages.result);
@@ -282,7 +282,7 @@ impl Input {
     ///
     /// # Errors
     /// As [`Input::db`].
-    pub(crate) fn try_scan_during_page_check<T>(
+    pub(crate) fn try_verify_pages_and_scan_in_one_pass<T>(
         &self,
         expected_read_passes: Passes,
         progress: &dyn Progress,
@@ -360,13 +360,13 @@ impl Input {
 
     fn require_complete_backup_series(&self) -> Result<(), Error> {
         let Some(last_intact_revision) = self.known_current_revision() else { return Ok(()) };
-        let has_lost_deltas = self.last_lost_revision.is_some();
+        let has_lost_deltas = self.highest_revision_lost_from_backup.is_some();
         if !has_lost_deltas {
             return Ok(());
         }
 
         let damage = self.remarks().iter().filter(|finding| finding.severity == Severity::Damage);
-        let suggest_stopping_before_damage = match self.archived() {
+        let suggest_stopping_before_damage = match self.position_in_wal_archive() {
             Some(continuous_archive) => {
                 let last_intact_raft_index = continuous_archive.index;
                 Hint::PiecesTo(last_intact_raft_index)
@@ -427,10 +427,10 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the
     /// options that the member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
-        if let Some(original) = self.original_with_later_revisions() {
+        if let Some(original) = self.input_before_rewind() {
             return Self(Arc::clone(original)).raft_identity(reading);
         }
-        if let Some(continuous_archive) = self.archived() {
+        if let Some(continuous_archive) = self.position_in_wal_archive() {
             return continuous_archive.identity;
         }
         if let Some(Manifest { facts, .. }) = self.manifest() {

@@ -47,7 +47,7 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 }
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
-pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
+pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> bool {
     let backups = member.adjacent_backups_if_store_is_empty();
     // A directory may hold anything. It also stands for a data dir that cannot be listed.
     let are_all_backups_single_files = !backups.iter().any(|path| path.is_dir());
@@ -58,7 +58,7 @@ pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
     let may_hold_other_data = |file: &Entry| {
         let is_single_file = file.bytes.is_some();
         let is_backup = is_single_file && backups.contains(&file.path);
-        let was_set_aside_by_user = file.kind == EntryKind::DirSetAsideOnRequest;
+        let was_set_aside_by_user = file.kind == EntryKind::DirMovedAsideByEtcdsnap;
         file.may_hold_data() && !was_set_aside_by_user && !is_backup
     };
     member
@@ -78,7 +78,7 @@ impl Opened {
             return Vec::new();
         }
 
-        possible_backups_beside(member_dir, &self.unpacking)
+        possible_backups_beside(member_dir, &self.unpack_settings)
     }
 
     /// Without a db, the state does not show whether keys were written.

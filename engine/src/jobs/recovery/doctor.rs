@@ -61,7 +61,7 @@ impl Options {
             let dirs = paths.iter().filter(|path| {
                 paths.len() == 1
                     || LikelihoodOfHavingWal::of(path, &self.reading)
-                        == LikelihoodOfHavingWal::Member
+                        == LikelihoodOfHavingWal::PossibleDataDir
             });
             let usual = |path: &PathBuf| {
                 path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
@@ -180,7 +180,7 @@ pub(crate) fn readings(
     // With several inputs, the logs belong to the members.
     let has_log = |path: &PathBuf| {
         paths.len() == 1
-            || LikelihoodOfHavingWal::of(path, reading) == LikelihoodOfHavingWal::Member
+            || LikelihoodOfHavingWal::of(path, reading) == LikelihoodOfHavingWal::PossibleDataDir
     };
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {

@@ -216,7 +216,7 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
         let reads_values = !options.dry_run;
         let scan_without_unpacking =
             StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
-        NeededContent::ScanWithoutUnpacking(scan_without_unpacking, unpack_dir)
+        NeededContent::ScanOrElseUnpack(scan_without_unpacking, unpack_dir)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();
@@ -261,9 +261,9 @@ fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) ->
 pub(crate) struct KnownInputFacts<'k> {
     pub verification: Option<&'k Verification>,
     /// The checks of the inputs that the state was built from.
-    pub checks: Option<&'k InputChecks>,
+    pub passed_integrity_checks: Option<&'k InputChecks>,
     /// The old members, with the names and URLs that other inputs add.
-    pub members: Option<&'k [members::Member]>,
+    pub old_members_with_urls: Option<&'k [members::Member]>,
     /// What all inputs say about these members.
     pub old_membership: Option<&'k OldMembership>,
     pub quota_bytes: Option<u64>,
@@ -323,7 +323,7 @@ impl InputSummary {
         Self {
             v2_store: input.read_v2_summary(),
             raft_commit_status: input.committed(),
-            checks: match known.checks {
+            checks: match known.passed_integrity_checks {
                 Some(checks) => checks.clone(),
                 None => InputChecks::performed_on(input, options.skip_hash_check),
             },

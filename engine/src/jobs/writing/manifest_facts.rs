@@ -114,7 +114,7 @@ fn facts(
 
 /// Compares the manifest and the index of a sound compressed snapshot with its database. Other jobs trust both. The caller
 /// may have `hashed` the decompressed file.
-pub(crate) fn compare(
+pub(crate) fn compare_embedded_manifest_with_db(
     input: &Input,
     hashed: Option<&Sha256Hasher>,
     progress: &dyn Progress,

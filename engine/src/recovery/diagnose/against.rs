@@ -255,7 +255,7 @@ fn can_any_outcome_of_entries_reproduce_db(
     let checked_db = CheckedDb {
         store: &Store::new(db),
         last_revision_in_file: replay.revision_before_replay,
-        last_index_in_file: replay.consistent_index,
+        consistent_index_on_disk: replay.consistent_index,
         are_leases_comparable: are_leases_comparable(replay),
     };
 

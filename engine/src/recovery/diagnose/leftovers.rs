@@ -135,7 +135,7 @@ fn describe_contents(unused_file: &Stray) -> String {
 
 /// Skips the dbs from a leader and the files with data that the member lacks. Without a ledger,
 /// nothing shows that any of the other files can be removed.
-pub(super) fn describe_unused_files(
+pub(super) fn describe_leftover_files(
     opened: &Opened,
     unused_data_files: &[Stray],
     progress: &dyn Progress,
@@ -170,7 +170,7 @@ fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
         return Some(Finding::warning(Code::StrayData, Place::File, message));
     }
 
-    let advice = if matches!(entry.kind, EntryKind::DirSetAsideOnRequest) {
+    let advice = if matches!(entry.kind, EntryKind::DirMovedAsideByEtcdsnap) {
         ". etcdsnap moved this data here at a user's request. To use it, specify its path"
     } else if entry.may_hold_data() {
         ". It may contain data, so keep it"
@@ -193,7 +193,7 @@ pub(crate) fn unused_data_warnings(
 ) -> Result<Vec<Finding>, member::Error> {
     let files_ignored_by_etcd = opened.strays(access)?;
 
-    let mut findings = describe_unused_files(opened, &files_ignored_by_etcd, progress)?;
+    let mut findings = describe_leftover_files(opened, &files_ignored_by_etcd, progress)?;
     findings.extend(findings_about_data_only_in_unused_files(opened, &files_ignored_by_etcd));
     findings.retain(|finding| finding.severity == Severity::Warning);
     Ok(findings)

@@ -29,7 +29,7 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
     let mut diagnosis = diagnose_without_listing_leftover_files(evidence)?;
 
     // Nothing interrupts silent work.
-    let leftover_findings = leftovers::describe_unused_files(
+    let leftover_findings = leftovers::describe_leftover_files(
         evidence.opened,
         evidence.data_files_ignored_by_etcd(),
         &Silent,
@@ -232,7 +232,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
         };
         let is_normal_lack_of_checksum = finding.code == Code::NoTrailer;
         if !is_normal_lack_of_checksum {
-            diagnosis.add(verdict, with_usage_advice(finding));
+            diagnosis.add(verdict, with_advice_if_meta_header_is_damaged(finding));
         }
     }
 
@@ -246,7 +246,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
 }
 
 fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    for finding in opened.file_findings().iter().map(with_usage_advice) {
+    for finding in opened.file_findings().iter().map(with_advice_if_meta_header_is_damaged) {
         if diagnosis.findings.contains(&finding) {
             continue;
         }
@@ -262,7 +262,7 @@ fn is_damaged_meta_header(finding: &Finding) -> bool {
     finding.code == Code::MetaHeader && finding.severity == Severity::Damage
 }
 
-pub(super) fn with_usage_advice(finding: &Finding) -> Finding {
+pub(super) fn with_advice_if_meta_header_is_damaged(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if is_damaged_meta_header(&finding) {
         finding.message += ". etcd can start with this file and rewrites the header during \

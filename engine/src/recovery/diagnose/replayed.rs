@@ -31,7 +31,7 @@ pub(super) struct CheckedDb<'n> {
     /// The revision of its file. Later ones come from its log, and inherit its damage.
     pub last_revision_in_file: i64,
     /// The last entry in its file. Later ones were applied as after a crash.
-    pub last_index_in_file: u64,
+    pub consistent_index_on_disk: u64,
     /// Whether both dbs have the leases of exactly their entries.
     pub are_leases_comparable: bool,
 }
@@ -39,21 +39,21 @@ pub(super) struct CheckedDb<'n> {
 /// How a db differs from the replay.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplayMismatch {
-    pub keys: BTreeSet<Vec<u8>>,
+    pub differing_keys: BTreeSet<Vec<u8>>,
     /// Names of leases, users and roles.
     pub leases_users_and_roles: Vec<String>,
     db_revision: i64,
     replayed_revision: i64,
     /// The first revision at which the db has a record that the replay never had. A lost write
     /// leaves none.
-    pub first_unexpected_revision: Option<i64>,
+    pub first_db_revision_not_reproduced: Option<i64>,
     /// The same, but also for the records that come from the WAL of that db.
     first_revision_differing_from_db: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be
     /// the damaged one.
-    pub may_be_due_to_record_lost_in_older_db: bool,
+    pub base_db_may_have_lost_records: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
-    pub may_be_due_to_stale_page_in_older_db: bool,
+    pub base_db_may_have_stale_records: bool,
     /// The first entry on which servers disagree, if the db does not show that it was accepted.
     pub first_ambiguous_index: Option<u64>,
 }
@@ -91,8 +91,11 @@ impl ReplayMismatch {
         let mut mismatch_with_default_guesses = None;
 
         for _ in 0..=max_retries(replay, checked_db) {
-            let mut resolver =
-                AmbiguousRequestResolver::new(&db_keys, checked_db.last_index_in_file, &guesses);
+            let mut resolver = AmbiguousRequestResolver::new(
+                &db_keys,
+                checked_db.consistent_index_on_disk,
+                &guesses,
+            );
             let replayed = replay
                 .run(&mut |entry| resolver.guess_whether_request_succeeded(entry), progress)?;
             let AmbiguousRequestResolver {
@@ -109,7 +112,7 @@ impl ReplayMismatch {
             mismatch.find_live_keys_only_in_db(replay, &replayed, &db_keys, progress)?;
             // Hashing the passwords of a replay takes long.
             let is_first_attempt = mismatch_with_default_guesses.is_none();
-            if is_first_attempt || mismatch.keys.is_empty() {
+            if is_first_attempt || mismatch.differing_keys.is_empty() {
                 mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
             if mismatch.is_empty() {
@@ -127,7 +130,7 @@ impl ReplayMismatch {
     }
 
     fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.differing_keys.is_empty()
             && self.leases_users_and_roles.is_empty()
             && self.db_revision == self.replayed_revision
     }
@@ -137,7 +140,9 @@ impl ReplayMismatch {
             first_revision_differing_from_db: self
                 .first_revision_differing_from_db
                 .unwrap_or(i64::MAX),
-            difference_count: Reverse(self.keys.len() + self.leases_users_and_roles.len()),
+            difference_count: Reverse(
+                self.differing_keys.len() + self.leases_users_and_roles.len(),
+            ),
         }
     }
 
@@ -168,9 +173,9 @@ impl ReplayMismatch {
 
             for difference in differences {
                 self.leases_users_and_roles.push(format!("{noun} {}", difference.printable_key));
-                self.may_be_due_to_record_lost_in_older_db |= difference.is_only_in_checked_db;
+                self.base_db_may_have_lost_records |= difference.is_only_in_checked_db;
                 // These records have no revision, so any of them may be an outdated version.
-                self.may_be_due_to_stale_page_in_older_db = true;
+                self.base_db_may_have_stale_records = true;
             }
         }
         Ok(())
@@ -219,9 +224,9 @@ impl ReplayMismatch {
                 (None, _) => !is_compacted_in_base,
             };
             if differs {
-                self.keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
+                self.differing_keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
                 // A stale page can bring back a record that the compaction removed.
-                self.may_be_due_to_stale_page_in_older_db |= is_compacted_in_base;
+                self.base_db_may_have_stale_records |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
                 }
@@ -240,7 +245,7 @@ impl ReplayMismatch {
     fn note_unexpected_record(&mut self, revision: i64, checked_db: &CheckedDb<'_>) {
         self.first_revision_differing_from_db.get_or_insert(revision);
         if revision <= checked_db.last_revision_in_file {
-            self.first_unexpected_revision.get_or_insert(revision);
+            self.first_db_revision_not_reproduced.get_or_insert(revision);
         }
     }
 
@@ -254,7 +259,7 @@ impl ReplayMismatch {
     ) -> Result<(), mvcc::Error> {
         let no_revision_limit = i64::MAX;
         let db_index = KeyIndex::build(db_keys.bucket(), no_revision_limit, progress)?;
-        let has_db_all_replayed_keys = self.keys.is_empty();
+        let has_db_all_replayed_keys = self.differing_keys.is_empty();
         let are_extra_keys_ruled_out = has_db_all_replayed_keys
             && db_index.client_visible_key_count()?
                 == replayed.keys().client_visible_key_count()?;
@@ -275,9 +280,9 @@ impl ReplayMismatch {
         })?;
 
         for Record { key, kv } in differing {
-            self.keys.insert(kv.key.to_vec());
+            self.differing_keys.insert(kv.key.to_vec());
             let predates_replay = kv.mod_revision <= base_keys.current_revision();
-            self.may_be_due_to_record_lost_in_older_db |=
+            self.base_db_may_have_lost_records |=
                 predates_replay && find_record(&base_keys, key)?.is_none();
         }
         Ok(())
@@ -285,7 +290,7 @@ impl ReplayMismatch {
 
     /// Whether lost writes of pages explain it, and the rules of another release do not.
     pub fn is_explained_by_lost_writes(&self) -> bool {
-        self.first_unexpected_revision.is_none() && self.first_ambiguous_index.is_none()
+        self.first_db_revision_not_reproduced.is_none() && self.first_ambiguous_index.is_none()
     }
 
     pub fn describe(&self) -> String {
@@ -295,11 +300,14 @@ impl ReplayMismatch {
         if db_revision != replayed_revision {
             parts.push(format!("the revision ({db_revision} instead of {replayed_revision})"));
         }
-        if !self.keys.is_empty() {
+        if !self.differing_keys.is_empty() {
             parts.push(format!(
                 "{} ({})",
-                counted(self.keys.len() as u64, "key", "keys"),
-                comma_list_up_to(self.keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS)
+                counted(self.differing_keys.len() as u64, "key", "keys"),
+                comma_list_up_to(
+                    self.differing_keys.iter().map(|key| key.escape_ascii()),
+                    MAX_LISTED_KEYS
+                )
             ));
         }
         if !self.leases_users_and_roles.is_empty() {

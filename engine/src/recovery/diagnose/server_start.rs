@@ -130,7 +130,7 @@ impl ServerStart {
 
     /// Corrects a start that the comparison with other members has shown to be unsafe.
     pub(crate) fn override_if_safe(&mut self, outcome: StartOutcome, why: &str) {
-        if self.is_safe() {
+        if self.can_start_with_correct_data() {
             self.outcome = outcome;
             self.why = Some(why.to_owned());
             self.max_learners = None;
@@ -138,7 +138,7 @@ impl ServerStart {
     }
 
     /// Whether etcd starts with the right data, given the settings that it needs.
-    pub(crate) fn is_safe(&self) -> bool {
+    pub(crate) fn can_start_with_correct_data(&self) -> bool {
         self.outcome == StartOutcome::Starts || self.max_learners.is_some()
     }
 

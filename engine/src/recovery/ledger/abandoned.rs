@@ -362,7 +362,7 @@ impl DbAndWal<'_> {
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: is_revision_known.then_some(wal.last_index_including_lost_entries),
+            index: is_revision_known.then_some(wal.last_index_including_unreadable),
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })

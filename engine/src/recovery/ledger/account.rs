@@ -64,7 +64,7 @@ pub struct DataLossLedger {
     /// No revision that can be read anywhere is higher.
     pub highest_revision: i64,
     /// Whether an input may have had a much higher revision than `highest_revision`.
-    pub is_highest_revision_unknown: bool,
+    pub is_highest_served_revision_unknown: bool,
     /// Whether a log was applied to a db of another history. No cluster ever had such a state.
     pub has_mismatched_wal: bool,
 }
@@ -269,7 +269,7 @@ impl DataLossLedger {
                 LossCheckOutcome::EmptyDirectory,
             );
         } else {
-            self.is_highest_revision_unknown = true;
+            self.is_highest_served_revision_unknown = true;
             self.add_report_with_reason(
                 path,
                 ReportedFileKind::File,

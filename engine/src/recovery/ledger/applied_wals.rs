@@ -126,7 +126,7 @@ impl DataLossLedger {
 
             self.has_mismatched_wal |= wal_match == WalMatch::Contradicted;
             // Without a confirmed match, the real cluster may have had any revision.
-            self.is_highest_revision_unknown |= wal_match != WalMatch::Confirmed;
+            self.is_highest_served_revision_unknown |= wal_match != WalMatch::Confirmed;
             let began_with_restore = wal.restore_index.is_some();
             if wal_match != WalMatch::Confirmed || began_with_restore {
                 self.raise_highest_revision(highest_revision_named_in_requests(wal));

@@ -173,13 +173,13 @@ fn combine_direct_and_indirect_loss_reports(
         return against_recovered_db;
     }
 
-    let is_only_assumed_in_later_db = against_later_db.cause.is_skipped_on_notable_assumption();
+    let is_only_assumed_in_later_db = against_later_db.cause.is_only_assumed_harmless();
     if is_only_assumed_in_later_db {
         return if seems_recovered { against_recovered_db } else { against_later_db };
     }
 
     let is_proven_directly =
-        seems_recovered && !against_recovered_db.cause.is_skipped_on_notable_assumption();
+        seems_recovered && !against_recovered_db.cause.is_only_assumed_harmless();
     if is_proven_directly {
         against_recovered_db
     } else {

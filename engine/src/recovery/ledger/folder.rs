@@ -18,7 +18,7 @@ pub enum WhyNotChosen {
     /// It might have been taken, but it is damaged or cannot be read.
     Unusable(BackupFacts),
     /// It is the last backup on one side of a fall of the revision.
-    AtRevisionDropBetweenBackups { from: i64, to: i64, cause: RevisionDropCause },
+    NextToRevisionDrop { from: i64, to: i64, cause: RevisionDropCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
     LowerRevisionOfUnknownAge(BackupFacts),
     /// The `next` backup has at least its revision, and shows no restore. But the revision may have
@@ -40,7 +40,7 @@ impl WhyNotChosen {
             Self::LowerRevisionOfUnknownAge(facts) | Self::Earlier { facts, .. } => Some(facts),
             Self::Skipped(_)
             | Self::Unusable(_)
-            | Self::AtRevisionDropBetweenBackups { .. }
+            | Self::NextToRevisionDrop { .. }
             | Self::PossiblyNewerThanChosen => None,
         }
     }

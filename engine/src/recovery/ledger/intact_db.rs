@@ -60,7 +60,7 @@ impl<'a> IntactDb<'a> {
 
         // If a WAL was replayed on it, the index in the name is outdated.
         let was_wal_replayed = opened.wal_replay().is_some();
-        if let Some(continuous_archive) = opened.archived()
+        if let Some(continuous_archive) = opened.position_in_wal_archive()
             && !was_wal_replayed
         {
             let exact_index_from_file_name = continuous_archive.index;

@@ -25,7 +25,7 @@ pub struct WalEntries<'a> {
     /// have seen them succeed.
     pub discarded_by_force_new_cluster: Vec<Vec<EntryRef<'a>>>,
     /// The last entry that the files show to have existed.
-    pub last_index_including_lost_entries: u64,
+    pub last_index_including_unreadable: u64,
     /// The last entry that they show to be committed.
     pub commit_index: u64,
     /// The last entry that a restore wrote, if one began the log.
@@ -54,7 +54,7 @@ impl<'a> WalEntries<'a> {
         let possibly_destroyed_entry_count = u64::from(may_have_lost_last_entry(raw_wal));
         let hard_state =
             after_damage.and_then(|section| section.hard_state).unwrap_or(raw_wal.hard_state);
-        wal.last_index_including_lost_entries =
+        wal.last_index_including_unreadable =
             last_index.saturating_add(possibly_destroyed_entry_count).max(hard_state.commit());
         wal.commit_index =
             if is_only_voter { hard_state.commit().max(last_index) } else { hard_state.commit() };
@@ -120,7 +120,7 @@ impl<'a> WalEntries<'a> {
         let last_index = self.entries.last().map_or(0, |entry| entry.index);
         let is_complete = self.has_entry(1)
             && self.entries.len() as u64 == last_index
-            && self.last_index_including_lost_entries <= last_index.max(db_consistent_index);
+            && self.last_index_including_unreadable <= last_index.max(db_consistent_index);
         let shows_restore_or_force_new_cluster =
             self.restore_index.is_some() || !self.discarded_by_force_new_cluster.is_empty();
 

@@ -79,7 +79,7 @@ impl DataLossLedger {
 
         let has_db_applied_whole_wal = input
             .replayed_db()
-            .is_some_and(|db| wal.last_index_including_lost_entries <= db.applied_index);
+            .is_some_and(|db| wal.last_index_including_unreadable <= db.applied_index);
         // After a warning about this WAL, a second report must not call it contained.
         let would_contradict_earlier_warning =
             !wal_reports.is_empty() && !wal_report.is_possible_loss();
@@ -230,7 +230,7 @@ impl DataLossLedger {
             input.replayed_db().is_none() && !is_any_entry_recovered;
         if are_revisions_of_wal_entries_unknown {
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
-            self.is_highest_revision_unknown |=
+            self.is_highest_served_revision_unknown |=
                 wal_report.is_possible_loss() || restore_may_have_bumped_revision;
         }
     }
@@ -267,7 +267,7 @@ impl DataLossLedger {
         let report =
             page_scan.check_for_unrecovered_writes(evidence, are_its_wal_entries_recovered)?;
         self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-        self.is_highest_revision_unknown |= report.is_possible_loss();
+        self.is_highest_served_revision_unknown |= report.is_possible_loss();
         Ok(report)
     }
 }

@@ -170,7 +170,7 @@ impl<'s> UnusedFileChecker<'s> {
     ) -> Result<(), LedgerError> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
-            (EntryKind::DirSetAsideOnRequest, _) => ledger.add_report_with_reason(
+            (EntryKind::DirMovedAsideByEtcdsnap, _) => ledger.add_report_with_reason(
                 path,
                 ReportedFileKind::File,
                 LossCheckOutcome::MovedAsideAtUserRequest,
@@ -273,7 +273,7 @@ impl<'s> UnusedFileChecker<'s> {
         };
 
         let first_report_index = ledger.reports.len();
-        let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
+        let was_highest_revision_unknown = ledger.is_highest_served_revision_unknown;
         let is_whole_wal_recovered = ledger.report_discovered_input(
             self.evidence,
             &input,
@@ -292,7 +292,7 @@ impl<'s> UnusedFileChecker<'s> {
                 ReportedFileKind::File,
                 LossCheckOutcome::SupersededByDeliberateRestore,
             );
-            ledger.is_highest_revision_unknown = was_highest_revision_unknown;
+            ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
         }
 
         // The inventory has listed the files of a member dir already, but not those in a tar or zip
@@ -302,7 +302,7 @@ impl<'s> UnusedFileChecker<'s> {
             return Ok(());
         }
         if self.tar_or_zip_nesting_depth >= MAX_NESTING_DEPTH {
-            ledger.is_highest_revision_unknown = true;
+            ledger.is_highest_served_revision_unknown = true;
             ledger.add_report_with_reason(
                 path,
                 ReportedFileKind::File,

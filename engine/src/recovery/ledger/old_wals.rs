@@ -47,7 +47,7 @@ impl RecoveryEvidence<'_, '_> {
         let is_same_raft_log = !may_predate_restore
             && highest_seen_revision <= recovered_db.revision
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
-        let has_cluster_continued = wal.last_index_including_lost_entries
+        let has_cluster_continued = wal.last_index_including_unreadable
             < recovered_db.applied_index
             && self.first_conflicting_recovered_entry(wal).is_none();
 
@@ -65,7 +65,7 @@ impl RecoveryEvidence<'_, '_> {
             && rules_out_force_new_cluster;
         has_raft_kept_all_acknowledged_entries.then(|| {
             WalPrefixInRecoveredData::in_same_raft_log(
-                wal.last_index_including_lost_entries,
+                wal.last_index_including_unreadable,
                 WalEvidence::MemberRemoved,
             )
         })

@@ -79,11 +79,11 @@ impl<'a> DbAndWal<'a> {
 
         // The names of the files show this index, even if that entry cannot be read.
         let last_archived_index =
-            archived_wal.map_or(0, |archived_wal| archived_wal.expected_last_index);
+            archived_wal.map_or(0, |archived_wal| archived_wal.last_archived_index);
         if let Some(archived_wal) = archived_wal {
             db_and_wal.wal = Some(WalEntries {
                 entries: archived_wal.entries(),
-                last_index_including_lost_entries: last_archived_index,
+                last_index_including_unreadable: last_archived_index,
                 commit_index: last_archived_index,
                 ..WalEntries::default()
             });
@@ -94,8 +94,8 @@ impl<'a> DbAndWal<'a> {
             db_and_wal.read_replay_report(opened);
             db_and_wal.read_db(opened, input.is_intact)?;
             if let Some(mut wal) = db_and_wal.read_wal(opened) {
-                wal.last_index_including_lost_entries =
-                    wal.last_index_including_lost_entries.max(last_archived_index);
+                wal.last_index_including_unreadable =
+                    wal.last_index_including_unreadable.max(last_archived_index);
                 db_and_wal.wal = Some(wal);
             }
         }
@@ -149,7 +149,7 @@ impl<'a> DbAndWal<'a> {
         if has_db_file {
             // If the data was rebuilt, or read from a db that the leader sent, the member's
             // original db file may still hold writes that its replacement lacks.
-            self.damaged_db = opened.bypassed_db_file();
+            self.damaged_db = opened.db_before_rebuild();
             if self.damaged_db.is_none() && may_have_writes_on_unreachable_pages {
                 self.damaged_db = Some(opened.bytes());
             }
@@ -185,8 +185,8 @@ impl<'a> DbAndWal<'a> {
         let snapshots_beyond_wal_end =
             raft_snapshots.iter().filter(|snapshot| snapshot.proves_wal_is_truncated(raw_wal));
         for snapshot in snapshots_beyond_wal_end {
-            wal.last_index_including_lost_entries =
-                wal.last_index_including_lost_entries.max(snapshot.name.index);
+            wal.last_index_including_unreadable =
+                wal.last_index_including_unreadable.max(snapshot.name.index);
         }
 
         let proven_commit_index = replay.map_or(0, |replay| replay.target.known);
@@ -200,7 +200,7 @@ impl<'a> DbAndWal<'a> {
             let last_known_index = entries.last().map_or(0, |entry| entry.index);
             return Some(WalEntries {
                 entries,
-                last_index_including_lost_entries: last_known_index,
+                last_index_including_unreadable: last_known_index,
                 owner: wal.owner,
                 ..WalEntries::default()
             });

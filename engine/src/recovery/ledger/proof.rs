@@ -259,7 +259,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// could have acknowledged a write that none of these WALs has.
     fn count_voters_with_complete_wal(&self) -> usize {
         let wals = self.copies_of_recovered_log().map(|copy| copy.wal);
-        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_index_including_lost_entries));
+        let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_index_including_unreadable));
         let owners = set_of(complete_wals.filter_map(|wal| wal.owner));
         owners.intersection(&self.recovered_db.voters).count()
     }

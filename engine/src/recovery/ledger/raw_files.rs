@@ -66,7 +66,7 @@ impl UnusedFileChecker<'_> {
                 && !page_scan.has_records_newer_than_recovered_db()
             {
                 ledger.raise_highest_revision(compact_revision);
-                ledger.is_highest_revision_unknown = true;
+                ledger.is_highest_served_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
                     ReportedFileKind::File,
@@ -76,10 +76,10 @@ impl UnusedFileChecker<'_> {
                 let report = page_scan
                     .check_for_unrecovered_writes(self.evidence, are_its_wal_entries_recovered)?;
                 ledger.raise_highest_revision(highest_revision);
-                ledger.is_highest_revision_unknown |= report.is_possible_loss();
+                ledger.is_highest_served_revision_unknown |= report.is_possible_loss();
                 ledger.add_report(path, ReportedFileKind::File, report);
             } else if is_lack_of_records_suspicious && !are_its_wal_entries_recovered {
-                ledger.is_highest_revision_unknown = true;
+                ledger.is_highest_served_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
                     ReportedFileKind::File,

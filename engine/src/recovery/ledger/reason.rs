@@ -327,7 +327,7 @@ impl LossCheckOutcome {
 
     /// Whether a file with this reason counts as no loss, but the user should still be told that it
     /// was not used.
-    pub fn is_skipped_on_notable_assumption(&self) -> bool {
+    pub fn is_only_assumed_harmless(&self) -> bool {
         match self {
             Self::SupersededByDeliberateRestore
             | Self::BeforeRestoredBackup

@@ -111,7 +111,7 @@ impl DataLossLedger {
             bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
         let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
             let is_from_same_raft_log = previous.applied_index
-                <= wal.last_index_including_lost_entries
+                <= wal.last_index_including_unreadable
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });

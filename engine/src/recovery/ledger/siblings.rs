@@ -37,7 +37,7 @@ impl UnusedFileChecker<'_> {
         unchosen_file: &UnchosenBackupFile,
     ) -> Result<(), LedgerError> {
         let first_report_index = ledger.reports.len();
-        let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
+        let was_highest_revision_unknown = ledger.is_highest_served_revision_unknown;
         self.compare_unchosen_file_as_needed(ledger, unchosen_file)?;
 
         let is_merely_unreadable = ledger.has_possible_loss_from(first_report_index)
@@ -52,13 +52,12 @@ impl UnusedFileChecker<'_> {
                 ReportedFileKind::File,
                 LossCheckOutcome::UnusableButWalsComplete,
             );
-            ledger.is_highest_revision_unknown = was_highest_revision_unknown;
+            ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
         }
 
         for report in &mut ledger.reports[first_report_index..] {
             report.origin = ReportedFileOrigin::UnchosenFileInBackupFolder;
-            let WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause } =
-                unchosen_file.why_not_chosen
+            let WhyNotChosen::NextToRevisionDrop { from, to, cause } = unchosen_file.why_not_chosen
             else {
                 continue;
             };
@@ -109,7 +108,7 @@ impl UnusedFileChecker<'_> {
             }
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
-            WhyNotChosen::AtRevisionDropBetweenBackups { cause, .. } => {
+            WhyNotChosen::NextToRevisionDrop { cause, .. } => {
                 return self.with_revision_drop_cause(*cause).report_file_or_dir(ledger, entry);
             }
             WhyNotChosen::Unusable(_) | WhyNotChosen::PossiblyNewerThanChosen => {
@@ -171,7 +170,7 @@ impl UnusedFileChecker<'_> {
         if puts.is_empty() {
             return Ok(SampleComparison::NotCompared);
         }
-        Ok(match backup.has_as_last_writes(&puts, self.options, self.evidence.progress) {
+        Ok(match backup.are_keys_live_at(&puts, self.options, self.evidence.progress) {
             Some(true) => SampleComparison::Equal,
             Some(false) => SampleComparison::Different,
             None => SampleComparison::NotCompared,
@@ -223,7 +222,7 @@ impl UnusedFileChecker<'_> {
                 report.is_possible_loss(),
                 report.has_diverged(),
                 report.contradicts_recovered_data(),
-                report.cause.is_skipped_on_notable_assumption(),
+                report.cause.is_only_assumed_harmless(),
             )
         };
         let Some(worst_report) = scratch_ledger.reports.into_iter().rev().max_by_key(severity)
@@ -307,7 +306,7 @@ impl UnusedFileChecker<'_> {
             }
             // In any other case, its revision has shown that it matters.
             WhyNotChosen::Skipped(_)
-            | WhyNotChosen::AtRevisionDropBetweenBackups { .. }
+            | WhyNotChosen::NextToRevisionDrop { .. }
             | WhyNotChosen::LowerRevisionOfUnknownAge(_)
             | WhyNotChosen::Earlier { .. } => true,
         };

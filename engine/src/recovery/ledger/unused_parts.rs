@@ -13,7 +13,7 @@ use super::{
 };
 use crate::input::{
     archive::{UnappliedSource, UnappliedSourceKind},
-    continuous::GaplessArchiveSection,
+    continuous::WalArchiverRun,
     member::{ArchivedWal, Opened},
 };
 
@@ -32,7 +32,7 @@ impl DataLossLedger {
 
         let first_report_index = self.reports.len();
         self.report_unused_archiver_runs(file_checker)?;
-        for unapplied_file in &enclosing_input.unapplied_files {
+        for unapplied_file in &enclosing_input.ignored_data_files {
             let is_checked_elsewhere = given_inputs
                 .iter()
                 .any(|input| is_read_by_other_input(input, &unapplied_file.path, enclosing_input));
@@ -53,7 +53,7 @@ impl DataLossLedger {
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
         let UnusedFileChecker { enclosing_input, given_inputs, .. } = *file_checker;
-        let Some(archive) = enclosing_input.archived() else { return Ok(()) };
+        let Some(archive) = enclosing_input.position_in_wal_archive() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
         let has_user_chosen_point_in_time = archive.requested_point_in_time.is_some();
@@ -86,7 +86,7 @@ impl DataLossLedger {
     fn report_unused_archiver_run(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
     ) -> Result<(), LedgerError> {
         let UnusedFileChecker { evidence, enclosing_input: archive, options, .. } = *file_checker;
         let first_report_index = self.reports.len();
@@ -110,7 +110,7 @@ impl DataLossLedger {
             let is_later_timeline = archive
                 .opened_archiver_run()
                 .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
-            let has_entries = archived_wal.expected_last_index > 0;
+            let has_entries = archived_wal.last_archived_index > 0;
             let has_base_snapshot = archived_wal.has_base_snapshot;
             let has_entries_newer_than_used_run = is_later_timeline && has_entries;
             let may_have_writes = has_base_snapshot || has_entries_newer_than_used_run;
@@ -188,7 +188,7 @@ impl DataLossLedger {
             self.raise_highest_revision(last_revision_of_delta);
             self.add_report(&file.path, ReportedFileKind::Delta, report);
         } else {
-            self.is_highest_revision_unknown |= report.is_possible_loss();
+            self.is_highest_served_revision_unknown |= report.is_possible_loss();
             self.add_report(&file.path, ReportedFileKind::File, report);
         }
     }
@@ -206,8 +206,10 @@ fn is_read_by_other_input(
         return false;
     }
 
-    let mut archiver_runs =
-        opened.archived().into_iter().flat_map(|archive| archive.archiver_runs.iter());
+    let mut archiver_runs = opened
+        .position_in_wal_archive()
+        .into_iter()
+        .flat_map(|archive| archive.archiver_runs.iter());
     input.path == path
         || opened.applied_deltas().iter().any(|delta_path| delta_path == path)
         || archiver_runs.any(|run| path.starts_with(&run.path))

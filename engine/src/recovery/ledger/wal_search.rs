@@ -74,7 +74,7 @@ impl RecoveryEvidence<'_, '_> {
             matched_write.revision <= recovered_db.compact_revision;
         let do_clients_contradict_match = || {
             let should_whole_wal_be_applied =
-                wal.last_index_including_lost_entries <= recovered_db.applied_index;
+                wal.last_index_including_unreadable <= recovered_db.applied_index;
             should_whole_wal_be_applied
                 && highest_revision_named_in_requests(wal) > recovered_db.revision
         };

@@ -158,7 +158,7 @@ impl RecoveryEvidence<'_, '_> {
         let is_recovered_db_past_tail = tail.starts_from_recovered_raft_log
             && !tail.may_be_discarded_by_force_new_cluster
             && tail.conflicting_recovered_entry.is_none()
-            && wal.last_index_including_lost_entries <= self.recovered_db.applied_index;
+            && wal.last_index_including_unreadable <= self.recovered_db.applied_index;
         if changes_nothing && (tail.are_all_entries_readable || is_recovered_db_past_tail) {
             let reason = match recovered_prefix {
                 Some(recovered_prefix) => {
@@ -200,7 +200,7 @@ impl RecoveryEvidence<'_, '_> {
         let mut report = self.describe_missing_writes(reason, tail.entries)?;
         report.entries = Some((
             tail.index_before_tail.saturating_add(1),
-            tail.wal.last_index_including_lost_entries,
+            tail.wal.last_index_including_unreadable,
         ));
         report.timeline =
             RelationToRecoveredData::new(tail.starts_from_recovered_raft_log, has_diverged);
@@ -225,7 +225,7 @@ impl RecoveryEvidence<'_, '_> {
 
         let entries = wal.after(index_before_tail);
         let expected_entry_count =
-            wal.last_index_including_lost_entries.saturating_sub(index_before_tail);
+            wal.last_index_including_unreadable.saturating_sub(index_before_tail);
         let conflicting_recovered_entry =
             self.first_conflicting_recovered_entry_after(wal, index_before_tail);
         let may_be_discarded_by_force_new_cluster =
@@ -296,7 +296,7 @@ impl RecoveryEvidence<'_, '_> {
         let are_indexes_comparable =
             tail.starts_from_recovered_raft_log || !recovered_db.is_known_to_be_restored();
         if are_indexes_comparable
-            && tail.wal.last_index_including_lost_entries > recovered_db.applied_index
+            && tail.wal.last_index_including_unreadable > recovered_db.applied_index
         {
             if tail.are_all_entries_readable {
                 LossCheckOutcome::EntriesBeyondRecoveredData

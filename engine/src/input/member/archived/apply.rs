@@ -10,8 +10,8 @@ use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
     formats::{bolt, pb::entry::Decoded},
     input::continuous::{
-        ArchivedLogError, ArchivedLogReader, BaseSnapshot, ClockCorrections, GaplessArchiveSection,
-        MIN_CLOCK_JUMP,
+        ArchivedLogError, ArchivedLogReader, ArchiverClockJumps, BaseSnapshot, MIN_CLOCK_JUMP,
+        WalArchiverRun,
         block::{EntryBlock, TimedRaftEntry},
     },
     input::datadir::{Located, RaftIdentity},
@@ -34,30 +34,30 @@ use crate::{
 /// A base snapshot, and where to find the archived WAL entries that follow it.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayStart {
-    pub archiver_run: GaplessArchiveSection,
+    pub archiver_run: WalArchiverRun,
     pub base_snapshot: BaseSnapshot,
-    pub chunk_dirs: Arc<[u64]>,
+    pub raft_index_before_each_wal_dir: Arc<[u64]>,
     /// Corrects the times. Only a question about a time needs that.
-    pub clock_corrections: Arc<ClockCorrections>,
+    pub archiver_clock_jumps: Arc<ArchiverClockJumps>,
 }
 
 impl ReplayStart {
     pub fn new(
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         base_snapshot: BaseSnapshot,
         raft_index_before_each_wal_dir: Arc<[u64]>,
     ) -> Self {
         Self {
             archiver_run: run.clone(),
             base_snapshot,
-            chunk_dirs: raft_index_before_each_wal_dir,
-            clock_corrections: Arc::default(),
+            raft_index_before_each_wal_dir,
+            archiver_clock_jumps: Arc::default(),
         }
     }
 
     /// The time of the base, which need not be that in its name.
     pub(super) fn snapshot_received_at(&self) -> Time {
-        self.clock_corrections.corrected_upper_bound(
+        self.archiver_clock_jumps.corrected_upper_bound(
             &self.archiver_run,
             self.base_snapshot.index,
             self.base_snapshot.time,
@@ -65,17 +65,14 @@ impl ReplayStart {
     }
 
     /// The bases of `run`, the oldest first.
-    pub fn list_for_run(
-        run: &GaplessArchiveSection,
-        options: &Options,
-    ) -> Result<Vec<Self>, Error> {
+    pub fn list_for_run(run: &WalArchiverRun, options: &Options) -> Result<Vec<Self>, Error> {
         let contents = run
             .contents(&options.unpacking)
             .map_err(|error| Error::from_archive_error(&run.path, error))?;
 
-        let raft_indexes = Arc::<[u64]>::from(contents.log_folder_indexes);
+        let raft_indexes = Arc::<[u64]>::from(contents.raft_index_before_each_wal_dir);
         let start_at = |base_snapshot| Self::new(run, base_snapshot, Arc::clone(&raft_indexes));
-        Ok(contents.bases.into_iter().map(start_at).collect())
+        Ok(contents.base_snapshots.into_iter().map(start_at).collect())
     }
 
     /// Replays up to `goal`, or as far as the entries go. A damaged base is [`Error::Unusable`].
@@ -126,7 +123,7 @@ impl ReplayStart {
     ) -> ArchivePosition {
         let BaseSnapshot { index, revision, .. } = self.base_snapshot;
         // A base is dated when it has arrived, so it can lack writes from before its own time.
-        let archiver_start_time = self.clock_corrections.corrected_lower_bound(
+        let archiver_start_time = self.archiver_clock_jumps.corrected_lower_bound(
             &self.archiver_run,
             index,
             self.archiver_run.started,
@@ -148,7 +145,7 @@ impl ReplayStart {
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
-            is_requested_time_in_unarchived_wal: false,
+            may_wal_overshoot_requested_time: false,
         }
     }
 
@@ -214,8 +211,9 @@ impl ReplayStart {
             return Err(damage_error());
         }
 
-        let db_file = verify_and_strip_checksum(&path, opened.source, opened.unpacked.as_ref())
-            .map_err(classify_error)?;
+        let db_file =
+            verify_and_strip_checksum(&path, opened.db_bytes, opened.unpack_report.as_ref())
+                .map_err(classify_error)?;
         Ok((db_file, member_and_cluster_id))
     }
 
@@ -259,7 +257,7 @@ impl EntryReplayer<'_> {
         let mut archived_wal = ArchivedLogReader::after(
             self.position.index,
             &start.archiver_run,
-            &start.chunk_dirs,
+            &start.raft_index_before_each_wal_dir,
             &options.unpacking,
         );
 
@@ -288,7 +286,7 @@ impl EntryReplayer<'_> {
         state: &mut State<'_>,
         entry_batch: &EntryBlock,
     ) -> Result<ControlFlow<()>, Error> {
-        let ReplayStart { archiver_run: run, clock_corrections: clocks, .. } = self.start;
+        let ReplayStart { archiver_run: run, archiver_clock_jumps: clocks, .. } = self.start;
         let etcd_release = entry_batch.line;
         state.use_rules_of_release(etcd_release);
 
@@ -326,7 +324,7 @@ impl EntryReplayer<'_> {
 
     fn is_uncorrected_backward_jump(&self, reading: Time) -> bool {
         let backward_jump = self.last_archiver_clock_reading.since(reading);
-        let ReplayStart { archiver_run, clock_corrections, .. } = self.start;
+        let ReplayStart { archiver_run, archiver_clock_jumps: clock_corrections, .. } = self.start;
         let is_already_corrected =
             || clock_corrections.has_backward_jump_after(archiver_run, self.position.index);
         backward_jump > MIN_CLOCK_JUMP && !is_already_corrected()

@@ -9,9 +9,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding},
     base::progress::Progress,
-    input::continuous::{
-        BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, GaplessArchiveSection,
-    },
+    input::continuous::{ArchiverClockJumps, BaseSnapshot, BaseSnapshotOrigin, WalArchiverRun},
     input::member::{Error, Opened, Options},
 };
 
@@ -24,8 +22,8 @@ pub(super) struct ReplayedSnapshot {
 
 pub(super) struct BaseChooser<'c> {
     pub path: &'c Path,
-    pub archiver_runs: &'c [GaplessArchiveSection],
-    pub clock_corrections: Arc<ClockCorrections>,
+    pub archiver_runs: &'c [WalArchiverRun],
+    pub archiver_clock_jumps: Arc<ArchiverClockJumps>,
     pub goal: ReplayGoal,
     pub options: &'c Options,
     pub progress: &'c dyn Progress,
@@ -41,7 +39,7 @@ impl BaseChooser<'_> {
         for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut damage = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
-                start.clock_corrections = Arc::clone(&self.clock_corrections);
+                start.archiver_clock_jumps = Arc::clone(&self.archiver_clock_jumps);
                 if !self.goal.can_start_from(&BaseSnapshot {
                     time: start.snapshot_received_at(),
                     ..start.base_snapshot
@@ -82,12 +80,12 @@ impl BaseChooser<'_> {
         self.find_revision_in_later_base(oldest)?.ok_or_else(|| self.goal_too_early_error(oldest))
     }
 
-    fn may_contain_goal(&self, run: &GaplessArchiveSection) -> bool {
+    fn may_contain_goal(&self, run: &WalArchiverRun) -> bool {
         let is_goal_valid_in_any_timeline = !self.goal.is_revision_or_index();
         is_goal_valid_in_any_timeline || self.is_in_newest_timeline(run)
     }
 
-    fn is_in_newest_timeline(&self, run: &GaplessArchiveSection) -> bool {
+    fn is_in_newest_timeline(&self, run: &WalArchiverRun) -> bool {
         let newest_timeline =
             self.archiver_runs.last().map(|newest_run| newest_run.timeline_number);
         newest_timeline == Some(run.timeline_number)

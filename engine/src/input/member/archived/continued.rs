@@ -7,7 +7,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
     input::archive::UnappliedSource,
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::member::{Error, LogEnd, Opened, Options},
 };
 
@@ -25,7 +25,7 @@ impl<'o> WalDecision<'o> {
     pub fn decide(
         replayed: &mut ReplayedSnapshot,
         goal: ReplayGoal,
-        archiver_runs: &[GaplessArchiveSection],
+        archiver_runs: &[WalArchiverRun],
         options: &'o Options,
     ) -> Result<Self, Error> {
         let ReplayedSnapshot { start, position, .. } = replayed;
@@ -53,7 +53,7 @@ impl<'o> WalDecision<'o> {
         // A replay may go on behind damage.
         let may_wal_extend_past_archive =
             wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
-        position.is_requested_time_in_unarchived_wal = may_wal_extend_past_archive;
+        position.may_wal_overshoot_requested_time = may_wal_extend_past_archive;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
         if goal.excludes_writes_of_uncertain_time() && may_wal_extend_past_archive {
@@ -79,7 +79,7 @@ impl<'o> WalDecision<'o> {
                 let message = format!("not applied: {}: {reason}", wal_dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
                 opened
-                    .unapplied_files
+                    .ignored_data_files
                     .push(UnappliedSource::with_unknown_revisions(wal_dir, reason));
             }
             Self::Apply(wal_dir) => return continue_with_wal(opened, wal_dir, options, progress),
@@ -94,10 +94,13 @@ fn continue_with_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let highest_lost_revision = archive_state.last_lost_revision;
+    let highest_lost_revision = archive_state.highest_revision_lost_from_backup;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
-    if opened.archived().is_some_and(|archived| archived.is_requested_time_in_unarchived_wal) {
+    if opened
+        .position_in_wal_archive()
+        .is_some_and(|archived| archived.may_wal_overshoot_requested_time)
+    {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
@@ -106,7 +109,7 @@ fn continue_with_wal(
     if highest_lost_revision.is_some() && does_wal_replace_lost_archive_files(&opened, options)? {
         downgrade_loss_to_warning(&mut opened);
     } else {
-        opened.last_lost_revision = highest_lost_revision;
+        opened.highest_revision_lost_from_backup = highest_lost_revision;
     }
     Ok(opened)
 }
@@ -131,7 +134,7 @@ fn does_wal_replace_lost_archive_files(opened: &Opened, options: &Options) -> Re
     let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
     let last_chunk =
         newest_run.last_log_file(&contents, &options.unpacking).map_err(archive_error)?;
-    let index_in_last_dir_name = contents.log_folder_indexes.last().copied();
+    let index_in_last_dir_name = contents.raft_index_before_each_wal_dir.last().copied();
     let last_archived_index = last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name);
 
     let reached_revision = opened.known_current_revision();

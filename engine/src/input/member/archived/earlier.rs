@@ -7,7 +7,7 @@ use super::{ReplayGoal, ReplayStart, choose::ReplayedSnapshot, findings::warning
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::member::{Error, Opened, Options},
     keyspace::mvcc::{self, KeySpace, View},
     keyspace::schema::Store,
@@ -29,7 +29,7 @@ impl TimelineComparison {
 
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedSnapshot,
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
@@ -82,7 +82,7 @@ pub(super) fn describe_earlier_timelines(
     Ok(findings)
 }
 
-fn how_to_select_run(run: &GaplessArchiveSection, options: &Options) -> String {
+fn how_to_select_run(run: &WalArchiverRun, options: &Options) -> String {
     let is_in_tar_or_zip = run
         .path
         .parent()

@@ -6,7 +6,7 @@ use super::{ArchivePosition, Moment, ReplayGoal, ReplayStart, position::TimeWind
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::time::Time,
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
 };
 
 /// A state that may be further from the requested time gets a warning.
@@ -16,7 +16,7 @@ pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
     goal: ReplayGoal,
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 

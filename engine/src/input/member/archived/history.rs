@@ -23,7 +23,7 @@ use crate::{
         write::{BucketOptions, WriteError, Writer},
     },
     formats::pb::mvccpb::KeyValue,
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::member::{Error, Opened, Options},
     keyspace::mvcc::{KeySpace, Record, View, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
@@ -34,7 +34,7 @@ type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 /// Adds the wanted `changes` to the `newest` state, starting at the nearest base before them.
 pub(super) fn merge_key_history_of_bases(
     newest: ReplayedSnapshot,
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
     changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
@@ -63,7 +63,7 @@ pub(super) fn merge_key_history_of_bases(
     let key_filter =
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
-    if changes.needs_timestamps_in_other_keys && !has_base_before_wanted_changes {
+    if changes.dates_revisions_by_values_of_all_keys && !has_base_before_wanted_changes {
         history_writer.keep_all_keys_until_revision = first_start.base_snapshot.revision;
     }
 
@@ -98,7 +98,7 @@ pub(super) fn merge_key_history_of_bases(
         base_received_at: first_start.snapshot_received_at(),
         unfiltered_state: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
-    let opened = Opened::without_wal(newest_state.located.clone(), history_db);
+    let opened = Opened::without_wal(newest_state.paths.clone(), history_db);
     Ok(ReplayedSnapshot { start: last_start, opened, position })
 }
 
@@ -110,12 +110,12 @@ struct NeededBases {
 
 fn find_snapshots_covering_changes(
     last_start: &ReplayStart,
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
     changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.archiver_run;
-    let clock_jumps_of_whole_archive = &last_start.clock_corrections;
+    let clock_jumps_of_whole_archive = &last_start.archiver_clock_jumps;
     let timeline_runs =
         archiver_runs.iter().filter(|run| run.timeline_number == last_run.timeline_number);
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
@@ -125,7 +125,7 @@ fn find_snapshots_covering_changes(
         for start in ReplayStart::list_for_run(run, options)? {
             if start.base_snapshot.index < last_start.base_snapshot.index {
                 starts.push(ReplayStart {
-                    clock_corrections: Arc::clone(clock_jumps_of_whole_archive),
+                    archiver_clock_jumps: Arc::clone(clock_jumps_of_whole_archive),
                     ..start
                 });
             }

@@ -15,7 +15,7 @@ use crate::{
     base::progress::Progress,
     input::archive,
     input::continuous::{
-        ClockCorrections, GaplessArchiveSection, describe_misordered_runs, list_archive_runs,
+        ArchiverClockJumps, WalArchiverRun, describe_misordered_runs, list_archive_runs,
     },
     input::member::{Error, Opened, Options, origin::StateOrigin},
 };
@@ -42,7 +42,7 @@ pub(in crate::input::member) fn open_point_in_time(
     let chooser = BaseChooser {
         path,
         archiver_runs: &archiver_runs,
-        clock_corrections: clock_corrections.into(),
+        archiver_clock_jumps: clock_corrections.into(),
         goal,
         options,
         progress,
@@ -76,9 +76,9 @@ pub(in crate::input::member) fn open_point_in_time(
     position.archiver_runs = archiver_runs.into();
     if position.damage.is_some() {
         let first_lost_revision = position.revision.saturating_add(1);
-        opened.last_lost_revision = Some(highest_revision.max(first_lost_revision));
+        opened.highest_revision_lost_from_backup = Some(highest_revision.max(first_lost_revision));
     }
-    path.clone_into(&mut opened.located.path);
+    path.clone_into(&mut opened.paths.path);
 
     let opened = Opened { remarks, origin: StateOrigin::from_archive(position), ..opened };
     wal_decision.execute(opened, options, progress)
@@ -86,22 +86,22 @@ pub(in crate::input::member) fn open_point_in_time(
 
 /// Only a question about a time needs the steps of the archiver's clock.
 fn read_archiver_clock_jumps(
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
     goal: ReplayGoal,
     options: &Options,
     remarks: &mut Vec<Finding>,
-) -> Result<ClockCorrections, archive::Error> {
+) -> Result<ArchiverClockJumps, archive::Error> {
     let clock_warning = |message| warning(Code::ArchiveClock, message);
     let misordered_runs_message = describe_misordered_runs(archiver_runs);
     remarks.extend(misordered_runs_message.map(clock_warning));
 
     let changes_since = options.wanted_key_history.as_ref().and_then(|changes| changes.since);
     let Some(requested_time) = changes_since.or(goal.time()) else {
-        return Ok(ClockCorrections::default());
+        return Ok(ArchiverClockJumps::default());
     };
 
     let always_searches_file_names_for_jumps = false;
-    let clock_corrections = ClockCorrections::read(
+    let clock_corrections = ArchiverClockJumps::read(
         archiver_runs,
         always_searches_file_names_for_jumps,
         &options.unpacking,
@@ -120,7 +120,7 @@ fn read_archiver_clock_jumps(
 
 fn highest_revision_of_all_timelines(
     replayed: &ReplayedSnapshot,
-    archiver_runs: &[GaplessArchiveSection],
+    archiver_runs: &[WalArchiverRun],
     options: &Options,
 ) -> Result<i64, archive::Error> {
     let Options { moment: target_time_or_revision, to: target_index, .. } = options;

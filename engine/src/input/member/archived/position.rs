@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use super::{Moment, changes::MergedKeyHistory};
 use crate::{
     base::time::Time,
-    input::{continuous::GaplessArchiveSection, datadir::RaftIdentity},
+    input::{continuous::WalArchiverRun, datadir::RaftIdentity},
 };
 
 /// The bounds of the time at which something was written.
@@ -49,10 +49,10 @@ pub(crate) struct ArchivePosition {
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
     pub backwards_clock_warning: Option<String>,
     /// All runs of the archive, the oldest first.
-    pub archiver_runs: Arc<[GaplessArchiveSection]>,
+    pub archiver_runs: Arc<[WalArchiverRun]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
     /// measured times.
-    pub is_requested_time_in_unarchived_wal: bool,
+    pub may_wal_overshoot_requested_time: bool,
 }
 
 impl ArchivePosition {

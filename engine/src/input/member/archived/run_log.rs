@@ -6,7 +6,7 @@ use crate::{
     base::{finding::Code, progress::Progress},
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
-    input::continuous::{GaplessArchiveSection, block::EntryBlock, list_archived_log_files},
+    input::continuous::{WalArchiverRun, block::EntryBlock, list_archived_log_files},
     input::member::{Error, Opened, Options, origin::StateOrigin, other_wal::as_standalone_db},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) struct ArchivedWal {
     entry_batches: Vec<EntryBlock>,
     /// The last entry that the name of a file shows.
-    pub expected_last_index: u64,
+    pub last_archived_index: u64,
     pub has_base_snapshot: bool,
 }
 
@@ -28,17 +28,13 @@ struct ArchivedEntry<'b> {
 }
 
 impl ArchivedWal {
-    fn read_from(
-        run: &GaplessArchiveSection,
-        first_index: u64,
-        options: &Options,
-    ) -> Result<Self, Error> {
+    fn read_from(run: &WalArchiverRun, first_index: u64, options: &Options) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
-        let index_before_each_dir = &contents.log_folder_indexes;
+        let index_before_each_dir = &contents.raft_index_before_each_wal_dir;
 
-        let last_base_index = contents.bases.last().map(|base| base.index);
+        let last_base_index = contents.base_snapshots.last().map(|base| base.index);
         let mut last_index_in_file_names =
             last_base_index.max(index_before_each_dir.last().copied()).unwrap_or_default();
 
@@ -60,14 +56,14 @@ impl ArchivedWal {
         }
         Ok(Self {
             entry_batches,
-            expected_last_index: last_index_in_file_names,
+            last_archived_index: last_index_in_file_names,
             has_base_snapshot: last_base_index.is_some(),
         })
     }
 
     /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
     pub fn read_with_final_state(
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Option<Opened>, Self), Error> {
@@ -90,13 +86,13 @@ impl ArchivedWal {
     }
 
     fn ignore_entries_after(&mut self, raft_index: u64) {
-        self.expected_last_index = raft_index;
+        self.last_archived_index = raft_index;
     }
 
     fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
         let mut entries = Vec::new();
         for block in &self.entry_batches {
-            for stored in block.entries().filter(|entry| entry.index <= self.expected_last_index) {
+            for stored in block.entries().filter(|entry| entry.index <= self.last_archived_index) {
                 let entry = EntryRef {
                     r#type: Some(stored.kind),
                     term: stored.term,
@@ -156,7 +152,7 @@ impl ArchivedWal {
         progress.go_on()?;
         let Ok(patch) = replayed else { return Ok(None) };
 
-        let located = as_standalone_db(state.located.clone());
+        let located = as_standalone_db(state.paths.clone());
         let patched_db = state.patched_copy(&patch)?;
         Ok(Some(Opened {
             still_compressed_db: state.still_compressed_db.clone(),
@@ -189,7 +185,7 @@ impl Opened {
         include_applied: bool,
         options: &Options,
     ) -> Result<Option<ArchivedWal>, Error> {
-        let Some(position) = self.archived() else { return Ok(None) };
+        let Some(position) = self.position_in_wal_archive() else { return Ok(None) };
         let Some(run) = self.opened_archiver_run() else { return Ok(None) };
 
         let wants_newest_data = position.requested_point_in_time.is_none();
@@ -200,7 +196,7 @@ impl Opened {
         if !may_damage_hide_later_entries && !include_applied {
             let no_entries = ArchivedWal {
                 entry_batches: Vec::new(),
-                expected_last_index: position.index,
+                last_archived_index: position.index,
                 has_base_snapshot: true,
             };
             return Ok(Some(no_entries));

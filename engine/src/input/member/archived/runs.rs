@@ -1,33 +1,33 @@
 //! How the archiver runs of a continuous archive relate to the opened state.
 
 use crate::input::{
-    continuous::GaplessArchiveSection,
+    continuous::WalArchiverRun,
     member::{BackupFacts, Opened, Options},
 };
 
 impl Opened {
     /// The oldest first. Empty unless this is a continuous archive.
-    pub(in crate::input::member) fn archiver_runs(&self) -> &[GaplessArchiveSection] {
-        self.archived().map_or(&[], |position| &position.archiver_runs)
+    pub(in crate::input::member) fn archiver_runs(&self) -> &[WalArchiverRun] {
+        self.position_in_wal_archive().map_or(&[], |position| &position.archiver_runs)
     }
 
-    pub(crate) fn opened_archiver_run(&self) -> Option<&GaplessArchiveSection> {
+    pub(crate) fn opened_archiver_run(&self) -> Option<&WalArchiverRun> {
         self.archiver_runs().iter().find(|run| self.comes_from_run(run))
     }
 
-    pub(crate) fn other_archiver_runs(&self) -> impl Iterator<Item = &GaplessArchiveSection> {
+    pub(crate) fn other_archiver_runs(&self) -> impl Iterator<Item = &WalArchiverRun> {
         self.archiver_runs().iter().filter(|run| !self.comes_from_run(run))
     }
 
-    fn comes_from_run(&self, run: &GaplessArchiveSection) -> bool {
-        self.located.db.starts_with(&run.path)
+    fn comes_from_run(&self, run: &WalArchiverRun) -> bool {
+        self.paths.db.starts_with(&run.path)
     }
 
     /// Whether a restore began the timeline that follows that of `earlier_run`, and the state has
     /// that timeline or a later one.
     pub(crate) fn is_restored_after(
         &self,
-        earlier_run: &GaplessArchiveSection,
+        earlier_run: &WalArchiverRun,
         options: &Options,
     ) -> bool {
         let Some(opened_run) = self.opened_archiver_run() else { return false };
@@ -47,7 +47,7 @@ impl Opened {
     /// The revision of the first base in the timeline that follows that of `earlier_run`.
     pub(crate) fn first_revision_of_next_timeline(
         &self,
-        earlier_run: &GaplessArchiveSection,
+        earlier_run: &WalArchiverRun,
         options: &Options,
     ) -> Option<i64> {
         let earlier_timeline = earlier_run.timeline_number;
@@ -57,12 +57,9 @@ impl Opened {
     }
 }
 
-fn facts_of_first_base_snapshot(
-    run: &GaplessArchiveSection,
-    options: &Options,
-) -> Option<BackupFacts> {
+fn facts_of_first_base_snapshot(run: &WalArchiverRun, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
-    let base = contents.bases.first()?;
+    let base = contents.base_snapshots.first()?;
     Some(BackupFacts {
         revision: Some(base.revision),
         index: Some(base.index),

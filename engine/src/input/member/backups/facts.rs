@@ -179,7 +179,7 @@ impl BackupFacts {
     /// A backup whose db was read before is opened again, and only its last records are searched
     /// for later writes. Of the other backups, only those in our own compressed format can answer,
     /// from their index of live keys and without being unpacked.
-    pub fn has_as_last_writes(
+    pub fn are_keys_live_at(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,

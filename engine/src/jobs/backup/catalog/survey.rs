@@ -18,7 +18,7 @@ use crate::{
     base::time::Time,
     error::Error,
     input::archive::{self, FolderListing, Stored, is_local},
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::datadir::{Located, locate, size_bytes},
     input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member,
@@ -182,7 +182,7 @@ fn list_entries(
     sifted: &mut Sifted,
 ) -> Result<Vec<Entry>, Error> {
     let Sieve { top, depth, progress, .. } = *sieve;
-    if GaplessArchiveSection::format_of(top).is_some() {
+    if WalArchiverRun::format_of(top).is_some() {
         return Ok(vec![Entry::new(top.to_owned(), EntryKind::ContinuousArchiveDir)]);
     }
     let mut sift = |folder: &mut FolderListing| sieve.sift(folder, sifted);
@@ -226,7 +226,7 @@ impl Survey<'_> {
                 let reason = "a part of a continuous archive, which is verified on its own";
                 self.add_companion(path, reason, false);
             }
-            (EntryKind::DirSetAsideOnRequest, _) => {
+            (EntryKind::DirMovedAsideByEtcdsnap, _) => {
                 self.add_companion(path, "data that etcdsnap moved away", true)
             }
             (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {

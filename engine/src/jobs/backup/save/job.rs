@@ -15,7 +15,7 @@ use crate::{
     jobs::{
         Input, StateRead,
         backup::{
-            convert::try_compress_while_verifying_checksum, empty::empty_store_warning,
+            convert::compress_if_plain_snapshot_to_file, empty::empty_store_warning,
             replaced::refuse_replacing_kept_backup,
         },
         writing::{SnapshotDestination, findings, manifest_facts::SnapshotProvenance},
@@ -33,7 +33,7 @@ pub(crate) struct SaveJob<'o> {
     /// Whether the output is a directory, in which the snapshot must still get a name.
     pub is_output_a_directory: bool,
     /// Why the snapshot may be a bad backup. Its generated name says so.
-    pub distrust_mark_in_file_name: Option<Suspect>,
+    pub reason_to_distrust_backup: Option<Suspect>,
     pub options: &'o Options,
     pub progress: &'o dyn Progress,
 }
@@ -85,7 +85,7 @@ impl<'o> SaveJob<'o> {
             destination,
             zstd_level,
             is_output_a_directory: false,
-            distrust_mark_in_file_name: None,
+            reason_to_distrust_backup: None,
             options,
             progress,
         })
@@ -132,7 +132,7 @@ impl<'o> SaveJob<'o> {
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
         } else if let Some(zstd_level) = self.zstd_level {
-            match try_compress_while_verifying_checksum(self, input, read_provenance)? {
+            match compress_if_plain_snapshot_to_file(self, input, read_provenance)? {
                 Some(compressed) => compressed,
                 None => writer.write_compressed(zstd_level, read_provenance)?,
             }
@@ -174,7 +174,7 @@ impl<'o> SaveJob<'o> {
             digest: written.db_digest,
             file_digest: written.file_digest,
             revision,
-            suspect: self.distrust_mark_in_file_name,
+            suspect: self.reason_to_distrust_backup,
             kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: state.is_wal_applied(),

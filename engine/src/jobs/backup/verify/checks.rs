@@ -145,7 +145,7 @@ impl InputVerifier<'_> {
     ) -> Result<(), Error> {
         let mut findings = unpack_result.findings.clone();
         if findings.is_empty() && verification.is_usable() {
-            findings = manifest_facts::compare(
+            findings = manifest_facts::compare_embedded_manifest_with_db(
                 self.input,
                 verification.file_hasher.as_ref(),
                 self.progress,

@@ -10,7 +10,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::archive::{self, is_local, is_url},
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     input::datadir::{self, locate},
     input::member,
     input::shelf::{DeltaChain, backup_job_pattern},
@@ -92,7 +92,7 @@ impl InputFinder<'_> {
 
         for file in backup_dir.companions {
             let is_verified_with_archive =
-                GaplessArchiveSection::format_of(&file.path).is_some() && includes_archives;
+                WalArchiverRun::format_of(&file.path).is_some() && includes_archives;
             if !is_verified_with_archive && !file.is_paired {
                 sidecar_files.push(file);
             }

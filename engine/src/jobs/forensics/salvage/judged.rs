@@ -71,7 +71,7 @@ impl Judged {
             unverified_keys: doubtful_keys,
             replay_start_revision: replayed_after,
             ..
-        } = &filled.join_report;
+        } = &filled.merge_report;
         let told = holes.iter().chain(unsettled);
         self.findings.extend(told.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
         if holes.is_empty() {

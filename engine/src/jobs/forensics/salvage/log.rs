@@ -103,7 +103,7 @@ impl Saved {
         let log = LogUse {
             entries_replayed: filled.replayed_entry_count,
             after_index: Some(filled.replay_start_index),
-            records_supplied: filled.join_report.records_only_in_wal,
+            records_supplied: filled.merge_report.records_only_in_wal,
             ..LogUse::default()
         };
         let committed = Some(filled.commit_status).filter(|it| it.entries_uncommitted > 0);

@@ -157,12 +157,12 @@ fn by_evidence(
     wanted: Wanted,
     progress: &dyn Progress,
 ) -> Result<Option<At>, Error> {
-    let Some(archived) = input.archived() else {
+    let Some(archived) = input.position_in_wal_archive() else {
         return choose(input, time, wanted, progress).map(Some);
     };
     match (
         archived
-            .is_requested_time_in_unarchived_wal
+            .may_wal_overshoot_requested_time
             .then(|| choose(input, time, wanted, progress))
             .transpose(),
         wanted,

@@ -53,7 +53,7 @@ impl Since {
                 ),
             );
         }
-        let alone = input.archived().filter(|_| input.report().is_none());
+        let alone = input.position_in_wal_archive().filter(|_| input.report().is_none());
         if let Some(end) = alone.and_then(|archived| archived.end_before(time)) {
             warn(
                 Code::MomentNotReached,
@@ -119,12 +119,12 @@ impl Since {
 /// The newest revision that was certainly written before `time`.
 fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
     let stored = input
-        .revision_times_from_names
+        .revision_times_from_file_names
         .iter()
         .filter(|file| file.written_by < time)
         .map(|file| file.revision);
     let evident = clock.known_by(time.minus(Duration::from_nanos(1))).max(stored.max());
-    let Some(archived) = input.archived() else { return evident };
+    let Some(archived) = input.position_in_wal_archive() else { return evident };
     // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.
     match archived.last_revision_before(time) {
         None => {

@@ -26,21 +26,21 @@ pub(crate) struct WalChangeDetails<'a> {
     pub earlier_entries_with_same_time: u64,
     /// [`Outcome::Unknown`] if the change may not have happened; otherwise the outcome of its
     /// request.
-    pub outcome: Outcome,
+    pub request_outcome: Outcome,
     pub user: Option<&'a [u8]>,
     /// Whether the end of a lease deleted the key.
     pub revokes_lease: bool,
     /// The `mod_revision` that the request required of the key.
     pub mod_revision_required_by_txn: Option<i64>,
     /// See [`FromWal::branch`](crate::jobs::FromWal::branch).
-    pub branch: Option<Branch>,
+    pub txn_branch: Option<Branch>,
     /// See [`FromWal::nested_transaction`](crate::jobs::FromWal::nested_transaction).
     pub nested_transaction: Option<usize>,
     /// The revision of the change lies strictly between these two.
     pub exclusive_min_revision: i64,
     pub exclusive_max_revision: i64,
     /// An index into [`WalHistory::gapless_wal_parts`].
-    pub entry_range: usize,
+    pub wal_part_index: usize,
     /// Not empty if this stands for the keys of a range deletion that cannot be named.
     pub range_end: &'a [u8],
     pub is_value_unknown: bool,
@@ -49,7 +49,7 @@ pub(crate) struct WalChangeDetails<'a> {
 
 impl WalChangeDetails<'_> {
     pub(crate) fn certainly_took_effect(&self) -> bool {
-        self.outcome != Outcome::Unknown
+        self.request_outcome != Outcome::Unknown
     }
 
     pub(crate) fn is_range_deletion(&self) -> bool {

@@ -184,11 +184,11 @@ impl<'a> ChangeCollector<'a> {
             index: request.index,
             write_time: request.write_time_bounds,
             earlier_entries_with_same_time: self.earlier_entries_with_same_time,
-            outcome,
+            request_outcome: outcome,
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,
             mod_revision_required_by_txn: write.required_mod_revision,
-            branch: branch_if_undecided,
+            txn_branch: branch_if_undecided,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
             exclusive_min_revision: request
                 .revision
@@ -196,7 +196,7 @@ impl<'a> ChangeCollector<'a> {
             exclusive_max_revision: request
                 .revision
                 .map_or(i64::MAX, |revision| revision.saturating_add(1)),
-            entry_range: self.history.gapless_wal_parts.len().saturating_sub(1),
+            wal_part_index: self.history.gapless_wal_parts.len().saturating_sub(1),
             ..WalChangeDetails::default()
         }
     }
@@ -219,7 +219,8 @@ impl<'a> ChangeCollector<'a> {
 
                 let is_unknown_whether_anything_was_deleted = write.effect == EffectOnKeys::Unknown;
                 if write.may_remove_others || is_unknown_whether_anything_was_deleted {
-                    let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
+                    let uncertain =
+                        WalChangeDetails { request_outcome: Outcome::Unknown, ..details };
                     let unknown_sub_revision = None;
                     self.add_keys_possibly_deleted_by_range_or_lease(
                         write,

@@ -64,7 +64,7 @@ impl<'a> WalHistory<'a> {
         let PastChange { record, wal_details, .. } = last_change;
         let index = wal_details.index;
 
-        if !self.is_wal_gapless_up_to(wal_details.entry_range, revision) {
+        if !self.is_wal_gapless_up_to(wal_details.wal_part_index, revision) {
             return Err(format!("the WAL may be missing changes after entry {index}"));
         }
         if wal_details.is_value_unknown || wal_details.is_lease_unknown {
@@ -108,7 +108,7 @@ impl<'a> WalHistory<'a> {
 
         // A later creation proves it, if nothing can have deleted the key in between.
         let Some(change) = first_later_change else { return false };
-        let Some(wal_part) = self.gapless_wal_parts.get(change.wal_details.entry_range) else {
+        let Some(wal_part) = self.gapless_wal_parts.get(change.wal_details.wal_part_index) else {
             return false;
         };
 

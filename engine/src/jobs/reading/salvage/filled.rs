@@ -22,7 +22,7 @@ pub(crate) struct DbFilledFromWal {
     pub commit_status: Committed,
     /// Such a member commits every entry that it has.
     pub is_sole_voter_with_readable_wal: bool,
-    pub join_report: JoinReport,
+    pub merge_report: JoinReport,
 }
 
 impl DbFilledFromWal {
@@ -93,7 +93,7 @@ impl DbFilledFromWal {
             replayed_entry_count: count_entries_after(merged.replay_start_index),
             commit_status: committed,
             is_sole_voter_with_readable_wal: is_wal_fully_readable && is_only_voter(wal),
-            join_report: merged.join_report,
+            merge_report: merged.join_report,
         }
     }
 }

@@ -158,7 +158,7 @@ impl LossTracker {
         filled: &DbFilledFromWal,
         revisions_of_dropped_stale_records: &BTreeSet<i64>,
     ) {
-        let merge_report = &filled.join_report;
+        let merge_report = &filled.merge_report;
         self.note_records_from_wal(merge_report.records_only_in_wal);
         self.are_all_records_accounted_for = true;
 

@@ -60,7 +60,7 @@ impl BackupFolder {
         progress: &dyn Progress,
     ) -> Option<Self> {
         let has_ruin =
-            opened.unapplied_files.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
+            opened.ignored_data_files.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
         if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
             return None;
         }

@@ -141,7 +141,7 @@ impl BackupFolder {
             | WhyNotChosen::LowerRevisionOfUnknownAge(_) => true,
             // These have another history than the next backup for certain, which their role explains better than their records.
             // In a `RevisionDrop`, the revision goes down from one backup to the next.
-            WhyNotChosen::AtRevisionDropBetweenBackups {
+            WhyNotChosen::NextToRevisionDrop {
                 cause: RevisionDropCause::Restore | RevisionDropCause::Unknown,
                 ..
             } => true,

@@ -149,8 +149,7 @@ impl BackupFolder {
         for UnchosenBackupFile { entry, why_not_chosen: role } in siblings.iter().rev() {
             let may_have_other_writes = match role {
                 // It borders on a fall of the revision, or may be later. It is named unless a folder above it is named already.
-                WhyNotChosen::AtRevisionDropBetweenBackups { .. }
-                | WhyNotChosen::PossiblyNewerThanChosen => {
+                WhyNotChosen::NextToRevisionDrop { .. } | WhyNotChosen::PossiblyNewerThanChosen => {
                     !paths.iter().any(|known| entry.path.starts_with(known))
                 }
                 WhyNotChosen::LowerRevisionOfUnknownAge(_) => {

@@ -96,7 +96,7 @@ impl Timeline<'_> {
                 } else {
                     unexplained_fall(chosen, backup)
                 };
-                WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause }
+                WhyNotChosen::NextToRevisionDrop { from, to, cause }
             }
             (_, None) if backup.is_db_read => WhyNotChosen::Unusable(backup.clone()),
             _ => WhyNotChosen::PossiblyNewerThanChosen,
@@ -133,7 +133,7 @@ impl Timeline<'_> {
             } else {
                 unexplained_fall(backup, next)
             };
-            WhyNotChosen::AtRevisionDropBetweenBackups { from, to, cause }
+            WhyNotChosen::NextToRevisionDrop { from, to, cause }
         } else if from < to && !is_known_to_be_earlier {
             WhyNotChosen::LowerRevisionOfUnknownAge(backup.clone())
         } else if next.shows_restore_since(&self.backups[..next_position]) {
@@ -231,7 +231,7 @@ mod tests {
                 _ if at == taken => 'T',
                 WhyNotChosen::Skipped(_) | WhyNotChosen::Earlier { .. } => 's',
                 WhyNotChosen::Unusable(_) => 'u',
-                WhyNotChosen::AtRevisionDropBetweenBackups { .. } => 'f',
+                WhyNotChosen::NextToRevisionDrop { .. } => 'f',
                 WhyNotChosen::PossiblyNewerThanChosen
                 | WhyNotChosen::LowerRevisionOfUnknownAge(_) => 'l',
             });

@@ -285,7 +285,7 @@ impl Node {
         log.entries.has_entry(1)
             && !log.has_new_wal
             && log.applied <= log.last_logged()
-            && log.entries.last_index_including_lost_entries <= log.last_logged()
+            && log.entries.last_index_including_unreadable <= log.last_logged()
             && !self.has_write(&log.entries.entries, is_unasked)
     }
 

@@ -119,8 +119,9 @@ impl Node {
                     }
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().current;
-                    let highest =
-                        input.archived().map_or(newest, |it| it.highest_revision.max(newest));
+                    let highest = input
+                        .position_in_wal_archive()
+                        .map_or(newest, |it| it.highest_revision.max(newest));
                     bump = order.bump(newest, highest, now());
                     plan.bump_revision = bump;
                 })
@@ -149,8 +150,8 @@ impl Node {
             options.wal_dirs.push(self.log_dir());
         }
         for path in paths {
-            let has_log =
-                LikelihoodOfHavingWal::of(path, &options.reading) == LikelihoodOfHavingWal::Member;
+            let has_log = LikelihoodOfHavingWal::of(path, &options.reading)
+                == LikelihoodOfHavingWal::PossibleDataDir;
             let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
             let named = has_log.then(|| given.next()).flatten();
             if !self.is_own(path) {

@@ -94,7 +94,7 @@ pub(in crate::jobs::recovery) fn proof(
         return Ok(Some(Proof { bump: None }));
     }
     let state = fingerprint(&store, progress)?;
-    let logged = member.members_in_wal();
+    let logged = member.members_in_wal_if_own_name_is_unknown();
     let pairs =
         logged.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
     let logged = Vec::from_iter(set_of(pairs)).join(",");

@@ -254,7 +254,7 @@ impl Found {
     /// [`Found::at`] or [`Found::before`] finds the revision to restore.
     pub fn is_at_moment(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
-            state.archived().is_some_and(|it| it.requested_point_in_time.is_some())
+            state.position_in_wal_archive().is_some_and(|it| it.requested_point_in_time.is_some())
                 && state.report().is_none_or(|report| report.applied == 0)
         })
     }
@@ -402,8 +402,8 @@ impl Found {
         plan.cluster.id = id.unwrap_or(plan.cluster.id);
         let known = restore::KnownInputFacts {
             verification: self.verification.as_ref(),
-            checks: Some(&self.checks),
-            members: Some(&self.members),
+            passed_integrity_checks: Some(&self.checks),
+            old_members_with_urls: Some(&self.members),
             old_membership: Some(&self.stored),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
             highest_revision: recovery.highest_revision,

@@ -66,12 +66,12 @@ impl<'h> ClusterStartupAdvisor<'h> {
         plan_warnings.extend(different_owner_warning(input, plan));
 
         let highest_archived_revision =
-            input.archived().map_or(0, |archived| archived.highest_revision);
+            input.position_in_wal_archive().map_or(0, |archived| archived.highest_revision);
         Ok(Self {
             store,
             plan,
             options,
-            old_members: known.members.map_or(members_in_db, <[_]>::to_vec),
+            old_members: known.old_members_with_urls.map_or(members_in_db, <[_]>::to_vec),
             old_cluster_id: input.raft_identity(reading).map(|identity| identity.cluster),
             highest_revision_of_old_cluster: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,

@@ -234,7 +234,7 @@ impl Examiner<'_> {
             dirs.extend(
                 entries
                     .filter(|it| {
-                        matches!(it.kind, EntryKind::DirSetAsideOnRequest | EntryKind::Member)
+                        matches!(it.kind, EntryKind::DirMovedAsideByEtcdsnap | EntryKind::Member)
                     })
                     .map(|it| it.path),
             );

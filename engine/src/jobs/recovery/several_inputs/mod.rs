@@ -303,7 +303,10 @@ impl<'e> Examiner<'e> {
     fn note_backups_in_data_dir(&mut self, place: usize, member: Examined) -> Option<Examined> {
         let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
         if self.preference.is_some()
-            && member.opened.as_ref().is_some_and(sibling_backups::can_backups_replace_member)
+            && member
+                .opened
+                .as_ref()
+                .is_some_and(sibling_backups::are_backup_files_the_only_data_in_data_dir)
         {
             let slot = self.slots.get_mut(place)?;
             (slot.folder, slot.reading) =
@@ -459,7 +462,7 @@ impl<'e> Examiner<'e> {
         let rebuilt = self.slots.iter().find_map(|slot| slot.rebuilt.as_ref());
         let given = RecoverySettings {
             paths: rebuilt.map_or_else(|| self.given_paths(examined), |it| it.paths.clone()),
-            restore_source: rebuilt.map(|it| it.source.clone()),
+            earlier_recovery: rebuilt.map(|it| it.source.clone()),
             read_options: reading,
             checks_adjacent_releases: with_neighbours,
             release: self.release,
@@ -512,7 +515,7 @@ impl<'e> Examiner<'e> {
         // With several inputs, the options about the WAL are meant for the members.
         let file_options = reading.with_only_file_access_options();
         let ignores_wal_options = self.slots.len() > 1
-            && LikelihoodOfHavingWal::of(path, reading) != LikelihoodOfHavingWal::Member;
+            && LikelihoodOfHavingWal::of(path, reading) != LikelihoodOfHavingWal::PossibleDataDir;
         let reading = if ignores_wal_options { &file_options } else { reading };
         let outlined = self.is_in_place.then(|| reading.leaving_db_compressed(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;

@@ -14,7 +14,7 @@ const USUAL: [&str; 7] =
 
 pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
     let made = &facts.verification.checks;
-    let expected = USUAL.into_iter().chain(input.archived().map(|_| "replay"));
+    let expected = USUAL.into_iter().chain(input.position_in_wal_archive().map(|_| "replay"));
     let omitted = expected.filter(|name| made.iter().all(|check| check.name != *name));
     html! {
         section id=(scope.id("checks")) {

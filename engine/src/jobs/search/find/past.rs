@@ -62,7 +62,7 @@ pub(super) fn search(
             File::new(finder, space, &input.located().db, input.carvable_bytes()).search(report)?
         }
     }
-    let unpacking = &input.unpacking;
+    let unpacking = &input.unpack_settings;
     // The inventory has the content of a folder.
     let may_be_file = |path: &PathBuf| !matches!(unpacking.file_metadata(path), Ok(None));
     let beside_db = |files: &MemberFiles| {

@@ -13,8 +13,9 @@ pub(in crate::jobs) fn of(
     past: bool,
     progress: &dyn Progress,
 ) -> Result<Vec<Entry>, Error> {
-    let is_past =
-        |entry: &Entry| entry.is_left_by_server() || entry.kind == EntryKind::DirSetAsideOnRequest;
+    let is_past = |entry: &Entry| {
+        entry.is_left_by_server() || entry.kind == EntryKind::DirMovedAsideByEtcdsnap
+    };
     let mut entries = input.list_extra_files_in_data_dir(progress)?;
     entries.retain(|entry| entry.may_hold_data() && (past || !is_past(entry)));
     Ok(entries)

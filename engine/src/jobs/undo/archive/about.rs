@@ -7,7 +7,7 @@ use crate::{
     error::Error,
     formats::bolt::Db,
     input::archive::Recipients,
-    input::continuous::{BaseSnapshot, GaplessArchiveSection},
+    input::continuous::{BaseSnapshot, WalArchiverRun},
     jobs::reading::input::archive_error_at,
     keyspace::schema::{Store, members},
     keyspace::snapshot::Digest,
@@ -35,7 +35,7 @@ impl About {
     /// Returns `None` if the note is missing or damaged.
     pub fn read(
         archiver: &Archiver<'_>,
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         base: &BaseSnapshot,
     ) -> Result<Option<Self>, Error> {
         let path = base.note_path(run);
@@ -49,7 +49,7 @@ impl About {
     pub fn store(
         &self,
         archiver: &Archiver<'_>,
-        run: &GaplessArchiveSection,
+        run: &WalArchiverRun,
         base: &BaseSnapshot,
     ) -> Result<(), Error> {
         let json = serde_json::to_vec(self).expect("strings serialise");

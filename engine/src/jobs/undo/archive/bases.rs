@@ -20,9 +20,7 @@ use crate::{
     formats::pb::rpcpb::HashKvResponse,
     input::archive::{Archive, Spool},
     input::container::{self, Contents, DEFAULT_LEVEL},
-    input::continuous::{
-        ArchivedLogEnd, BaseSnapshot, BaseSnapshotOrigin, GaplessArchiveSection, crc_of,
-    },
+    input::continuous::{ArchivedLogEnd, BaseSnapshot, BaseSnapshotOrigin, WalArchiverRun, crc_of},
     jobs::{
         Input,
         reading::input::archive_error_at,
@@ -42,7 +40,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A base in a temporary file, as it will be stored.
 pub(super) struct Packed {
-    pub run: GaplessArchiveSection,
+    pub run: WalArchiverRun,
     pub base: BaseSnapshot,
     pub about: About,
     file: Spool,
@@ -74,7 +72,7 @@ impl Packed {
 /// Makes the next base of a run.
 pub(super) struct Maker<'m, 'a> {
     archiver: &'m Archiver<'a>,
-    run: &'m GaplessArchiveSection,
+    run: &'m WalArchiverRun,
     /// Lets the log go on.
     wait: &'m dyn Fn(),
     began: Now,
@@ -83,11 +81,7 @@ pub(super) struct Maker<'m, 'a> {
 }
 
 impl<'m, 'a> Maker<'m, 'a> {
-    pub fn new(
-        archiver: &'m Archiver<'a>,
-        run: &'m GaplessArchiveSection,
-        wait: &'m dyn Fn(),
-    ) -> Self {
+    pub fn new(archiver: &'m Archiver<'a>, run: &'m WalArchiverRun, wait: &'m dyn Fn()) -> Self {
         Self { archiver, run, wait, began: archiver.now(), about: About::present(archiver) }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     input::archive::{Stores, Unpacking},
     input::continuous::{
-        ArchiveRunListing, ArchivedLogFile, GaplessArchiveSection, list_archive_runs,
+        ArchiveRunListing, ArchivedLogFile, WalArchiverRun, list_archive_runs,
         list_archived_log_files,
     },
     jobs::{reading::input::archive_error_at, writing::apart},
@@ -36,10 +36,7 @@ impl<'d> Dest<'d> {
         // Both spellings of a directory must meet at one lock.
         let path =
             given.to_str().and_then(|url| url.strip_prefix("file://")).map_or(given, Path::new);
-        if path == Path::new("-")
-            || path.is_file()
-            || GaplessArchiveSection::format_of(path).is_some()
-        {
+        if path == Path::new("-") || path.is_file() || WalArchiverRun::format_of(path).is_some() {
             return Err(refused(given, "a continuous archive needs its own directory or prefix"));
         }
         let stores = unpacking.stores_for(path).map_err(archive_error_at(path))?;
@@ -70,15 +67,15 @@ impl<'d> Dest<'d> {
         self.lock.confirm().map_err(archive_error_at(&self.path))
     }
 
-    pub fn runs(&self) -> Result<Vec<GaplessArchiveSection>, Error> {
+    pub fn runs(&self) -> Result<Vec<WalArchiverRun>, Error> {
         list_archive_runs(&self.path, self.unpacking).map_err(archive_error_at(&self.path))
     }
 
-    pub fn contents(&self, run: &GaplessArchiveSection) -> Result<ArchiveRunListing, Error> {
+    pub fn contents(&self, run: &WalArchiverRun) -> Result<ArchiveRunListing, Error> {
         run.contents(self.unpacking).map_err(archive_error_at(&run.path))
     }
 
-    pub fn catalog(&self) -> Result<Vec<(GaplessArchiveSection, ArchiveRunListing)>, Error> {
+    pub fn catalog(&self) -> Result<Vec<(WalArchiverRun, ArchiveRunListing)>, Error> {
         self.runs()?.into_iter().map(|run| self.contents(&run).map(|it| (run, it))).collect()
     }
 
@@ -127,7 +124,7 @@ impl<'d> Dest<'d> {
     }
 
     /// The directories of `run`, each with what a killed writer has left unfinished.
-    pub fn unfinished(&self, run: &GaplessArchiveSection) -> Vec<(PathBuf, Vec<PathBuf>)> {
+    pub fn unfinished(&self, run: &WalArchiverRun) -> Vec<(PathBuf, Vec<PathBuf>)> {
         if self.is_store() {
             return Vec::new();
         }
@@ -152,9 +149,9 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     let other = names
         .map(|name| name.to_string_lossy())
         .find(|name| ![claim::NAME, ".", "lost+found"].iter().any(|own| name.starts_with(own)));
-    match other.filter(|_| {
-        folder.folders.iter().all(|one| GaplessArchiveSection::format_of(one).is_none())
-    }) {
+    match other
+        .filter(|_| folder.folders.iter().all(|one| WalArchiverRun::format_of(one).is_none()))
+    {
         Some(name) => Err(refused(
             path,
             format!(

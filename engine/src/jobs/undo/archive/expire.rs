@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::progress::Progress as _,
     error::Error,
-    input::continuous::{BaseSnapshot, GaplessArchiveSection},
+    input::continuous::{BaseSnapshot, WalArchiverRun},
     jobs::reading::input::archive_error_at,
 };
 
@@ -58,7 +58,7 @@ impl Expirer {
         catalog: &Catalog,
         end: &Cut<'_>,
     ) -> Result<bool, Error> {
-        let GaplessArchiveSection { path, timeline_number: history, .. } = end.run;
+        let WalArchiverRun { path, timeline_number: history, .. } = end.run;
         if archiver.options.released_histories.contains(history) {
             return Ok(false);
         }
@@ -66,7 +66,7 @@ impl Expirer {
             return Ok(*known);
         }
         let mut later = catalog.iter().skip_while(|(run, _)| run != end.run).skip(1);
-        let next = later.find_map(|(run, contents)| Some((run, contents.bases.first()?)));
+        let next = later.find_map(|(run, contents)| Some((run, contents.base_snapshots.first()?)));
         let is_pinned = match end.kept.zip(next) {
             Some((base, next)) => !kin::descends(archiver, (end.run, base), next)?,
             None => true,
@@ -109,7 +109,7 @@ fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
 
 fn require_sound(
     archiver: &Archiver<'_>,
-    run: &GaplessArchiveSection,
+    run: &WalArchiverRun,
     base: &BaseSnapshot,
 ) -> Result<(), Error> {
     let path = base.path(run);
@@ -131,7 +131,9 @@ pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool,
     let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own.as_ref()).skip(1);
     let mut any = false;
     for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun.as_ref()) {
-        let ([], [after]) = (&contents.bases[..], &contents.log_folder_indexes[..]) else {
+        let ([], [after]) =
+            (&contents.base_snapshots[..], &contents.raft_index_before_each_wal_dir[..])
+        else {
             continue;
         };
         let (cut, pieces) = (

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind},
-    input::continuous::{BaseSnapshot, GaplessArchiveSection},
+    input::continuous::{BaseSnapshot, WalArchiverRun},
     input::datadir::RaftIdentity,
     jobs::Input,
     keyspace::mvcc::{self, View},
@@ -20,13 +20,13 @@ use crate::{
 pub(super) fn admit(
     archiver: &Archiver<'_>,
     owner: RaftIdentity,
-    runs: &[GaplessArchiveSection],
+    runs: &[WalArchiverRun],
 ) -> Result<(), Error> {
     let (dest, cluster) = (&archiver.dest, owner.cluster);
-    let mut ends: Vec<(&GaplessArchiveSection, BaseSnapshot)> = Vec::new();
+    let mut ends: Vec<(&WalArchiverRun, BaseSnapshot)> = Vec::new();
     for run in runs.iter().rev() {
         if ends.last().is_none_or(|(later, _)| later.timeline_number != run.timeline_number) {
-            ends.extend(dest.contents(run)?.bases.pop().map(|base| (run, base)));
+            ends.extend(dest.contents(run)?.base_snapshots.pop().map(|base| (run, base)));
         }
     }
     if ends.is_empty() || archiver.options.accepted_cluster == Some(cluster) {
@@ -62,8 +62,8 @@ pub(super) fn admit(
 /// Whether the base `later` is known to have most of the keys with which the run of `end` ends, as after a restore.
 pub(super) fn descends(
     archiver: &Archiver<'_>,
-    end: (&GaplessArchiveSection, &BaseSnapshot),
-    later: (&GaplessArchiveSection, &BaseSnapshot),
+    end: (&WalArchiverRun, &BaseSnapshot),
+    later: (&WalArchiverRun, &BaseSnapshot),
 ) -> Result<bool, Error> {
     let compared = replay::state(archiver, end.0, end.1, None).and_then(|end| {
         overlap(archiver, &end, &replay::state(archiver, later.0, later.1, Some(later.1.index))?)

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    input::continuous::{ArchivedLogFile, ClockChangeNote, GaplessArchiveSection},
+    input::continuous::{ArchivedLogFile, ClockChangeNote, WalArchiverRun},
 };
 
 /// A piece that takes this much longer than the interval is worth a warning.
@@ -25,9 +25,9 @@ pub(super) enum Parcel {
     /// Proves the lock. A folder or a run that a deposed writer began would hide the pieces of its successor.
     Fence,
     /// With the reading of the clock after the step.
-    Note(GaplessArchiveSection, ClockChangeNote, Now),
+    Note(WalArchiverRun, ClockChangeNote, Now),
     Piece {
-        run: GaplessArchiveSection,
+        run: WalArchiverRun,
         piece: ArchivedLogFile,
         frame: Vec<u8>,
         entry_bytes: u64,

@@ -11,8 +11,7 @@ use crate::{
         pb::entry::Decoded,
     },
     input::continuous::{
-        ArchivedLogError, ArchivedLogReader, BaseSnapshot, GaplessArchiveSection,
-        missing_entries_message,
+        ArchivedLogError, ArchivedLogReader, BaseSnapshot, WalArchiverRun, missing_entries_message,
     },
     input::member::{self, ReplayStart},
     input::replay::{self, Line, State},
@@ -32,13 +31,16 @@ const ENTRY_BYTES: usize = 256;
 /// The state of `run` at the entry `to`, or at its end.
 pub(super) fn state(
     archiver: &Archiver<'_>,
-    run: &GaplessArchiveSection,
+    run: &WalArchiverRun,
     base: &BaseSnapshot,
     to: Option<u64>,
 ) -> Result<Input, Error> {
     let (reading, path) = (&archiver.options.reading, &run.path);
-    let start =
-        ReplayStart::new(run, base.clone(), archiver.dest.contents(run)?.log_folder_indexes.into());
+    let start = ReplayStart::new(
+        run,
+        base.clone(),
+        archiver.dest.contents(run)?.raft_index_before_each_wal_dir.into(),
+    );
     let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
     {
         let (source, _) =
@@ -47,7 +49,12 @@ pub(super) fn state(
         spool.write_all(base.bytes()).map_err(archive_error_at(path))?;
         base.settle()?;
     }
-    let log = ArchivedLogReader::after(base.index, run, &start.chunk_dirs, &reading.unpacking);
+    let log = ArchivedLogReader::after(
+        base.index,
+        run,
+        &start.raft_index_before_each_wal_dir,
+        &reading.unpacking,
+    );
     let mut rest = Rest { start: &start, log, index: base.index, to };
     loop {
         let source = spool.source(path, reading.access).map_err(archive_error_at(path))?;

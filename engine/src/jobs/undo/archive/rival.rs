@@ -4,7 +4,7 @@ use super::{Incident, claim, refused, shared::Archiver};
 use crate::{
     base::{ids::ClusterId, time::Time},
     error::Error,
-    input::continuous::GaplessArchiveSection,
+    input::continuous::WalArchiverRun,
     jobs::reading::input::archive_error_at,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct Rival {
 pub(super) fn watch(
     archiver: &Archiver<'_>,
     own: ClusterId,
-    runs: &[GaplessArchiveSection],
+    runs: &[WalArchiverRun],
     rival: &mut Option<Rival>,
 ) -> Result<(), Error> {
     let (dest, is_accepted) = (&archiver.dest, archiver.options.accepted_cluster == Some(own));
@@ -57,7 +57,7 @@ pub(super) fn watch(
 
 fn goes_on(
     archiver: &Archiver<'_>,
-    run: &GaplessArchiveSection,
+    run: &WalArchiverRun,
     rival: &mut Option<Rival>,
 ) -> Result<bool, Error> {
     let (dest, cluster) = (&archiver.dest, run.cluster);

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     base::{finding::counted, progress::Progress, time::Time},
     error::Error,
-    input::continuous::{ArchivedLogEnd, ClockChangeNote, GaplessArchiveSection},
+    input::continuous::{ArchivedLogEnd, ClockChangeNote, WalArchiverRun},
 };
 
 /// How often a thread that waits looks for work.
@@ -78,7 +78,7 @@ pub(super) struct Turn {
     /// The last run that this turn has begun.
     pub begun: Option<PathBuf>,
     /// How far the store has the log.
-    pub stored: Option<(GaplessArchiveSection, ArchivedLogEnd)>,
+    pub stored: Option<(WalArchiverRun, ArchivedLogEnd)>,
     /// The store has every write that was acknowledged before this.
     pub proven: Option<Duration>,
     /// The notes of that run, and a reading of the clock that the last one describes.

@@ -16,7 +16,7 @@ use crate::{
     base::{ids::ClusterId, progress::Progress as _, time::Time},
     error::Error,
     input::continuous::{
-        ArchivedLogEnd, ArchivedLogFile, ClockChangeNote, GaplessArchiveSection, block::seal,
+        ArchivedLogEnd, ArchivedLogFile, ClockChangeNote, WalArchiverRun, block::seal,
     },
     jobs::reading::input::archive_error_at,
 };
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(3600);
 
 /// The run that is being written.
 struct Open {
-    run: GaplessArchiveSection,
+    run: WalArchiverRun,
     folder: PathBuf,
     /// Where the last piece ends; `None` before the first.
     sealed: Option<ArchivedLogEnd>,
@@ -72,8 +72,8 @@ impl Shipper {
     pub fn begin(
         archiver: &Archiver<'_>,
         cluster: ClusterId,
-        stored: Option<(GaplessArchiveSection, ArchivedLogEnd, Vec<ClockChangeNote>)>,
-        runs: &[GaplessArchiveSection],
+        stored: Option<(WalArchiverRun, ArchivedLogEnd, Vec<ClockChangeNote>)>,
+        runs: &[WalArchiverRun],
     ) -> Self {
         let began = archiver.now().running;
         let mut turn = Turn { began, ..Turn::default() };
@@ -89,7 +89,7 @@ impl Shipper {
         });
         let mut shared = archiver.shared();
         (shared.turn, shared.role) = (turn, Role::Writer);
-        let next = |of: fn(&GaplessArchiveSection) -> u64| {
+        let next = |of: fn(&WalArchiverRun) -> u64| {
             runs.iter().map(of).max().unwrap_or(0).saturating_add(1)
         };
         let after = runs.iter().map(|run| run.started).max().unwrap_or(Time::from_seconds(0));
@@ -260,12 +260,8 @@ impl Shipper {
     ) -> Result<(), Error> {
         let Next { number, history, after } = self.next;
         let started = end.earliest_time_of_next_commit.max(after.plus(Duration::from_millis(1)));
-        let run = GaplessArchiveSection::new(
-            &archiver.dest.path,
-            (number, history),
-            self.cluster,
-            started,
-        );
+        let run =
+            WalArchiverRun::new(&archiver.dest.path, (number, history), self.cluster, started);
         archiver.note(&format!("beginning {} at entry {}", run.path.display(), end.index));
         archiver.shared().turn.begun = Some(run.path.clone());
         self.next = Next { number: number.saturating_add(1), history, after: started };
@@ -287,7 +283,7 @@ impl Shipper {
     fn end_run(&mut self, archiver: &Archiver<'_>, why: Break) -> Result<(), Error> {
         self.seal(archiver)?;
         self.follower = None;
-        let Some(Open { run: GaplessArchiveSection { timeline_number: history, .. }, end, .. }) =
+        let Some(Open { run: WalArchiverRun { timeline_number: history, .. }, end, .. }) =
             self.open.take()
         else {
             return Ok(());

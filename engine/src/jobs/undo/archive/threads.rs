@@ -116,8 +116,9 @@ fn turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
     })?;
     let stored = archiver.shared().turn.stored.clone();
     if archiver.is_stopping()
-        && stored
-            .is_none_or(|(run, _)| archiver.dest.contents(&run).is_ok_and(|it| it.bases.is_empty()))
+        && stored.is_none_or(|(run, _)| {
+            archiver.dest.contents(&run).is_ok_and(|it| it.base_snapshots.is_empty())
+        })
     {
         let text =
             "no base snapshot has been stored yet, so the member's current data cannot be restored";

@@ -25,8 +25,7 @@ use crate::{
     base::progress::Progress as _,
     error::Error,
     input::continuous::{
-        ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, GaplessArchiveSection,
-        group_by_covering_file,
+        ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, WalArchiverRun, group_by_covering_file,
     },
     jobs::reading::input::archive_error_at,
 };
@@ -36,7 +35,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 
 /// The newest base of a run.
 struct Newest {
-    run: GaplessArchiveSection,
+    run: WalArchiverRun,
     base: Option<BaseSnapshot>,
     about: Option<About>,
 }
@@ -101,7 +100,7 @@ impl Tidier {
     ) -> Result<Option<()>, Error> {
         let Some((run, _)) = archiver.shared().turn.stored.clone() else { return Ok(None) };
         if self.newest.as_ref().is_none_or(|newest| newest.run != run) {
-            let base = archiver.dest.contents(&run)?.bases.pop();
+            let base = archiver.dest.contents(&run)?.base_snapshots.pop();
             let about = base.as_ref().map_or(Ok(None), |base| About::read(archiver, &run, base))?;
             self.know(archiver, Newest { run: run.clone(), base, about });
         }
@@ -163,7 +162,7 @@ impl Tidier {
         if !matches!(removed, Ok(false)) {
             catalog = archiver.dest.catalog()?;
         }
-        let bases = || catalog.iter().flat_map(|(_, contents)| &contents.bases);
+        let bases = || catalog.iter().flat_map(|(_, contents)| &contents.base_snapshots);
         {
             let mut shared = archiver.shared();
             (shared.oldest, shared.gaps) =
@@ -179,7 +178,9 @@ impl Tidier {
 
     fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
         let folders = catalog.iter().flat_map(|(run, it)| {
-            it.log_folder_indexes.iter().map(|after| run.folder_for_entries_after(*after))
+            it.raft_index_before_each_wal_dir
+                .iter()
+                .map(|after| run.folder_for_entries_after(*after))
         });
         let folders = Vec::from_iter(folders);
         self.merged =

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     base::ids::ClusterId,
     error::{Cause, Error},
-    input::{continuous::GaplessArchiveSection, datadir::raft_identity},
+    input::{continuous::WalArchiverRun, datadir::raft_identity},
     jobs::reading::input::archive_error_at,
 };
 
@@ -96,13 +96,13 @@ impl Candidate {
         self.knows(owner.cluster, &runs).then(|| begin(archiver, owner.cluster, &runs)).transpose()
     }
 
-    fn knows(&self, cluster: ClusterId, runs: &[GaplessArchiveSection]) -> bool {
+    fn knows(&self, cluster: ClusterId, runs: &[WalArchiverRun]) -> bool {
         runs.is_empty()
             || self.compared == Some(cluster)
             || runs.iter().any(|run| run.cluster == cluster)
     }
 
-    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<GaplessArchiveSection>, Error> {
+    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<WalArchiverRun>, Error> {
         let runs = archiver.dest.runs()?;
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
@@ -146,7 +146,7 @@ fn wait(archiver: &Archiver<'_>, seen: Seen) -> Result<(), Error> {
 fn begin(
     archiver: &Archiver<'_>,
     cluster: ClusterId,
-    runs: &[GaplessArchiveSection],
+    runs: &[WalArchiverRun],
 ) -> Result<Shipper, Error> {
     let (dest, mut stored) = (&archiver.dest, None);
     for run in runs.iter().rev() {
@@ -162,7 +162,9 @@ fn begin(
                 .map_err(archive_error_at(&run.path))?;
             stored = last.map(|piece| (run.clone(), piece.end, contents.steps.clone()));
         }
-        let Some(base) = contents.bases.last().filter(|_| stored.is_some()) else { continue };
+        let Some(base) = contents.base_snapshots.last().filter(|_| stored.is_some()) else {
+            continue;
+        };
         if base.is_encrypted && archiver.options.recipients.is_none() {
             let why = "the continuous archive is encrypted, but new files would be unencrypted: specify the archive's recipient";
             return Err(refused(&dest.path, why));

@@ -92,13 +92,14 @@ pub(crate) fn diagnose_and_choose_state(
     let gathered = Gathered {
         facts: &annotated.inputs,
         survey: &decision.log_comparison,
-        contents: &decision.data_groups,
+        contents: &decision.dirs_grouped_by_data,
         alone: &checked.missing_entries,
         paired: annotated.rebuilt_state.as_ref(),
         files: &decision.backup_comparisons,
         command: render_command,
     };
-    let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
+    let members_in_wals: Vec<Member> =
+        examined.iter().flat_map(Examined::members_in_wal_if_own_name_is_unknown).collect();
     let mut answer = build_answer(&gathered, &checked, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
 
@@ -137,7 +138,7 @@ fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecisio
         data_groups =
             group_dirs_by_data(inputs, &RepairedMembers::none(), &comparison_without_damaged_dbs)?;
         if let Some(divergence) = &mut divergence {
-            divergence.data_groups.mark_contradicted_by_wal(damaged_inputs);
+            divergence.inputs_grouped_by_data.mark_contradicted_by_wal(damaged_inputs);
         }
     }
 

@@ -8,17 +8,17 @@ use std::{path::PathBuf, time::Duration};
 use crate::{
     base::time::Time,
     input::continuous::{
-        ArchiveRunListing, ArchivedLogFile, BaseSnapshot, ClockChangeNote, GaplessArchiveSection,
+        ArchiveRunListing, ArchivedLogFile, BaseSnapshot, ClockChangeNote, WalArchiverRun,
     },
 };
 
 /// The runs of an archive, the oldest first.
-pub type Catalog = [(GaplessArchiveSection, ArchiveRunListing)];
+pub type Catalog = [(WalArchiverRun, ArchiveRunListing)];
 
 /// What stays of a run: a base and all after it, or nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut<'c> {
-    pub run: &'c GaplessArchiveSection,
+    pub run: &'c WalArchiverRun,
     pub contents: &'c ArchiveRunListing,
     pub kept: Option<&'c BaseSnapshot>,
 }
@@ -30,7 +30,7 @@ pub fn horizon(catalog: &Catalog, now: Time, keep: Duration) -> Option<Cut<'_>> 
         Vec::from_iter(notes.flat_map(|(at, (_, it))| it.steps.iter().map(move |step| (at, step))));
     let (mut found, mut highest) = (None, Time::from_seconds(0));
     for (at, (run, contents)) in catalog.iter().enumerate() {
-        for base in &contents.bases {
+        for base in &contents.base_snapshots {
             highest = highest.max(base.time);
             let precedes = |(run, step): &(usize, &ClockChangeNote)| {
                 (*run, step.index, step.to) <= (at, base.index, base.time)
@@ -66,15 +66,15 @@ pub fn ends<'c>(catalog: &'c Catalog, horizon: &Cut<'_>) -> Vec<Cut<'c>> {
     let histories =
         catalog.chunk_by(|(one, _), (next, _)| one.timeline_number == next.timeline_number);
     let earlier = histories.take_while(|runs| runs.iter().all(|(run, _)| run != horizon.run));
-    let end = |(run, contents): &'c (GaplessArchiveSection, ArchiveRunListing)| {
-        contents.bases.last().map(|base| Cut { run, contents, kept: Some(base) })
+    let end = |(run, contents): &'c (WalArchiverRun, ArchiveRunListing)| {
+        contents.base_snapshots.last().map(|base| Cut { run, contents, kept: Some(base) })
     };
     earlier.filter_map(|runs| runs.iter().rev().find_map(end)).collect()
 }
 
 /// The cuts up to `horizon` that spare the `pinned` ends, the oldest first. Each group relies on the base of its last cut.
 pub fn cuts<'c>(catalog: &'c Catalog, horizon: Cut<'c>, pinned: &[Cut<'c>]) -> Vec<Vec<Cut<'c>>> {
-    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&GaplessArchiveSection) -> bool| {
+    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&WalArchiverRun) -> bool| {
         let earlier = catalog.iter().take_while(|(run, _)| run != end.run);
         let chosen = earlier.filter(|(run, _)| is_chosen(run));
         Vec::from_iter(chosen.map(|(run, contents)| Cut { run, contents, kept: None }).chain([end]))
@@ -93,13 +93,17 @@ impl Cut<'_> {
     }
 
     pub fn bases(&self) -> Vec<PathBuf> {
-        let old = self.contents.bases.iter().take_while(|base| Some(*base) != self.kept);
+        let old = self.contents.base_snapshots.iter().take_while(|base| Some(*base) != self.kept);
         old.map(|base| base.path(self.run)).collect()
     }
 
     /// The folders that may have old pieces.
     pub fn folders(&self) -> Vec<PathBuf> {
-        let old = self.contents.log_folder_indexes.iter().filter(|after| self.is_old(**after));
+        let old = self
+            .contents
+            .raft_index_before_each_wal_dir
+            .iter()
+            .filter(|after| self.is_old(**after));
         old.map(|after| self.run.folder_for_entries_after(*after)).collect()
     }
 

@@ -162,7 +162,7 @@ pub(super) fn key_difference_rows(
 ) -> Vec<DifferenceAnswer> {
     let divergence = checked.divergence.as_ref();
     let keyspace_comparison =
-        divergence.map_or(gathered.contents, |divergence| &divergence.data_groups);
+        divergence.map_or(gathered.contents, |divergence| &divergence.inputs_grouped_by_data);
     let correct_inputs = match divergence {
         Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),

@@ -196,8 +196,7 @@ pub(super) fn have_diverged(
     first: usize,
     second: usize,
 ) -> bool {
-    checked
-        .divergence
-        .as_ref()
-        .is_some_and(|divergence| divergence.data_groups.between(first, second).is_some())
+    checked.divergence.as_ref().is_some_and(|divergence| {
+        divergence.inputs_grouped_by_data.between(first, second).is_some()
+    })
 }

@@ -93,7 +93,7 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
     if let Some(&correct) = divergence.correct_inputs().first() {
         for wrong in divergence.wrong_inputs() {
             let Some(difference) =
-                divergence.data_groups.between(correct.as_usize(), wrong.as_usize())
+                divergence.inputs_grouped_by_data.between(correct.as_usize(), wrong.as_usize())
             else {
                 continue;
             };
@@ -102,7 +102,7 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
             messages.push(format!("{explanation}. {details}"));
         }
     } else {
-        for pair in &divergence.data_groups.differences {
+        for pair in &divergence.inputs_grouped_by_data.differences {
             let first = InputIndex::new(pair.one);
             let second = InputIndex::new(pair.other);
             let details = describe_difference(gathered, first, second, &pair.difference);

@@ -234,7 +234,7 @@ pub(super) fn list_differing_keys_step(
     gathered: &Gathered<'_>,
     divergence: &DataDivergence,
 ) -> Option<Step> {
-    let groups_with_equal_data = &divergence.data_groups.groups;
+    let groups_with_equal_data = &divergence.inputs_grouped_by_data.groups;
     let mut first_path_of_each_group = groups_with_equal_data
         .iter()
         .filter_map(|group| gathered.facts.get(*group.first()?).map(|input| input.path.clone()));

@@ -73,7 +73,7 @@ fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
     }
 
     for unused_file in
-        recovery.ledger.iter().filter(|report| report.cause.is_skipped_on_notable_assumption())
+        recovery.ledger.iter().filter(|report| report.cause.is_only_assumed_harmless())
     {
         let message = format!("not used: {}", unused_file.in_words());
         findings.push(Finding::note(Code::Unaccounted, Place::File, message));

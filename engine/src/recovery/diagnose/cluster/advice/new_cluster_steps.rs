@@ -316,7 +316,7 @@ impl NewClusterPlan<'_> {
             return "The result may be missing the data listed in the warnings".to_owned();
         }
         let do_notes_list_unused_files =
-            recovery.ledger.iter().any(|report| report.cause.is_skipped_on_notable_assumption());
+            recovery.ledger.iter().any(|report| report.cause.is_only_assumed_harmless());
         if do_notes_list_unused_files {
             return String::from(
                 "The result contains every write in these files, except those listed in the notes",

@@ -63,7 +63,7 @@ pub(crate) fn with_unused_file_notes(
             may_suggest_removal,
         ));
     } else {
-        findings.extend(leftovers::describe_unused_files(
+        findings.extend(leftovers::describe_leftover_files(
             opened,
             leftovers_with_unique_data,
             inputs.progress,
@@ -113,7 +113,7 @@ fn harmless_file_notes(
 ) -> Vec<Finding> {
     let is_reported_elsewhere = |report: &&LedgerLine| {
         report.is_possible_loss()
-            || report.cause.is_skipped_on_notable_assumption()
+            || report.cause.is_only_assumed_harmless()
             || leftovers_with_unique_data.iter().any(|file| file.path == Path::new(&report.path))
     };
 

@@ -299,7 +299,8 @@ fn describe_start_of_only_voter(
     let is_voter_intact = gathered.has_intact_quorum();
     let must_move_files = is_voter_intact && gathered.must_move_damaged_files(&quorum.intact);
 
-    let may_start_with_right_flags = prediction.is_none_or(ServerStart::is_safe);
+    let may_start_with_right_flags =
+        prediction.is_none_or(ServerStart::can_start_with_correct_data);
     let member = only_voter_phrase(quorum);
     match (prediction.map(|prediction| prediction.outcome), prediction) {
         (Some(StartOutcome::Fails), _) if must_move_files => {

@@ -171,7 +171,7 @@ impl RecoverySettings {
             let at_front = 0..0;
             paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
             // A backup that was built from several of the paths does not carry their WAL dirs.
-            let may_inputs_lack_typed_wal_dirs = self.restore_source.is_some();
+            let may_inputs_lack_typed_wal_dirs = self.earlier_recovery.is_some();
             if may_inputs_lack_typed_wal_dirs {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();

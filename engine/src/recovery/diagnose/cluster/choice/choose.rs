@@ -37,7 +37,7 @@ pub(crate) struct RecoveryDecision {
     /// The comparison of the WALs with the state.
     pub log_comparison: Survey,
     /// The comparison of the members' dbs before any repair.
-    pub data_groups: Contents,
+    pub dirs_grouped_by_data: Contents,
     pub divergence: Option<DataDivergence>,
     pub backup_comparisons: Vec<FileStanding>,
     /// The chosen state has all their writes nevertheless.
@@ -93,7 +93,7 @@ pub(crate) fn choose_best_state(
         newer_state_with_missing_data,
         choices: Vec::new(),
         log_comparison,
-        data_groups,
+        dirs_grouped_by_data: data_groups,
         divergence,
         backup_comparisons: Vec::new(),
         dirs_of_other_histories: Vec::new(),
@@ -238,7 +238,7 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
         || !proposal.candidate.repaired_damage.is_empty();
     // Disk damage does not hit two members in the same way.
     let does_every_member_differ =
-        divergence.data_groups.groups.iter().all(|group| group.len() <= 1);
+        divergence.inputs_grouped_by_data.groups.iter().all(|group| group.len() <= 1);
 
     let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
     let looks_like_random_damage = || divergence.may_be_damage() && does_every_member_differ;
@@ -248,8 +248,8 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
 impl RecoveryDecision {
     pub(super) fn inputs_grouped_by_equal_data(&self) -> &Contents {
         let groups_including_snapshots =
-            self.divergence.as_ref().map(|divergence| &divergence.data_groups);
-        groups_including_snapshots.unwrap_or(&self.data_groups)
+            self.divergence.as_ref().map(|divergence| &divergence.inputs_grouped_by_data);
+        groups_including_snapshots.unwrap_or(&self.dirs_grouped_by_data)
     }
 
     fn can_choose(

@@ -78,7 +78,8 @@ impl CheckedRecoveryDecision {
     pub fn is_unsafe_to_start(&self, input: InputIndex, facts: &Facts) -> bool {
         let prediction = self.start_predictions.for_input(input).and_then(Option::as_ref);
         let is_prediction_reliable = || !facts.has(Code::UntestedRelease);
-        prediction.is_some_and(|start| !start.is_safe()) && is_prediction_reliable()
+        prediction.is_some_and(|start| !start.can_start_with_correct_data())
+            && is_prediction_reliable()
     }
 
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also
@@ -263,7 +264,7 @@ fn attribute_losses_to_divergence(
         let is_in_db = loss.origin == ledger::ReportedFileOrigin::InputItself
             && loss.kind != ledger::ReportedFileKind::Wal;
         let has_diverged = divergence
-            .data_groups
+            .inputs_grouped_by_data
             .difference_between(recovered_db_input, loss.input_index)
             .is_some();
         if is_in_db && has_diverged && !loss.cause.suggests_damage_in_recovered_data() {
@@ -371,7 +372,7 @@ fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) ->
         proposal.loss_report.highest_revision.abs_diff(recovered_revision);
     let is_earlier_bump_unknown =
         proposal.candidate.restore_origin.is_some_and(|origin| origin.bump_if_known.is_none());
-    if proposal.loss_report.is_highest_revision_unknown || is_earlier_bump_unknown {
+    if proposal.loss_report.is_highest_served_revision_unknown || is_earlier_bump_unknown {
         gap_to_highest_revision += ALLOWANCE_FOR_UNKNOWN_BUMP;
     }
 

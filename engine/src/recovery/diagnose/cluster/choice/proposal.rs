@@ -194,7 +194,7 @@ fn check_inputs_for_lost_writes(
 
     // The backup may have been rebuilt by repeating an earlier recovery. Carry over what that left
     // out, and the highest revision in its inputs, which the next revision bump must exceed.
-    if let Some(earlier_recovery) = &inputs.settings.restore_source {
+    if let Some(earlier_recovery) = &inputs.settings.earlier_recovery {
         ledger.reports.extend_from_slice(&earlier_recovery.ledger);
         ledger.highest_revision = ledger.highest_revision.max(earlier_recovery.highest_revision);
     }

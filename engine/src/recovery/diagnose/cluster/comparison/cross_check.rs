@@ -98,7 +98,7 @@ fn has_other_member_same_mismatch(
     damaged_dbs.iter().any(|(&other_input, other_conflict)| {
         let is_other_member = member_of(other_input).is_some_and(|other| other != member);
         is_other_member
-            && other_conflict.mismatch.keys == conflict.mismatch.keys
+            && other_conflict.mismatch.differing_keys == conflict.mismatch.differing_keys
             && other_conflict.mismatch.leases_users_and_roles
                 == conflict.mismatch.leases_users_and_roles
     })

@@ -45,7 +45,7 @@ pub(crate) enum DivergenceEvidence {
 #[derive(Clone, Debug)]
 pub(crate) struct DataDivergence {
     /// The inputs that agree with each other, and the differences between these groups.
-    pub data_groups: Contents,
+    pub inputs_grouped_by_data: Contents,
     pub voters: Vec<MemberId>,
     member_by_input: BTreeMap<InputIndex, MemberId>,
     /// The raft position of each snapshot file among the inputs.
@@ -103,7 +103,7 @@ impl DataDivergence {
         });
 
         Self {
-            data_groups: data_groups.clone(),
+            inputs_grouped_by_data: data_groups.clone(),
             voters,
             member_by_input,
             snapshot_file_positions: BTreeMap::new(),
@@ -114,7 +114,7 @@ impl DataDivergence {
     /// Returns `self` if the inputs fall into several groups with different data, and `None` if no
     /// divergence was found.
     pub fn none_if_all_agree(self) -> Option<Self> {
-        self.data_groups.do_inputs_hold_different_data().then_some(self)
+        self.inputs_grouped_by_data.do_inputs_hold_different_data().then_some(self)
     }
 
     /// If no data dir names the voters, the newest snapshot does.
@@ -123,7 +123,7 @@ impl DataDivergence {
         inputs: &RecoveryInputs<'_>,
         log_comparison: &Survey,
     ) -> Result<(), AgainstError> {
-        let has_dirs = self.data_groups.has_compared_inputs();
+        let has_dirs = self.inputs_grouped_by_data.has_compared_inputs();
         let mut snapshots = self.find_snapshots_of_members_without_dir(inputs, has_dirs)?;
         let snapshots_needed_to_compare = if has_dirs { 1 } else { 2 };
         if snapshots.len() < snapshots_needed_to_compare {
@@ -150,7 +150,7 @@ impl DataDivergence {
             snapshot_contents.push(content);
         }
 
-        self.data_groups = group_dirs_and_snapshots_by_data(
+        self.inputs_grouped_by_data = group_dirs_and_snapshots_by_data(
             inputs,
             &RepairedMembers::none(),
             log_comparison,
@@ -262,7 +262,7 @@ impl DataDivergence {
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
     pub fn compared_inputs(&self) -> Vec<InputIndex> {
-        Vec::from_iter(self.data_groups.input_groups().flatten().collect_set())
+        Vec::from_iter(self.inputs_grouped_by_data.input_groups().flatten().collect_set())
     }
 
     /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that
@@ -275,7 +275,7 @@ impl DataDivergence {
     /// then have gone back to older data between them, so the difference is weaker evidence that
     /// members have diverged.
     pub fn has_distant_snapshots(&self) -> bool {
-        self.data_groups.differences.iter().any(|pair| {
+        self.inputs_grouped_by_data.differences.iter().any(|pair| {
             let raft_positions =
                 pair.inputs().map(|input| self.snapshot_file_positions.get(&input));
             matches!(raft_positions, [Some(a), Some(b)] if !a.is_at_nearby_raft_index(b))
@@ -324,8 +324,8 @@ impl DataDivergence {
 
     /// The groups of inputs with equal data that may be correct.
     fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
-        self.data_groups.input_groups().filter(|group| {
-            group.iter().any(|&input| !self.data_groups.is_contradicted_by_wal(input))
+        self.inputs_grouped_by_data.input_groups().filter(|group| {
+            group.iter().any(|&input| !self.inputs_grouped_by_data.is_contradicted_by_wal(input))
         })
     }
 
@@ -337,7 +337,7 @@ impl DataDivergence {
     /// member, and the result is `None`.
     fn quorum_group(&self) -> Option<Vec<InputIndex>> {
         let counted_voters: usize =
-            self.data_groups.input_groups().map(|group| self.voter_count(&group)).sum();
+            self.inputs_grouped_by_data.input_groups().map(|group| self.voter_count(&group)).sum();
         let is_some_voter_counted_twice = counted_voters > self.voters.len();
         if is_some_voter_counted_twice {
             return None;
@@ -415,12 +415,12 @@ impl DataDivergence {
     /// Whether the diverged inputs all have the same keys at the same revisions, so that only
     /// stored values differ.
     pub fn differs_only_in_values(&self) -> bool {
-        self.data_groups.differences.iter().all(|pair| !pair.difference.other_revisions)
+        self.inputs_grouped_by_data.differences.iter().all(|pair| !pair.difference.other_revisions)
     }
 
     /// Whether damage to single values explains every difference.
     pub fn may_be_damage(&self) -> bool {
-        self.data_groups
+        self.inputs_grouped_by_data
             .differences
             .iter()
             .map(|pair| &pair.difference)
@@ -437,7 +437,7 @@ impl DataDivergence {
         other_side: InputIndex,
     ) -> bool {
         let diverged_within_one_log = self.do_differing_dirs_share_wal_entries
-            && self.data_groups.difference_between(suspect, other_side).is_some();
+            && self.inputs_grouped_by_data.difference_between(suspect, other_side).is_some();
         if !diverged_within_one_log {
             return false;
         }

@@ -29,7 +29,7 @@ use crate::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
         founded::recent_bootstrap_finding,
         in_the_way::{files_to_move_if_start_is_possible, has_renamed_member_or_wal_dir},
-        member::{diagnose_without_listing_leftover_files, with_usage_advice},
+        member::{diagnose_without_listing_leftover_files, with_advice_if_meta_header_is_damaged},
     },
 };
 
@@ -115,7 +115,7 @@ impl Examined {
     /// change, so a member may appear twice. This supplies the name and URLs of a member that was
     /// removed or has a damaged db. The list is empty if there is no WAL, or if the name of this
     /// data dir's member is already known.
-    pub(crate) fn members_in_wal(&self) -> Vec<Member> {
+    pub(crate) fn members_in_wal_if_own_name_is_unknown(&self) -> Vec<Member> {
         let Some(raft_files) = self.opened.as_ref().and_then(Opened::raft_files) else {
             return Vec::new();
         };
@@ -311,8 +311,9 @@ impl InputExaminer<'_> {
         };
         let is_wal_replayed = self.opened.wal_replay().is_some();
 
-        let mut diagnosis =
-            salvage_only_diagnosis(verification.findings.iter().map(with_usage_advice).collect());
+        let mut diagnosis = salvage_only_diagnosis(
+            verification.findings.iter().map(with_advice_if_meta_header_is_damaged).collect(),
+        );
         if verification.is_usable() {
             let recovery_method = match self.opened.member_files() {
                 Some(files) if is_wal_replayed => {
@@ -375,7 +376,7 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
     diagnosis.findings.extend_from_slice(opened.remarks());
 
-    let has_lost_delta_snapshots = opened.last_lost_revision.is_some();
+    let has_lost_delta_snapshots = opened.highest_revision_lost_from_backup.is_some();
     if has_lost_delta_snapshots {
         diagnosis.verdict = diagnosis.verdict.max(Verdict::RecoverableWithLoss);
     }

@@ -32,7 +32,7 @@ pub(crate) struct RecoverySettings {
     /// The caller's paths, or none if they are those of the inputs.
     pub paths: Vec<GivenPath>,
     /// Set if the only backup was built from earlier inputs.
-    pub restore_source: Option<RestoreSource>,
+    pub earlier_recovery: Option<RestoreSource>,
     /// The settings of one node.
     pub node_launch: Option<NodeLaunchSettings>,
     /// For each input that was taken from a folder: the other files there.
@@ -66,7 +66,7 @@ impl RecoverySettings {
     /// (`--bump-revision`). A value that the cluster id proves takes precedence over the one that
     /// the user stated. Returns `None` if neither is there.
     pub(crate) fn restore_revision_bump(&self) -> Option<u64> {
-        self.restore_source.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
+        self.earlier_recovery.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
     }
 
     /// Whether the members are proven to have been restored from `source`, a state that this tool
@@ -74,7 +74,7 @@ impl RecoverySettings {
     /// recovery leaves in the new cluster's id. False if the restore is only assumed, or there is
     /// no such state.
     pub(crate) fn is_restore_source_proven(&self) -> bool {
-        self.restore_source.as_ref().is_some_and(|source| source.is_proven)
+        self.earlier_recovery.as_ref().is_some_and(|source| source.is_proven)
     }
 
     /// The paths as the user gave them, for repeating them in suggested commands. One of them, such

@@ -223,9 +223,9 @@ impl ReplayCheck<'_> {
             return Ok(DbAtFault::Unknown);
         }
 
-        let older_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
+        let older_may_lack_records = mismatch.base_db_may_have_lost_records;
         // A stale page may have brought back, in the older db, what the newer one lacks.
-        let older_may_have_stale_records = mismatch.may_be_due_to_stale_page_in_older_db;
+        let older_may_have_stale_records = mismatch.base_db_may_have_stale_records;
         if is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records)
         {
@@ -238,9 +238,9 @@ impl ReplayCheck<'_> {
     }
 
     fn can_loss_in_older_db_explain(&self, mismatch: &ReplayMismatch) -> bool {
-        let older_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
+        let older_may_lack_records = mismatch.base_db_may_have_lost_records;
         let older_revision = self.older_db.key_space.current_revision();
-        let first_revision_only_in_newer_db = mismatch.first_unexpected_revision;
+        let first_revision_only_in_newer_db = mismatch.first_db_revision_not_reproduced;
         let shares_older_revisions =
             first_revision_only_in_newer_db.is_none_or(|revision| revision > older_revision);
 
@@ -283,7 +283,7 @@ impl ReplayCheck<'_> {
 
         let revision_in_member_db = member_replay.revision_before_replay;
         let has_written_since_restore = revision_in_member_db > start_revision;
-        let backup_may_lack_records = mismatch.may_be_due_to_record_lost_in_older_db;
+        let backup_may_lack_records = mismatch.base_db_may_have_lost_records;
         let is_bump_plausible =
             || (start_revision - backup_revision) % TYPICAL_REVISION_BUMP_UNIT == 0;
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
@@ -327,7 +327,7 @@ impl ReplayCheck<'_> {
         let expected = CheckedDb {
             store: &newer_db.store,
             last_revision_in_file: revision_in_db_file,
-            last_index_in_file: newer_wal_replay
+            consistent_index_on_disk: newer_wal_replay
                 .map_or(all_entries_are_in_file, |replay| replay.consistent_index),
             are_leases_comparable: self.are_leases_comparable(etcd_release),
         };

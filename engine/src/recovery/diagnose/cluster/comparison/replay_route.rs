@@ -34,7 +34,7 @@ impl<'a> DbAtRaftIndex<'a> {
         let (meta, _) = MetaRecords::read(&store)?;
 
         let is_wal_replayed = input.wal_replay().is_some();
-        let applied_index = match input.archived() {
+        let applied_index = match input.position_in_wal_archive() {
             Some(state_from_archive) if !is_wal_replayed => state_from_archive.index,
             _ => meta.consistent_index.unwrap_or_default(),
         };
