@@ -60,7 +60,11 @@ impl Prepared<'_, '_> {
         }
         let linked_count = dbs.len();
 
-        let holes = self.verified_holes().or_else(|| self.predicted_holes()).unwrap_or_default();
+        let holes = if linked_count < paths.len() {
+            self.verified_holes().or_else(|| self.predicted_holes()).unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         for path in paths.iter().skip(linked_count) {
             dbs.push(DraftDb { file: staging.create_file(path, 0o600)?, holes: holes.clone() });
         }
