@@ -7,6 +7,15 @@ pub fn counted(count: u64, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
 }
 
+/// An inclusive range with its noun: `entry 5`, `entries 5 to 9`.
+pub(crate) fn describe_range(singular: &str, plural: &str, first: u64, last: u64) -> String {
+    if first == last {
+        format!("{singular} {first}")
+    } else {
+        format!("{plural} {first} to {last}")
+    }
+}
+
 /// Joins `names`, which are the first of `count`, with spaces, and says how many more there are.
 pub(crate) fn join_first_of_total(count: u64, names: &[String]) -> String {
     let more = count.saturating_sub(names.len() as u64);

@@ -22,7 +22,7 @@ pub use catalogue::{Code, Entry};
 pub use causes::{Cause, causes};
 pub use code::{Purpose, UnknownCode};
 pub use counted::counted;
-pub(crate) use counted::{comma_list_up_to, join_first_of_total, joined_with_and};
+pub(crate) use counted::{comma_list_up_to, describe_range, join_first_of_total, joined_with_and};
 pub use json::{alone, by_cause};
 pub use place::Place;
 pub use report::{Finding, sort};

@@ -23,6 +23,11 @@ pub enum Decoded {
 }
 
 impl Decoded {
+    /// An entry without a type is a normal entry, which is the default in protobuf.
+    pub(crate) fn from_entry(entry: &super::wire::EntryRef<'_>) -> Self {
+        Self::new(entry.r#type.unwrap_or_default(), entry.data)
+    }
+
     /// Decodes the data of an entry of type `kind`. Source: etcd `applyEntryNormal`. Data that is not an
     /// `InternalRaftRequest`, or contains a v2 request, belongs to the v2 API.
     pub fn new(kind: i32, data: &[u8]) -> Self {

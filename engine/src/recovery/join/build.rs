@@ -7,7 +7,6 @@ use super::{
     copy::{OLDEST_SUPPORTED_RELEASE, ReadableCopy},
     family::BASE_DB_POSITION,
     plan::{DbRebuildPlan, MergedDbsAndWals},
-    requests::decode_entry,
     slot::{HistoryItem, ItemContent},
     tables::NonKeyBucketGroup,
 };
@@ -209,7 +208,7 @@ pub(super) fn replay_joined_wal(
     let mut committed_revision = state.keys().revision();
     for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
-        let decoded = decode_entry(entry);
+        let decoded = Decoded::from_entry(entry);
         let is_unapplied = entry.index > applied_index_of_affected_buckets(plan, &decoded);
         if is_unapplied {
             state.apply(entry.index, entry.term, &decoded)?;

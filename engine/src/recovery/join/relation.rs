@@ -2,7 +2,7 @@
 
 use super::{
     copy::{BOOTSTRAP_TERM, ReadableCopy},
-    requests::{always_creates_revision, can_have_written, decode_entry, decode_request},
+    requests::{always_creates_revision, can_have_written, decode_request},
 };
 use crate::{
     base::collections::StableSort,
@@ -243,7 +243,7 @@ fn is_forced_removal(entry: &EntryRef<'_>, member: MemberId) -> bool {
     if is_normal_entry(entry) {
         return false;
     }
-    let Decoded::ConfChange(change) = decode_entry(entry) else { return false };
+    let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { return false };
 
     let is_from_force_new_cluster = change.id() == 0;
     is_from_force_new_cluster

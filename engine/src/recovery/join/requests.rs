@@ -16,12 +16,8 @@ use crate::{
     },
 };
 
-pub(super) fn decode_entry(entry: &EntryRef<'_>) -> Decoded {
-    Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
-}
-
 pub(super) fn decode_request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
-    match decode_entry(entry) {
+    match Decoded::from_entry(entry) {
         Decoded::Request(request) => Some(*request),
         _ => None,
     }

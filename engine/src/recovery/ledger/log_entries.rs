@@ -263,7 +263,7 @@ pub fn decode_member_removal(entry: &EntryRef<'_>) -> Option<MemberRemoval> {
         return None;
     }
 
-    match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+    match Decoded::from_entry(entry) {
         Decoded::ConfChange(change) if change.r#type() == ConfChangeType::RemoveNode => {
             let lacks_request_id = change.id() == 0;
             Some(MemberRemoval {
@@ -282,7 +282,7 @@ pub fn is_force_new_cluster_entry(entry: &EntryRef<'_>) -> bool {
 
 /// The v3 request in `entry`, or `None` if it has something else or cannot be decoded.
 pub fn decode_request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
-    match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+    match Decoded::from_entry(entry) {
         Decoded::Request(request) => Some(*request),
         _ => None,
     }

@@ -5,7 +5,7 @@ use super::{
     line::{LedgerLine, MAX_LISTED, ReportedFileKind},
     reason::{LossCheckOutcome, WalEvidence},
 };
-use crate::base::finding::{counted, join_first_of_total};
+use crate::base::finding::{counted, describe_range, join_first_of_total};
 
 /// The text that tells a user why the recovered data has, lacks or may lack the writes of one db,
 /// WAL or other file. It is printed after the path of that file, to which "it" and "this db" refer.
@@ -328,13 +328,5 @@ impl LedgerLine {
             affected.push("and possibly more".to_owned());
         }
         affected
-    }
-}
-
-fn describe_range(singular: &str, plural: &str, first: u64, last: u64) -> String {
-    if first == last {
-        format!("{singular} {first}")
-    } else {
-        format!("{plural} {first} to {last}")
     }
 }

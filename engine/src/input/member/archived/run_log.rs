@@ -171,7 +171,7 @@ fn replay_into_changed_pages(
     for ArchivedEntry { entry, writer_etcd_release } in entries {
         progress.go_on()?;
         state.use_rules_of_release(*writer_etcd_release);
-        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
+        let decoded = Decoded::from_entry(entry);
         state.apply(entry.index, entry.term, &decoded)?;
     }
     replay::patch(&db, state)

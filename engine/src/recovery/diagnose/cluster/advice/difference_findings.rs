@@ -2,10 +2,10 @@
 
 use super::{
     context::Gathered,
-    words::{describe_differing_keys, describe_range, key_list},
+    words::{describe_differing_keys, key_list},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, counted},
+    base::finding::{Code, Finding, Place, Severity, counted, describe_range},
     recovery::diagnose::{
         cluster::{
             choice::{backup_standing::FileStanding, final_checks::CheckedRecoveryDecision},

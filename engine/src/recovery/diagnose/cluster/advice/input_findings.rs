@@ -3,10 +3,10 @@
 use super::{
     context::{ComparedInput, Gathered, has_db_but_no_wal, is_startable},
     roster::MemberRoster,
-    words::{describe_range, key_list},
+    words::key_list,
 };
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Finding, Place, counted, describe_range},
     recovery::diagnose::cluster::comparison::{
         facts::Facts,
         survey::{Discount, Role},

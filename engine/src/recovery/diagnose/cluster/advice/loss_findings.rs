@@ -1,11 +1,10 @@
 //! Turns the per-file loss reports into findings, so that each loss is reported once.
 
-use super::{
-    context::Gathered,
-    words::{describe_range, key_list},
-};
+use super::{context::Gathered, words::key_list};
 use crate::{
-    base::finding::{Code, Finding, Place, comma_list_up_to, counted, joined_with_and},
+    base::finding::{
+        Code, Finding, Place, comma_list_up_to, counted, describe_range, joined_with_and,
+    },
     recovery::input_index::InputIndex,
     recovery::{
         diagnose::cluster::choice::{

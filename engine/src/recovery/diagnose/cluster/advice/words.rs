@@ -42,9 +42,3 @@ pub(super) fn describe_differing_keys(difference: &Difference) -> String {
     let count = counted(difference.count, "key differs", "keys differ");
     format!("{bound}{count}{}", key_list(difference.count, &difference.keys))
 }
-
-/// Describes an inclusive range with the singular noun `singular` or the plural `plural`, such as
-/// "entry 5" or "entries 5 to 9".
-pub(super) fn describe_range(singular: &str, plural: &str, from: u64, to: u64) -> String {
-    if from == to { format!("{singular} {from}") } else { format!("{plural} {from} to {to}") }
-}

@@ -517,7 +517,7 @@ fn replay_membership_changes(
     let mut last_change = None;
     let mut last_forced_removal_index = None;
     for entry in change_entries {
-        let Decoded::ConfChange(change) = decode_entry(entry) else { continue };
+        let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { continue };
         if Some(entry.index) == last_change_index {
             last_change =
                 Some(LastChange { index: entry.index, before: current_conf(&membership) });
@@ -556,11 +556,6 @@ fn collect_proposers(
 
 fn request_origin_of(logged: &LoggedEntry<'_>) -> Option<RequestOrigin> {
     RequestOrigin::of(logged.entry.r#type.unwrap_or_default(), logged.entry.data)
-}
-
-/// An entry without a type is a normal one, as protobuf's default says.
-pub(super) fn decode_entry(entry: &EntryRef<'_>) -> Decoded {
-    Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
 }
 
 /// Returns the term of a WAL entry and a hash of its type and data, by which the entries of

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    facts::{Conf, LogFacts, Position, StateFacts},
-    log_facts::decode_entry,
-};
+use super::facts::{Conf, LogFacts, Position, StateFacts};
 use crate::{
     base::collections::CollectTree,
     base::finding::Code,
@@ -221,7 +218,7 @@ fn names_assigned_by_restore(opened: &Opened) -> BTreeMap<MemberId, String> {
     let entries = raft_files.as_log().entries.iter().map(|logged| &logged.entry);
     let entries_written_by_restore = entries.take_while(|entry| entry.index <= restore_index);
     let names_by_id = entries_written_by_restore.filter_map(|entry| {
-        let Decoded::ConfChange(change) = decode_entry(entry) else { return None };
+        let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { return None };
         let member_json: serde_json::Value = serde_json::from_slice(change.context()).ok()?;
         let name = member_json.get("name")?.as_str()?;
         Some((MemberId(change.node_id()), name.to_owned()))

@@ -1,6 +1,6 @@
 //! Finds the WAL entries that lead from one db to another.
 
-use super::{inputs::RecoveryInputs, log_facts::decode_entry};
+use super::inputs::RecoveryInputs;
 use crate::{
     base::collections::StableSort,
     base::ids::MemberId,
@@ -132,7 +132,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
     fn first_globally_unique_entry(&self) -> Option<EntryRef<'a>> {
         self.entries
             .iter()
-            .find(|entry| matches!(decode_entry(entry), Decoded::Request(_)))
+            .find(|entry| matches!(Decoded::from_entry(entry), Decoded::Request(_)))
             .copied()
     }
 
@@ -243,7 +243,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
                     .matches_bytes(&put.value)
         };
         let contains_last_put = |entry: &EntryRef<'_>| {
-            decode_entry(entry).operations().any(|operation| is_last_put(operation.change))
+            Decoded::from_entry(entry).operations().any(|operation| is_last_put(operation.change))
         };
 
         let is_in_applied_entry =
@@ -258,6 +258,6 @@ fn member_removed_by(entry: &EntryRef<'_>) -> Option<MemberId> {
         return None;
     }
 
-    let Decoded::ConfChange(change) = decode_entry(entry) else { return None };
+    let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { return None };
     (change.r#type() == ConfChangeType::RemoveNode).then(|| MemberId(change.node_id()))
 }
