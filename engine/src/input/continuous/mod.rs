@@ -3,7 +3,7 @@
 //! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`WalArchiverRun`] and [`ArchivedLogFile`] need no key.
 //! [`ArchivedLogReader`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
 //!
-//! Start at [`runs`].
+//! Start at [`list_archive_runs`].
 
 pub mod block;
 mod catalog;

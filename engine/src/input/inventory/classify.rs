@@ -84,7 +84,7 @@ pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> Entry
 }
 
 /// Classifies one file by its first bytes and by how strongly its name suggests a backup. `is_in_series` says whether a backup
-/// has the same path, apart from dates and numbers. A `Companion` is a file without etcd data, such as a log or a bundle of
+/// has the same path, apart from dates and numbers. A `FileWithoutEtcdData` is, for example, a log or a bundle of
 /// certificates ("node files"). A `Ruined` file should be a backup, but contains something else.
 fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let Stored { path, bytes, .. } = &file.stored;
@@ -118,7 +118,7 @@ fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     }
 }
 
-/// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from `Other` through `Silent`, `Possible`
+/// Classifies a `file` with this `content`. `hint` is what its series or its name promises, from `NotBackup` through `NoHint`, `Possible`
 /// and `Likely` up to `Backup`. The less the content shows, the more the name must promise for the file to count as a ruined backup.
 fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
@@ -146,7 +146,7 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     }
 }
 
-/// Classifies a `file` that only a key or another program would open. `hint` is what its name promises, from `Other` through `Silent`,
+/// Classifies a `file` that only a key or another program would open. `hint` is what its name promises, from `NotBackup` through `NoHint`,
 /// `Possible` and `Likely` up to `Backup`.
 ///
 /// It counts as a backup unless its name says that it is something else. A small file that is named after certificates is only

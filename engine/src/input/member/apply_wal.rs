@@ -32,7 +32,8 @@ pub(super) struct DbAndWal {
     /// Set if `db_file` lacks its values, which are still in a compressed snapshot.
     pub still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub member_files: MemberFiles,
-    /// Set if the db does not belong to the WAL's member, so that only the contents can show this.
+    /// Set if the db does not belong to the WAL's member. Then the contents must show that the WAL
+    /// continues from it.
     pub must_verify_wal_continues_db: bool,
 }
 
@@ -63,8 +64,7 @@ pub(super) fn apply_wal(
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
-    let is_own_db_of_member = !must_verify_wal_continues_db;
-    if is_own_db_of_member
+    if !must_verify_wal_continues_db
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
         && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {

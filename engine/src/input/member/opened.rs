@@ -39,7 +39,8 @@ pub struct Opened {
     pub(super) wal_state: Option<WalState>,
     /// The archive that held the file, if any.
     pub(super) unpack_report: Option<Unpacked>,
-    /// Set if `db_bytes` lacks its values, which are still in a compressed snapshot.
+    /// Set if `db_bytes` lacks its values, which are still in a compressed snapshot. A WAL may have
+    /// been applied to it.
     pub(super) still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub(super) cached_revisions: OnceLock<Option<RevisionBounds>>,
     pub(crate) read_cache: ReadCache,

@@ -92,9 +92,9 @@ impl BackupFacts {
     /// `earlier_backups` are the backups that were taken before it.
     ///
     /// Each raft entry makes at most one revision. So a log began at no less than its revision
-    /// minus its index, which is `lowest_start_revision`. A new cluster starts at 1, so a higher
-    /// start shows that there was a restore at some time. It was a new one only if the start is
-    /// clearly above that of every earlier backup of this cluster.
+    /// minus its index, which is `min_revision_at_raft_log_start`. A new cluster starts at 1, so a
+    /// higher start shows that there was a restore at some time. It was a new one only if the start
+    /// is clearly above that of every earlier backup of this cluster.
     pub fn shows_restore_since(&self, earlier_backups: &[&Self]) -> bool {
         let Some(start_revision) = self.min_revision_at_raft_log_start() else { return false };
         let revision_of_empty_cluster = 1;

@@ -201,7 +201,7 @@ impl<'a> Model<'a> {
             || self.actions_of(step).iter().any(|action| action.paths & step.possible != 0)
     }
 
-    /// The key of a step with [`Step::compared_revision`], and that revision.
+    /// The key of a step with [`Step::required_mod_revision`], and that revision.
     pub fn guard(&self, step: &Step) -> Option<(KeyId, i64)> {
         Some((self.touches_of(step).first()?.key, step.required_mod_revision?))
     }
