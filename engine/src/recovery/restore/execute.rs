@@ -40,7 +40,7 @@ pub(crate) struct UnverifiedRestoreFiles {
     dbs: Vec<DraftDb>,
     db_summary: Rewritten,
     /// Whether the first db of an abridged input is the adopted file, and not an empty one.
-    pub reuses_unpacked_file: bool,
+    pub reuses_prewritten_file: bool,
 }
 
 impl Prepared<'_, '_> {
@@ -105,7 +105,7 @@ impl Prepared<'_, '_> {
             db_paths,
             dbs,
             db_summary,
-            reuses_unpacked_file: has_adopted,
+            reuses_prewritten_file: has_adopted,
         })
     }
 

@@ -26,7 +26,7 @@ impl DataDirWriter<'_> {
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;
         let values = input.values();
-        let is_output_the_file_written_during_scan = unfinished_files.reuses_unpacked_file;
+        let is_output_the_file_written_during_scan = unfinished_files.reuses_prewritten_file;
 
         let remaining_work = new_db_contents
             .write_all_but_key_leaves(
