@@ -48,6 +48,7 @@ pub(crate) struct WalChangeDetails<'a> {
 }
 
 impl WalChangeDetails<'_> {
+    /// Assumes that the entry was committed, so it is also true for [`Outcome::PossiblyUncommitted`].
     pub(crate) fn certainly_took_effect(&self) -> bool {
         self.request_outcome != Outcome::Unknown
     }
