@@ -44,7 +44,7 @@ pub(super) struct WalEntry<'a> {
 }
 
 impl<'a> WalEntry<'a> {
-    fn from_intact_wal(entry: EntryRef<'a>) -> Self {
+    fn before_any_damage(entry: EntryRef<'a>) -> Self {
         Self { entry, damaged_ranges_before: 0, is_checksum_verified: true }
     }
 
@@ -82,7 +82,7 @@ impl<'a> ReadableCopy<'a> {
         };
 
         for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
-            copy.truncate_and_append(WalEntry::from_intact_wal(entry));
+            copy.truncate_and_append(WalEntry::before_any_damage(entry));
             copy.raise_commit_index_of_term(entry.term, entry.index);
         }
 
@@ -127,7 +127,7 @@ impl<'a> ReadableCopy<'a> {
 
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
         for wal_entry in &wal.entries {
-            self.truncate_and_append(WalEntry::from_intact_wal(wal_entry.entry));
+            self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
         }
 
         let Some(after_damage) = wal.detached_records_after_gap() else { return };

@@ -196,7 +196,7 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.effect.puts_or_deletes_live_key |=
             is_put || self.keys.look_up_before(key, self.revision).live_record.is_some();
 
-        // etcd rejects a request that puts and deletes one key, but deletions may overlap.
+        // The deletions of one request may overlap.
         let is_first_write_of_key = self.written_keys.insert(key);
         if is_put || is_first_write_of_key {
             self.effect.records.push(record);

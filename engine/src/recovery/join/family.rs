@@ -91,7 +91,7 @@ impl<'a> RelatedCopy<'a> {
 
 /// The inputs of one history.
 pub(crate) struct SameHistoryCopies<'a> {
-    /// Those that share the raft log come first, beginning with the [`BASE_DB_POSITION`].
+    /// Those that share the raft log come first, beginning at [`BASE_DB_POSITION`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
 

@@ -103,8 +103,6 @@ impl<'a> PartialKeySpace<'a> {
                 last_known.is_key_history_complete_up_to(self.last_incomplete_revision);
             is_up_to_date || (!is_live && are_all_keys_known)
         } else {
-            // A guess with this reason replaces no surviving record, so the key is gone whether
-            // or not the guess is right.
             let is_certainly_superseded = was_superseded_and_compacted
                 && last_known.unverified_reason == Some(UnverifiedReason::LaterWriteMayBeLost);
             is_certainly_superseded && are_all_keys_known

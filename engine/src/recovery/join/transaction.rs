@@ -36,6 +36,7 @@ impl RebuiltTxn<'_> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConflictPolicy {
+    /// Includes disputed records. A bad file checksum alone is not enough.
     WalOverrulesUnverifiedRecords,
     WalOverrulesAllRecords,
 }
