@@ -104,7 +104,7 @@ fn compare_backup(
     let proposed_revision = proposed_keys.current_revision();
     let mut writes_only_in_backup = None;
     let mut writes_since_backup = None;
-    // A higher revision alone proves no further writes, so the ledger decides.
+    // A higher revision alone does not prove further writes, so the ledger decides.
     if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
         writes_only_in_backup = Some(Held::writes_after_revision(backup_keys, proposed_revision)?);
     } else if proposed_revision > backup_revision {

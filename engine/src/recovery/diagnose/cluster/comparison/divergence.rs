@@ -428,8 +428,8 @@ impl DataDivergence {
     }
 
     /// Whether the two inputs have diverged within one raft log, and `suspect` is known to be wrong
-    /// or, without evidence, has more revisions than its entries allow. A WAL replay on its db
-    /// would make `other_side` look as if it had lost writes.
+    /// or, without evidence, has more revisions than its entries allow. If it has applied entries
+    /// twice, a WAL replay on its db would make `other_side` look as if it had lost writes.
     pub fn is_wrong_side_of_divergence(
         &self,
         facts: &[Facts],

@@ -286,9 +286,9 @@ impl InputExaminer<'_> {
         };
         let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
 
-        // An empty member has nothing else to recover from.
-        let recovers_from_received_db = diagnosis.verdict == Verdict::Empty;
-        if !recovers_from_received_db {
+        // For an empty member, the diagnosis uses the received db.
+        let does_diagnosis_cover_received_dbs = diagnosis.verdict == Verdict::Empty;
+        if !does_diagnosis_cover_received_dbs {
             let newer_dbs = dbs_received_from_leader.iter().filter(|db| db.is_newer);
             unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_unused_file));
         }

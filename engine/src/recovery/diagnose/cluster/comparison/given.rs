@@ -69,7 +69,7 @@ impl RecoverySettings {
         self.earlier_recovery.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
     }
 
-    /// Whether the members are proven to have been restored from `source`, a state that this tool
+    /// Whether the members are proven to have been restored from a state that this tool
     /// may have recovered earlier, so that their WALs continue it. The proof is a mark that a
     /// recovery leaves in the new cluster's id. False if the restore is only assumed, or there is
     /// no such state.

@@ -33,8 +33,8 @@ impl Relation {
     /// Whether the logs have one history, and no known difference at or below `raft_index`.
     pub(super) fn is_one_history_agreeing_up_to(self, raft_index: u64) -> bool {
         match self {
-            Self::Same { differ_from: first_overwritten_index, .. } => {
-                first_overwritten_index.is_none_or(|index| index > raft_index)
+            Self::Same { differ_from: first_differing_index, .. } => {
+                first_differing_index.is_none_or(|index| index > raft_index)
             }
             Self::Split { .. } => false,
         }
