@@ -116,7 +116,7 @@ impl<'a> IntactDb<'a> {
         self.term.is_some()
     }
 
-    /// A start with `--force-new-cluster` removes all other members.
+    /// A start with `--force-new-cluster` removes all other members, and drops uncommitted entries.
     pub fn may_have_forced_new_cluster(&self) -> bool {
         !self.removed_members.is_empty()
     }

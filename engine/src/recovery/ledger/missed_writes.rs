@@ -122,7 +122,7 @@ impl RecoveryEvidence<'_, '_> {
 
     /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
     /// overwritten or deleted it, but it still has its old value. Keys that changed after
-    /// `revision_after_entries` are not checked.
+    /// `max_mod_revision` are not checked.
     ///
     /// The entries are read from the newest to the oldest. A key is up to date once the put of its
     /// present value is found. If another write to it is found first, and cannot have failed, the
@@ -131,7 +131,7 @@ impl RecoveryEvidence<'_, '_> {
     fn has_stale_value_despite(
         &self,
         entries: &[EntryRef<'_>],
-        revision_after_entries: i64,
+        max_mod_revision: i64,
     ) -> Result<bool, Error> {
         let live_keys = self.recovered_db.latest_key_index(self.progress)?;
         let mut up_to_date_keys = BTreeSet::new();
@@ -151,7 +151,7 @@ impl RecoveryEvidence<'_, '_> {
                     KeyWrite::Delete(delete) => &delete.key,
                 };
                 let Some(Record { kv, .. }) = live_keys.get(key)? else { continue };
-                let was_changed_later = kv.mod_revision > revision_after_entries;
+                let was_changed_later = kv.mod_revision > max_mod_revision;
                 if was_changed_later || up_to_date_keys.contains(kv.key) {
                     continue;
                 }

@@ -135,8 +135,8 @@ impl UnusedFileChecker<'_> {
 
         let segment_read_past_damage = segment.rejoined();
         // One segment does not show the members, so assume that there were several.
-        let are_all_entries_committed = false;
-        let wal = WalEntries::from_wal(&segment_read_past_damage, are_all_entries_committed);
+        let is_only_voter = false;
+        let wal = WalEntries::from_wal(&segment_read_past_damage, is_only_voter);
         let mut recovered_wal_prefix = self.evidence.recovered_prefix_by_shared_entries(&wal);
         if recovered_wal_prefix.is_none()
             && self.evidence.first_conflicting_recovered_entry(&wal).is_none()

@@ -326,7 +326,7 @@ impl LossCheckOutcome {
     }
 
     /// Whether a file with this reason counts as no loss, but the user should still be told that it
-    /// was not used.
+    /// was not used. It is `false` for routine assumptions, such as `EarlierBackup`.
     pub fn is_only_assumed_harmless(&self) -> bool {
         match self {
             Self::SupersededByDeliberateRestore

@@ -61,7 +61,8 @@ pub struct AppliedWrite {
 /// What it takes to confirm that some writes end at a certain revision.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RequiredEvidence {
-    /// For a revision that is known from the consistent index. It holds if no record was compacted.
+    /// For a revision that is known from the consistent index. One put is only enough if no record
+    /// was compacted.
     OneEqualPut,
     /// For a revision that was guessed from one record, whose value may be equal by chance.
     SeveralEqualPuts,
@@ -132,7 +133,7 @@ fn last_contiguous_writes_newest_first(
 ) -> Vec<WalWrite> {
     let last_index = entries.last().map_or(0, |entry| entry.index);
     let expected_indexes = (0..=last_index).rev();
-    let mut has_auth_or_alarm = db.has_auth_or_alarm;
+    let mut may_refuse_writes = db.has_auth_or_alarm;
     let mut writes = Vec::new();
 
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
@@ -146,14 +147,14 @@ fn last_contiguous_writes_newest_first(
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.
-        has_auth_or_alarm |= changes_alarm(&request) || request.auth_disable.is_some();
+        may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
 
         if may_write_keys(&request) || request.lease_revoke.is_some() {
             let is_unconditional_put = request
                 .put
                 .as_ref()
                 .is_some_and(|put| put.lease == NO_LEASE && !put.ignore_value && !put.ignore_lease);
-            let must_create_revision = is_unconditional_put && !has_auth_or_alarm;
+            let must_create_revision = is_unconditional_put && !may_refuse_writes;
             writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
         }
     }
