@@ -75,7 +75,6 @@ impl NodeAdviser<'_> {
         refusal: PlanRefusal,
     ) -> NodeAdvice {
         let state = match refusal.kind {
-            // Two copies of the data disagree, and only the user can choose between them.
             RefusalKind::DataLoss => NodeState::ConflictingClusters,
             RefusalKind::Fault(FaultKind::Certificate) => NodeState::Certificate,
             _ => state,

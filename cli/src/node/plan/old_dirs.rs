@@ -136,17 +136,17 @@ impl Observation {
             return Vec::from_iter(dir);
         }
 
-        let mut dirs_newest_first = self.old_dirs_not_ignored_by_user();
-        let Some(newest_dir) = dirs_newest_first.next() else { return Vec::new() };
-        let mut inputs = vec![newest_dir];
+        let mut dirs_best_first = self.old_dirs_not_ignored_by_user();
+        let Some(best_dir) = dirs_best_first.next() else { return Vec::new() };
+        let mut inputs = vec![best_dir];
 
-        for older_dir in dirs_newest_first {
+        for other_dir in dirs_best_first {
             let still_needs_db = !inputs.iter().any(|input| input.has_readable_db());
             if still_needs_db
-                && older_dir.cluster == newest_dir.cluster
-                && older_dir.has_client_writes()
+                && other_dir.cluster == best_dir.cluster
+                && other_dir.has_client_writes()
             {
-                inputs.push(older_dir);
+                inputs.push(other_dir);
             }
         }
         inputs
@@ -229,9 +229,9 @@ impl Observation {
 
     fn needs_consent_to_discard(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let comparison = replacement.comparison_with(dir);
-        let has_nothing_to_recover =
+        let is_history_unreadable =
             comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
-        if !dir.has_client_writes() || has_nothing_to_recover {
+        if !dir.has_client_writes() || is_history_unreadable {
             return false;
         }
 

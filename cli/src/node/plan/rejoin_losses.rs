@@ -71,11 +71,11 @@ fn find_known_losses(
         }
     }
 
-    let is_unrelated_to_cluster = !comparison.cluster_has_some_local_write;
+    let may_be_unrelated_to_cluster = !comparison.cluster_has_some_local_write;
     let are_lost_keys_already_listed = !losses.is_empty();
     if let Some(bootstrap) = node.bootstrap_with_client_writes()
         && node.was_bootstrapped_by_accident()
-        && is_unrelated_to_cluster
+        && may_be_unrelated_to_cluster
         && !are_lost_keys_already_listed
     {
         let loss = format!(
