@@ -87,7 +87,6 @@ fn add_wal_comparison(comparison: &Against, diagnosis: &mut DiagnosisBuilder) {
     for finding in &comparison.findings {
         let verdict = match finding.severity {
             Severity::Note => Verdict::Healthy,
-            // Either the db or the WAL still has the right data.
             Severity::Warning | Severity::Damage => Verdict::Recoverable,
         };
         diagnosis.add(verdict, finding.clone());

@@ -121,7 +121,7 @@ pub(super) fn save_snapshot_step(
         format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
         etcdctl.with_environment(&etcdsnap_command),
     );
-    // The user is then on a node that has etcdsnap, but may lack etcdctl.
+    // A node may have no etcdctl.
     if nodes.is_unit_or_manifest_known() {
         return etcdsnap_step;
     }
