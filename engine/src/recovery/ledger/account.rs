@@ -32,7 +32,7 @@ pub struct RecoveredData<'s> {
     /// The logs of other inputs that were applied, in order.
     pub applied_wals: &'s [AppliedWal],
     /// Whether the caller says that the cluster was restored from that db.
-    pub has_user_confirmed_restore_from_base: bool,
+    pub is_restore_from_base_confirmed: bool,
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every
     /// input needs evidence.
     pub entries_merged_from_damaged_inputs: Option<&'s [EntryRef<'s>]>,

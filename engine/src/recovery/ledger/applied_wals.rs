@@ -113,7 +113,7 @@ impl DataLossLedger {
                 wal,
                 replay,
                 db_before_replay,
-                recovered.has_user_confirmed_restore_from_base,
+                recovered.is_restore_from_base_confirmed,
             )?;
             if wal_match == WalMatch::Unknown
                 && evidence.damaged_db_confirms_replay(input, replay, db_before_replay)?

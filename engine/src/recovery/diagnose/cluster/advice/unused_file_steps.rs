@@ -53,7 +53,7 @@ impl UnusedFileAdvisor<'_> {
     }
 
     fn is_superseded(&self, unused_file: &Stray) -> bool {
-        let mut trusted_inputs =
+        let trusted_inputs =
             self.gathered.inputs().filter(ComparedInput::has_trusted_wal).map(|input| input.facts);
         match unused_file.kind {
             StrayKind::Db(revision) => {

@@ -174,7 +174,7 @@ fn check_inputs_for_lost_writes(
         opened,
         base_input: candidate.db_input,
         applied_wals: &candidate.wals_of_other_inputs,
-        has_user_confirmed_restore_from_base: is_db_confirmed_as_restored_backup,
+        is_restore_from_base_confirmed: is_db_confirmed_as_restored_backup,
         entries_merged_from_damaged_inputs: merged_wal_entries,
     };
     let file_access_options = inputs.settings.read_options.with_only_file_access_options();

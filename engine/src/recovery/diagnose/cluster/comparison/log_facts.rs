@@ -12,7 +12,6 @@ use crate::{
     formats::pb::{
         entry::Decoded,
         raftpb::{ConfChange, ConfChangeType, EntryType},
-        wire::EntryRef,
     },
     formats::wal::{Log, LogEnd, LoggedEntry},
     input::clock::RequestOrigin,
