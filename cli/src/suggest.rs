@@ -155,7 +155,7 @@ fn recover(request: &Request, path: &Path) -> Request {
 }
 
 /// This command line with `flags` instead of `--plan-from`.
-pub fn on_node(flags: &[(&str, &String)]) -> String {
+pub fn current_command_with_node_flags(flags: &[(&str, &String)]) -> String {
     let request = Request::of_process().without(&["--plan-from"]);
     flags.iter().fold(request, |request, (flag, value)| request.with(flag, value)).to_string()
 }

@@ -228,7 +228,7 @@ impl Recovering<'_> {
                 ("--manifest", &nodes::unit_or_manifest_path_on_node(&planned)),
                 ("--initial-cluster", &planned.initial_cluster),
             ];
-            let command = suggest::on_node(&flags);
+            let command = suggest::current_command_with_node_flags(&flags);
             let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
             let steps = plan.render("Recover from the same inputs", "");
             return Ok(Answer::success(match context.global.format {

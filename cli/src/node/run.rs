@@ -159,7 +159,7 @@ impl<'h> PlanExecutor<'h> {
         if let Some(journal) = &mut self.plan.data_dir_swap {
             journal.enter(node, journal.phase)?;
         }
-        dropped::add(&self.plan.dirs_to_ignore_from_now_on)?;
+        dropped::add(&self.plan.dirs_to_ignore_after_consent)?;
         failure::note(node, None);
         self.note_containers()?;
         self.execute().map_err(|error| self.failure(error))?;
@@ -170,7 +170,7 @@ impl<'h> PlanExecutor<'h> {
     pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
         outcome
             .map(|line| self.report(&line))
-            .and_then(|()| dropped::add(&self.plan.dirs_to_ignore_from_now_on))
+            .and_then(|()| dropped::add(&self.plan.dirs_to_ignore_after_consent))
             .and_then(|()| self.execute())
             .map_err(|error| self.failure(error))
     }

@@ -245,9 +245,9 @@ impl Applying<'_> {
     fn adopt(
         &mut self,
         next: NextData,
-        LossAssessment { losses, dirs_to_ignore_from_now_on: dropped_dirs, .. }: LossAssessment,
+        LossAssessment { losses, dirs_to_ignore_after_consent, .. }: LossAssessment,
     ) {
-        self.executor.plan.dirs_to_ignore_from_now_on = dropped_dirs;
+        self.executor.plan.dirs_to_ignore_after_consent = dirs_to_ignore_after_consent;
         if let Some(journal) = &mut self.executor.plan.data_dir_swap {
             (journal.new_cluster_id, journal.new_revision) =
                 (Some(next.staged.restored.cluster_id), next.staged.restored.revision);

@@ -155,7 +155,7 @@ fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
     if args.membership.initial_cluster_token.is_none() {
         flags.push(("--initial-cluster-token", &cluster.initial_cluster_token));
     }
-    suggest::on_node(&flags)
+    suggest::current_command_with_node_flags(&flags)
 }
 
 impl PerNodePlan<'_> {
@@ -170,8 +170,7 @@ impl PerNodePlan<'_> {
         restore_step.commands = vec![self.command.to_owned()];
 
         // Only the node knows its mount points and drop-ins, so the later steps come from there.
-        let stop_steps = steps_until_each_node_is_visited_once(&cluster.next, cluster.nodes.len());
-        let steps = [stop_steps, vec![restore_step]].concat();
+        let steps = [steps_to_stop_all_nodes(cluster), vec![restore_step]].concat();
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
         let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();
@@ -179,17 +178,20 @@ impl PerNodePlan<'_> {
     }
 }
 
-fn steps_until_each_node_is_visited_once(steps: &[Step], node_count: usize) -> Vec<Step> {
-    let mut first_steps = Vec::new();
-    let mut visit_count = 0;
-    for step @ Step { on: visited_nodes, .. } in steps {
-        visit_count += visited_nodes.len();
-        if visit_count > node_count {
+/// The steps have no kind, but they begin by stopping each node once.
+fn steps_to_stop_all_nodes(cluster: &Nodes) -> Vec<Step> {
+    let Nodes { nodes, next: steps_with_stops_first, .. } = cluster;
+
+    let mut stop_steps = Vec::new();
+    let mut stopped_node_count = 0;
+    for step @ Step { on: target_nodes, .. } in steps_with_stops_first {
+        if stopped_node_count + target_nodes.len() > nodes.len() {
             break;
         }
-        first_steps.push(step.clone());
+        stopped_node_count += target_nodes.len();
+        stop_steps.push(step.clone());
     }
-    first_steps
+    stop_steps
 }
 
 fn render_manifest_changes(node: &Node) -> String {

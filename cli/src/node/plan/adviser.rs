@@ -151,13 +151,23 @@ impl NodeAdviser<'_> {
         }
     }
 
-    /// A lone member that has just bootstrapped an empty cluster is not worth joining.
     pub fn peers_in_joinable_clusters(&self) -> impl Iterator<Item = ServingPeer<'_>> {
-        self.node.serving_peers().filter(|ServingPeer { status, .. }| {
-            let is_empty = status.revision <= 1
-                || (self.node.settings.is_kubeadm && status.lacks_kubeadm_config);
-            !(is_empty && status.is_single_member_cluster())
-        })
+        self.node.serving_peers().filter(|peer| !self.is_empty_single_member_cluster(peer.status))
+    }
+
+    /// A lone member that has just bootstrapped an empty cluster is not worth joining.
+    fn is_empty_single_member_cluster(&self, cluster: &MemberStatus) -> bool {
+        let is_empty = cluster.revision <= 1
+            || (self.node.settings.is_kubeadm && cluster.lacks_kubeadm_config);
+        is_empty && cluster.is_single_member_cluster()
+    }
+
+    pub fn do_peers_serve_only_empty_single_member_clusters(&self) -> bool {
+        self.node.has_serving_peer()
+            && self
+                .node
+                .serving_peers()
+                .all(|peer| self.is_empty_single_member_cluster(peer.status))
     }
 
     pub fn do_peers_serve_joinable_cluster(&self) -> bool {

@@ -7,7 +7,7 @@ use etcdsnap_engine::jobs::node::{OldDir, Relation};
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, is_recent_at},
+    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, was_idle_for_a_day_before},
     only_copy::{RESCUED_SNAPSHOT, may_snapshot_of_deleted_db_fail, step_to_save_live_data},
 };
 use crate::node::observation::{MemberStatus, Probed};
@@ -144,13 +144,14 @@ impl NodeAdviser<'_> {
     pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
         let node = self.node;
         let recently_diverged_dir = node.old_dirs_not_ignored_by_user().find(|dir| {
-            dir.relation_to_current_data() == Relation::Forked && is_recent_at(dir, node.now)
+            dir.relation_to_current_data() == Relation::Forked
+                && !was_idle_for_a_day_before(dir, node.now)
         });
         if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {
             return CheckOutcome::Failed(self.advise_on_writes_left_in(dir));
         }
 
-        match self.find_dir_that_could_not_be_compared() {
+        match self.find_recent_dir_that_could_not_be_compared() {
             Some(path) => CheckOutcome::not_checked(format!(
                 "cannot determine whether {} contains newer writes",
                 path.display()
@@ -159,10 +160,10 @@ impl NodeAdviser<'_> {
         }
     }
 
-    fn find_dir_that_could_not_be_compared(&self) -> Option<&PathBuf> {
+    fn find_recent_dir_that_could_not_be_compared(&self) -> Option<&PathBuf> {
         for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
             let is_unreadable = dir.modified == 0 || dir.last_index == 0;
-            let may_be_recent = is_unreadable || is_recent_at(dir, self.node.now);
+            let may_be_recent = is_unreadable || !was_idle_for_a_day_before(dir, self.node.now);
             if dir.relation_to_current_data() == Relation::Unknown && may_be_recent {
                 return Some(&dir.path);
             }

@@ -298,7 +298,7 @@ impl Observation {
 impl ServingPeer<'_> {
     /// A peer that has only connected to this node is not examined fully. `doctor` advises a
     /// command that names it with `--endpoints`, and that command makes the remaining checks.
-    pub(super) fn is_unverified_until_user_names_it(&self) -> bool {
+    pub(super) fn is_known_only_from_incoming_connection(&self) -> bool {
         self.peer.discovered_via == PeerDiscovery::IncomingConnection
     }
 }

@@ -112,11 +112,12 @@ fn should_reuse_staged_data(node: &Observation, request: &NodeRequest, journal: 
     let restores_backup = request.verb == Verb::Restore && !node.inputs.includes_own_data_dir;
     let is_staged = journal.new_cluster_id.is_some()
         && node.unfinished_swap.staged_cluster_id == journal.new_cluster_id;
-    let may_have_taken_writes_since_staging = node.local_etcd.status().is_some();
+    let may_have_taken_writes_since_loss_check = node.local_etcd.status().is_some();
     let can_read_backup_again = node.inputs.fingerprints.iter().all(Option::is_some);
-    let should_stage_again = may_have_taken_writes_since_staging && can_read_backup_again;
+    let should_redo_staging_and_loss_check =
+        may_have_taken_writes_since_loss_check && can_read_backup_again;
 
-    restores_backup && is_staged && !should_stage_again
+    restores_backup && is_staged && !should_redo_staging_and_loss_check
 }
 
 /// The command never takes a node that serves back to a backup, and never reads another input.

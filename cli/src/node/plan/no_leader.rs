@@ -123,10 +123,7 @@ impl NodeAdviser<'_> {
 
     fn advise_on_intact_member_without_leader(&self) -> NodeAdvice {
         let node = self.node;
-        let others_lack_quorum =
-            self.has_other_members() && !self.do_peers_serve_joinable_cluster();
-        let only_lone_empty_peers_serve = others_lack_quorum && node.has_serving_peer();
-        if only_lone_empty_peers_serve {
+        if self.has_other_members() && self.do_peers_serve_only_empty_single_member_clusters() {
             let cause = "one member has bootstrapped an empty cluster";
             return self.advise_on_lost_quorum(NodeState::Down, cause);
         }
@@ -145,7 +142,7 @@ impl NodeAdviser<'_> {
         if node.is_kubelet_down() {
             return self.advise_start(NodeState::Down, "the kubelet is not running");
         }
-        if others_lack_quorum {
+        if self.has_other_members() && !self.do_peers_serve_joinable_cluster() {
             return self.advise_on_lost_quorum(NodeState::Starting, "etcd is running on this node");
         }
 
@@ -205,8 +202,9 @@ impl NodeAdviser<'_> {
         }
 
         // An earlier check has advised a rejoin if the peers serve another cluster than this node.
-        let peers_share_empty_cluster = self.do_peers_serve_joinable_cluster();
-        if peers_share_empty_cluster {
+        let peers_share_accidental_cluster =
+            self.node.was_bootstrapped_by_accident() && self.do_peers_serve_joinable_cluster();
+        if peers_share_accidental_cluster {
             let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
             return NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);
         }

@@ -15,9 +15,7 @@ use crate::node::{
     observation::{ClusterOrigin, DirComparison, WriteComparison},
 };
 
-/// Once the cluster has gone on without a directory for so long, only writes that it is proven to
-/// lack still need a decision.
-const RECENT_SECONDS: i64 = 24 * 3600;
+const SECONDS_PER_DAY: i64 = 24 * 3600;
 
 /// An old data dir that may hold writes which the current data lacks.
 pub struct OldDirWarning<'o> {
@@ -42,7 +40,7 @@ pub(super) struct ReplacementData<'d> {
     pub last_write_time: i64,
     pub comparisons: &'d [DirComparison],
     /// Whether it has every write of the current data, or the plan lists those that it lacks.
-    pub accounts_for_all_current_writes: bool,
+    pub keeps_or_reports_all_writes_in_data_dir: bool,
     pub is_deliberate_rollback: bool,
     /// Whether it is a running cluster in which this node has served.
     pub is_running_cluster_that_node_joined: bool,
@@ -107,8 +105,10 @@ pub(super) fn data_dir_of(dir: &OldDir) -> &Path {
     }
 }
 
-pub(super) fn is_recent_at(dir: &OldDir, unix_time: i64) -> bool {
-    dir.modified + RECENT_SECONDS >= unix_time
+/// Once the cluster has gone on without a directory for a day, only writes that it is proven to
+/// lack still need a decision.
+pub(super) fn was_idle_for_a_day_before(dir: &OldDir, unix_time: i64) -> bool {
+    dir.modified + SECONDS_PER_DAY < unix_time
 }
 
 impl Observation {
@@ -211,7 +211,8 @@ impl Observation {
     ) -> Vec<OldDirRisk<'_>> {
         let mut risks = Vec::new();
         for dir in self.old_dirs_not_ignored_by_user() {
-            if dir.is_earlier_state_of_current_data() && replacement.accounts_for_all_current_writes
+            if dir.is_earlier_state_of_current_data()
+                && replacement.keeps_or_reports_all_writes_in_data_dir
             {
                 continue;
             }
@@ -229,34 +230,30 @@ impl Observation {
 
     fn needs_consent_to_discard(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let comparison = replacement.comparison_with(dir);
-        let is_history_unreadable =
-            comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
-        if !dir.has_client_writes() || is_history_unreadable {
+        let has_no_readable_writes_to_lose = !dir.has_client_writes()
+            || comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
+        if has_no_readable_writes_to_lose || self.was_discarded_on_purpose(dir, replacement) {
             return false;
         }
 
-        if self.was_discarded_on_purpose(dir, replacement) {
-            return false;
-        }
-
+        let is_long_abandoned = was_idle_for_a_day_before(dir, replacement.last_write_time);
         let is_loss_proven =
             comparison.is_some_and(|comparison| comparison.local_only_key_count > 0);
         let was_given_up_by_earlier_join = replacement.is_running_cluster_that_node_joined;
-        is_recent_at(dir, replacement.last_write_time)
-            || (is_loss_proven && !was_given_up_by_earlier_join)
+        !is_long_abandoned || (is_loss_proven && !was_given_up_by_earlier_join)
     }
 
     fn was_discarded_on_purpose(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let was_replaced_by_current_data =
             dir.relation_to_current_data() == Relation::Replaced && !self.has_lost_data();
         let was_replaced = was_replaced_by_current_data || dir.was_replaced_by_another_old_dir();
+        let is_long_abandoned = was_idle_for_a_day_before(dir, replacement.last_write_time);
         // Whoever has just replaced a damaged db did not want to go back.
-        let was_forced_by_damage =
-            !dir.has_readable_db() && is_recent_at(dir, replacement.last_write_time);
+        let may_be_emergency_repair = !dir.has_readable_db() && !is_long_abandoned;
 
         replacement.is_deliberate_rollback
-            || (was_replaced && !was_forced_by_damage)
-            || replacement.was_restored_after_last_write_to(dir)
+            || (was_replaced && !may_be_emergency_repair)
+            || replacement.is_presumed_rollback_of(dir)
     }
 }
 
@@ -310,7 +307,7 @@ impl ReplacementData<'_> {
         None
     }
 
-    fn was_restored_after_last_write_to(&self, dir: &OldDir) -> bool {
+    fn is_presumed_rollback_of(&self, dir: &OldDir) -> bool {
         let Some(comparison) = self.comparison_with(dir) else { return false };
 
         match comparison.cluster_origin {
@@ -340,13 +337,17 @@ fn recovered_raft_index_encoded_in(
     now: Time,
 ) -> Option<u64> {
     let old_cluster_id = old_dir.cluster?;
-    let unknown_term = 0;
-    let reference_for_truncated_bits = (unknown_term, old_dir.last_index);
+    let embeds_hash_of_some_old_cluster_id = Mark::names_old_cluster(new_cluster_id);
+    if !embeds_hash_of_some_old_cluster_id {
+        return None;
+    }
 
-    let decoded_origin =
-        Mark::of(new_cluster_id, Some(old_cluster_id), reference_for_truncated_bits, now)?;
+    let unknown_term = 0;
+    let source_of_high_bits = (unknown_term, old_dir.last_index);
+    // `now` only completes the time of a restore, which does not matter here.
+    let decoded_origin = Mark::of(new_cluster_id, Some(old_cluster_id), source_of_high_bits, now)?;
     match decoded_origin {
-        Mark::Recovered { index, .. } if Mark::names_old_cluster(new_cluster_id) => Some(index),
+        Mark::Recovered { index, .. } => Some(index),
         _ => None,
     }
 }

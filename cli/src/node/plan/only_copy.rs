@@ -42,7 +42,7 @@ pub(super) fn protect_deleted_db(
             plan.add_loss(STOP_FREES_DELETED_DB.to_owned());
             return Ok(());
         }
-        if must_save_data_before_stop(node, plan) {
+        if must_user_save_deleted_db_before_stop(node, plan) {
             return Err(refuse_to_lose_deleted_db(node, request));
         }
     }
@@ -53,7 +53,7 @@ pub(super) fn protect_deleted_db(
     Ok(())
 }
 
-fn must_save_data_before_stop(node: &Observation, plan: &NodePlan) -> bool {
+fn must_user_save_deleted_db_before_stop(node: &Observation, plan: &NodePlan) -> bool {
     let snapshot_revision = node.client.rescue_snapshot_revision;
 
     // A snapshot is safer than a copy that is finished after the stop, so it comes first.

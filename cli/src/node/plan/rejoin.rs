@@ -59,7 +59,9 @@ pub(super) fn plan_rejoin(
     add_losses_if_accepted(node, request, cluster, losses, &mut plan)?;
 
     let groups = group_members(node, request, cluster, members)?;
-    if contact.is_unverified_until_user_names_it() {
+    // The command that `doctor` advises names the peer, and makes the remaining checks.
+    let is_only_preview_for_advice = contact.is_known_only_from_incoming_connection();
+    if is_only_preview_for_advice {
         return Ok(plan);
     }
 

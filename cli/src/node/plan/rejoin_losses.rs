@@ -143,7 +143,9 @@ pub(super) fn find_losses_in_old_data_dirs(
     contact: ServingPeer<'_>,
     plan: &mut NodePlan,
 ) -> Vec<String> {
-    if contact.is_unverified_until_user_names_it() {
+    let is_comparison_deferred_until_user_names_peer =
+        contact.is_known_only_from_incoming_connection();
+    if is_comparison_deferred_until_user_names_peer {
         return Vec::new();
     }
 
@@ -154,7 +156,7 @@ pub(super) fn find_losses_in_old_data_dirs(
         revision: contact.status.revision,
         last_write_time: node.now,
         comparisons: &contact.peer.old_dir_comparisons,
-        accounts_for_all_current_writes: true,
+        keeps_or_reports_all_writes_in_data_dir: true,
         is_deliberate_rollback: false,
         is_running_cluster_that_node_joined: started_members
             .any(|member| node.has_address_of(member)),
@@ -163,7 +165,7 @@ pub(super) fn find_losses_in_old_data_dirs(
     let mut losses = Vec::new();
     for risk in node.old_dirs_at_risk(&replacement) {
         if risk.needs_consent {
-            plan.dirs_to_ignore_from_now_on.push(IgnoredDir::of(risk.dir));
+            plan.dirs_to_ignore_after_consent.push(IgnoredDir::of(risk.dir));
             losses.push(risk.text);
         } else {
             plan.add_warning(risk.text);

@@ -58,7 +58,7 @@ pub struct LossAssessment {
     pub losses: Vec<DataLoss>,
     pub warnings: Vec<String>,
     /// The old dirs whose writes the user gives up by agreeing.
-    pub dirs_to_ignore_from_now_on: Vec<IgnoredDir>,
+    pub dirs_to_ignore_after_consent: Vec<IgnoredDir>,
 }
 
 /// A restore on a node without data is no rollback.
@@ -98,16 +98,18 @@ pub fn assess_losses(
     request: &NodeRequest,
     new_data: &NewDataFacts,
 ) -> Result<LossAssessment, PlanRefusal> {
-    // The user should hear of a wrong input before being asked to stop its members.
-    let kubernetes_loss = find_kubernetes_loss(node, new_data);
-    let will_refuse_wrong_input = kubernetes_loss.is_some() && !request.accepts_loss;
-    if !will_refuse_wrong_input {
+    // Data without Kubernetes is probably the backup of another etcd. The user should hear of that
+    // before being asked to stop its members.
+    let loss_of_all_kubernetes_objects = loss_if_new_data_lacks_kubernetes(node, new_data);
+    let caller_will_refuse_anyway =
+        loss_of_all_kubernetes_objects.is_some() && !request.accepts_loss;
+    if !caller_will_refuse_anyway {
         let voters_listed_by = "an input";
         require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)?;
     }
 
     let mut losses = new_data.losses.clone();
-    losses.extend(kubernetes_loss);
+    losses.extend(loss_of_all_kubernetes_objects);
     losses.extend(find_v2_loss(new_data));
     losses.extend(find_unsaved_writes(node, request, new_data));
     losses.extend(find_lost_writes_since_bootstrap(node, request));
@@ -123,7 +125,10 @@ pub fn assess_losses(
     Ok(assessment)
 }
 
-fn find_kubernetes_loss(node: &Observation, new_data: &NewDataFacts) -> Option<DataLoss> {
+fn loss_if_new_data_lacks_kubernetes(
+    node: &Observation,
+    new_data: &NewDataFacts,
+) -> Option<DataLoss> {
     let is_used_by_kubernetes =
         node.settings.serves_kubernetes || new_data.current_data_has_kubernetes;
     if new_data.has_kubernetes || !is_used_by_kubernetes {
@@ -198,7 +203,7 @@ impl NewDataFacts {
             last_write_time: if includes_own_data { node.now } else { newest_input_time },
             comparisons: &self.old_dir_comparisons,
             // If a part of the current data cannot be recovered, an earlier copy may still have it.
-            accounts_for_all_current_writes: includes_own_data && !is_recovery_incomplete,
+            keeps_or_reports_all_writes_in_data_dir: includes_own_data && !is_recovery_incomplete,
             is_deliberate_rollback: is_deliberate_rollback(node, request),
             is_running_cluster_that_node_joined: false,
         }
@@ -226,7 +231,7 @@ impl LossAssessment {
             let promises_to_keep_all_writes = request.verb == Verb::Recover;
             let is_loss = needs_consent && promises_to_keep_all_writes;
             if is_loss || replacement.is_deliberate_rollback {
-                self.dirs_to_ignore_from_now_on.push(IgnoredDir::of(dir));
+                self.dirs_to_ignore_after_consent.push(IgnoredDir::of(dir));
             }
 
             let conflicts_with_an_input = dir.relation_to_current_data() == Relation::Forked

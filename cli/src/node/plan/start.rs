@@ -68,7 +68,7 @@ pub(super) fn plan_start(
     for OldDirWarning { dir, text } in node.old_dir_warnings() {
         if request.accepts_loss && dir.has_writes_missing_from_current_data() {
             plan.add_loss(text);
-            plan.dirs_to_ignore_from_now_on.push(IgnoredDir::of(dir));
+            plan.dirs_to_ignore_after_consent.push(IgnoredDir::of(dir));
         } else {
             plan.add_warning(text);
         }

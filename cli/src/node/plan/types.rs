@@ -29,7 +29,7 @@ pub struct NodePlan {
     /// Why [`Action::AddLearner`] may have to wait.
     pub add_learner_blocker: Option<String>,
     /// The old dirs whose writes the user gives up by agreeing to this plan.
-    pub dirs_to_ignore_from_now_on: Vec<IgnoredDir>,
+    pub dirs_to_ignore_after_consent: Vec<IgnoredDir>,
     pub db_copy: Option<DbCopy>,
 }
 

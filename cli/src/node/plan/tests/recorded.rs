@@ -291,7 +291,7 @@ fn an_earlier_copy_counts_only_if_the_present_data_is_not_fully_recovered() {
     let request = parse_request("recover /b --apply");
     let count_dropped_dirs = |losses| {
         let new_data = NewDataFacts { losses, ..NewDataFacts::default() };
-        assess_losses(&node, &request, &new_data).unwrap().dirs_to_ignore_from_now_on.len()
+        assess_losses(&node, &request, &new_data).unwrap().dirs_to_ignore_after_consent.len()
     };
 
     assert_eq!(count_dropped_dirs(Vec::new()), 0);
