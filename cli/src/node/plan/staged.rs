@@ -101,9 +101,9 @@ pub fn assess_losses(
     // Data without Kubernetes is probably the backup of another etcd. The user should hear of that
     // before being asked to stop its members.
     let loss_of_all_kubernetes_objects = loss_if_new_data_lacks_kubernetes(node, new_data);
-    let caller_will_refuse_anyway =
+    let must_report_wrong_backup_first =
         loss_of_all_kubernetes_objects.is_some() && !request.accepts_loss;
-    if !caller_will_refuse_anyway {
+    if !must_report_wrong_backup_first {
         let voters_listed_by = "an input";
         require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)?;
     }
