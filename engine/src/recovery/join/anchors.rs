@@ -53,13 +53,13 @@ impl RevisionAtIndex {
 
 /// The revision of the store after the first writes of some [`ContiguousWalPart`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RevisionAfterWrites {
+pub(super) struct RevisionAtWriteCount {
     pub applied_write_count: usize,
     pub revision: i64,
     pub is_revision_guessed: bool,
 }
 
-impl RevisionAfterWrites {
+impl RevisionAtWriteCount {
     /// The last applied write must have created a revision.
     fn one_write_earlier(self) -> Self {
         Self {
@@ -84,17 +84,16 @@ pub(super) struct ContiguousWalPart<'w, 'a> {
     last_index: u64,
     pub writes: Vec<WriteEntry<'w, 'a>>,
     /// Not checked yet: a put can match a db record by accident.
-    revisions_of_matched_puts: Vec<RevisionAfterWrites>,
+    puts_found_in_db: Vec<RevisionAtWriteCount>,
     /// Ascending.
-    pub inferred_revisions: Vec<RevisionAfterWrites>,
+    pub inferred_revisions: Vec<RevisionAtWriteCount>,
 }
 
-/// From `first_refusable_index` on, authentication or an alarm may have refused any write.
 pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
     wal: &'w JoinedWal<'a>,
     history: &[HistoryItem<'a>],
     db_commit_positions: &[RevisionAtIndex],
-    first_refusable_index: u64,
+    auth_or_alarm_may_reject_from_index: u64,
 ) -> Vec<ContiguousWalPart<'w, 'a>> {
     let mut matcher = PutToRecordMatcher::default();
     let mut wal_parts = Vec::new();
@@ -102,7 +101,7 @@ pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
         wal_parts.push(ContiguousWalPart::new(
             wal_part_number,
             entries,
-            first_refusable_index,
+            auth_or_alarm_may_reject_from_index,
             &mut matcher,
         ));
     }
@@ -116,7 +115,7 @@ pub(super) fn split_wal_and_infer_revisions<'w, 'a>(
 
     let mut inferred_in_other_parts = Vec::new();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.stable_sort_by_key(|part| Reverse(part.revisions_of_matched_puts.len()));
+    most_matches_first.stable_sort_by_key(|part| Reverse(part.puts_found_in_db.len()));
     for part in most_matches_first {
         part.infer_revisions_from_commits_and_puts(db_commit_positions, &inferred_in_other_parts);
         let first_and_last =
@@ -179,12 +178,12 @@ impl PutToRecordMatcher {
     ) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
-            let after_put = RevisionAfterWrites {
+            let after_put = RevisionAtWriteCount {
                 applied_write_count: write.applied_write_count,
                 revision,
                 is_revision_guessed: false,
             };
-            wal_parts[write.wal_part_number].revisions_of_matched_puts.push(after_put);
+            wal_parts[write.wal_part_number].puts_found_in_db.push(after_put);
         }
     }
 }
@@ -193,7 +192,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
     fn new(
         wal_part_number: usize,
         entries: &'w [EntryRef<'a>],
-        first_refusable_index: u64,
+        auth_or_alarm_may_reject_from_index: u64,
         matcher: &mut PutToRecordMatcher,
     ) -> Self {
         let mut writes = Vec::new();
@@ -202,7 +201,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
 
         for entry in entries {
             let Some(request) = decode_request(entry) else { continue };
-            let may_be_refused_on_apply = entry.index >= first_refusable_index;
+            let may_be_refused_on_apply = entry.index >= auth_or_alarm_may_reject_from_index;
             let prediction = predictor.simulate_request(&request, may_be_refused_on_apply);
             if !can_create_revision(&request) {
                 continue;
@@ -222,13 +221,13 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
             index_before_first: entries.first().map_or(0, |first| first.index.saturating_sub(1)),
             last_index: entries.last().map_or(0, |last| last.index),
             writes,
-            revisions_of_matched_puts: Vec::new(),
+            puts_found_in_db: Vec::new(),
             inferred_revisions: Vec::new(),
         }
     }
 
     /// Uses the last raft index at which the store still had that revision.
-    pub fn raft_position(&self, inferred: RevisionAfterWrites) -> RevisionAtIndex {
+    pub fn raft_position(&self, inferred: RevisionAtWriteCount) -> RevisionAtIndex {
         let index = match self.writes.get(inferred.applied_write_count) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
             None => self.last_index,
@@ -243,29 +242,29 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
     fn to_write_count_if_in_this_part(
         &self,
         position: RevisionAtIndex,
-    ) -> Option<RevisionAfterWrites> {
+    ) -> Option<RevisionAtWriteCount> {
         let RevisionAtIndex { index, revision, is_revision_guessed } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
         }
 
         let applied_write_count = self.writes.partition_point(|write| write.entry.index <= index);
-        Some(RevisionAfterWrites { applied_write_count, revision, is_revision_guessed })
+        Some(RevisionAtWriteCount { applied_write_count, revision, is_revision_guessed })
     }
 
-    fn last_applied_write(&self, inferred: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
+    fn last_applied_write(&self, inferred: RevisionAtWriteCount) -> Option<&WriteEntry<'w, 'a>> {
         self.writes.get(inferred.applied_write_count.checked_sub(1)?)
     }
 
-    fn min_revisions_created_up_to(&self, inferred: RevisionAfterWrites) -> i64 {
+    fn min_revisions_created_up_to(&self, inferred: RevisionAtWriteCount) -> i64 {
         self.last_applied_write(inferred).map_or(0, |write| write.min_revisions_created_so_far)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
     pub fn can_writes_explain_revisions_between(
         &self,
-        from: RevisionAfterWrites,
-        to: RevisionAfterWrites,
+        from: RevisionAtWriteCount,
+        to: RevisionAtWriteCount,
     ) -> bool {
         if from.applied_write_count > to.applied_write_count {
             return false;
@@ -291,12 +290,12 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
                 .filter_map(|position| self.to_write_count_if_in_this_part(*position)),
         );
 
-        let mut revisions_of_matched_puts = std::mem::take(&mut self.revisions_of_matched_puts);
-        revisions_of_matched_puts.sort_unstable();
-        revisions_of_matched_puts.dedup();
-        revisions_of_matched_puts.retain(|&put| {
+        let mut puts_found_in_db = std::mem::take(&mut self.puts_found_in_db);
+        puts_found_in_db.sort_unstable();
+        puts_found_in_db.dedup();
+        puts_found_in_db.retain(|&put| {
             let position = self.raft_position(put);
-            let can_precede_or_follow_put = |&commit: &RevisionAfterWrites| {
+            let can_precede_or_follow_put = |&commit: &RevisionAtWriteCount| {
                 self.can_writes_explain_revisions_between(commit, put.one_write_earlier())
                     || self.can_writes_explain_revisions_between(put, commit)
             };
@@ -307,13 +306,13 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
                 && at_db_commits.iter().all(can_precede_or_follow_put)
         });
 
-        let consistent_puts = self.longest_consistent_sequence(revisions_of_matched_puts);
+        let consistent_puts = self.longest_consistent_sequence(puts_found_in_db);
         let is_revision_guessed =
             at_db_commits.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
 
         self.inferred_revisions = at_db_commits;
         for put in consistent_puts {
-            let after_put = RevisionAfterWrites { is_revision_guessed, ..put };
+            let after_put = RevisionAtWriteCount { is_revision_guessed, ..put };
             self.inferred_revisions.extend([after_put.one_write_earlier(), after_put]);
         }
         self.inferred_revisions.sort_unstable();
@@ -322,11 +321,11 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
 
     fn longest_consistent_sequence(
         &self,
-        revisions_of_matched_puts: Vec<RevisionAfterWrites>,
-    ) -> Vec<RevisionAfterWrites> {
-        let mut sequences: Vec<Vec<RevisionAfterWrites>> = Vec::new();
+        puts_found_in_db: Vec<RevisionAtWriteCount>,
+    ) -> Vec<RevisionAtWriteCount> {
+        let mut sequences: Vec<Vec<RevisionAtWriteCount>> = Vec::new();
 
-        for after_put in revisions_of_matched_puts {
+        for after_put in puts_found_in_db {
             let before_put = after_put.one_write_earlier();
             let extensible = sequences.iter_mut().find(|sequence| {
                 sequence.last().is_some_and(|last| {
@@ -357,9 +356,9 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
 
     fn infer_revision_one_write_earlier(
         &self,
-        after_write: RevisionAfterWrites,
+        after_write: RevisionAtWriteCount,
         history: &[HistoryItem<'a>],
-    ) -> Option<RevisionAfterWrites> {
+    ) -> Option<RevisionAtWriteCount> {
         if after_write.revision < FIRST_WRITE_REVISION {
             return None;
         }
@@ -376,7 +375,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         let is_revision_from_other_write = matches_db_record == Some(false);
         let is_proven = prediction.certainly_creates_revision || is_revision_from_other_write;
 
-        Some(RevisionAfterWrites {
+        Some(RevisionAtWriteCount {
             applied_write_count: after_write.applied_write_count - 1,
             revision: if created_revision {
                 after_write.revision - 1

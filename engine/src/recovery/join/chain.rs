@@ -105,7 +105,7 @@ impl KnownTerms {
             }
 
             let wal_terms = copy.wal_entries.iter().map(|wal_entry| wal_entry.entry.term);
-            let db_terms = copy.unfreed_db_commits().filter_map(|commit| commit.term);
+            let db_terms = copy.bbolt_commits_outside_free_pages().filter_map(|commit| commit.term);
             newest_term = newest_term.max(wal_terms.chain(db_terms).max());
         }
         Self { commit_index_by_term, newest_term }

@@ -86,9 +86,10 @@ impl<'a> ReadableCopy<'a> {
             copy.raise_commit_index_of_term(entry.term, entry.index);
         }
 
-        let applied =
-            copy.unfreed_db_commits().filter_map(|commit| Some((commit.term?, commit.index)));
-        for (term, index) in Vec::from_iter(applied) {
+        let entries_applied_to_db = copy
+            .bbolt_commits_outside_free_pages()
+            .filter_map(|bbolt_commit| Some((bbolt_commit.term?, bbolt_commit.index)));
+        for (term, index) in Vec::from_iter(entries_applied_to_db) {
             copy.raise_commit_index_of_term(term, index);
         }
 
@@ -122,7 +123,7 @@ impl<'a> ReadableCopy<'a> {
         }
 
         began_with_empty_store(wal)
-            && self.unfreed_db_commits().any(is_revision_too_high_without_restore)
+            && self.bbolt_commits_outside_free_pages().any(is_revision_too_high_without_restore)
     }
 
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
@@ -184,8 +185,8 @@ impl<'a> ReadableCopy<'a> {
         *commit_index = index.max(*commit_index);
     }
 
-    /// Omits the commits on free pages, which may belong to another history.
-    pub(super) fn unfreed_db_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
+    /// A commit whose root is a free page may belong to another history.
+    pub(super) fn bbolt_commits_outside_free_pages(&self) -> impl Iterator<Item = &SalvagedCommit> {
         self.db.bolt_commits.iter().filter(|commit| !commit.has_freed_root)
     }
 
@@ -204,7 +205,7 @@ impl<'a> ReadableCopy<'a> {
 
     /// The last entry that the files show to be committed.
     pub(crate) fn commit_index(&self) -> u64 {
-        let applied_indexes = self.unfreed_db_commits().map(|commit| commit.index);
+        let applied_indexes = self.bbolt_commits_outside_free_pages().map(|commit| commit.index);
         self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
@@ -215,7 +216,9 @@ impl<'a> ReadableCopy<'a> {
     /// The last entry that the db or the WAL has.
     pub(crate) fn last_raft_index(&self) -> u64 {
         let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
-        self.unfreed_db_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
+        self.bbolt_commits_outside_free_pages()
+            .map(|commit| commit.index)
+            .fold(last_wal_index, u64::max)
     }
 }
 

@@ -13,7 +13,9 @@ use hashbrown::HashMap;
 
 use super::{
     family::BASE_DB_POSITION,
-    slot::{GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, start_of_txn},
+    slot::{
+        GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, sentinel_before_txn,
+    },
 };
 
 /// Consecutive transactions that may lack records.
@@ -27,7 +29,7 @@ pub(super) fn gaps_up_to(
     history: &[HistoryItem<'_>],
     revision: i64,
 ) -> impl Iterator<Item = HistoryGap> {
-    let limit = start_of_txn(revision.saturating_add(1));
+    let limit = sentinel_before_txn(revision.saturating_add(1));
     let next_revisions = history.iter().skip(1).map(|next| next.revision).chain([limit]);
 
     history
@@ -51,7 +53,7 @@ struct NextRecordOfKey {
 
 #[derive(Default)]
 pub(super) struct RecordSelection<'a> {
-    target_revision: i64,
+    recovery_revision: i64,
     last_incomplete_revision: i64,
     /// Ascending.
     pub history_positions: Vec<usize>,
@@ -71,7 +73,7 @@ impl<'a> RecordSelection<'a> {
         is_lease_revoked: &dyn Fn(i64) -> bool,
     ) -> Self {
         let mut selection = Self {
-            target_revision: revision,
+            recovery_revision: revision,
             compact_revision: min_compact_revision,
             has_full_history: true,
             ..Self::default()
@@ -98,8 +100,8 @@ impl<'a> RecordSelection<'a> {
     fn treat_gap_as_compacted_or_lost(&mut self, gap: &HistoryGap) {
         self.last_incomplete_revision = gap.last_incomplete_revision;
 
-        if gap.kind.is_explained_by_compaction_at(self.target_revision) {
-            self.compact_revision = self.compact_revision.max(gap.kind.dropped_by_compaction_at);
+        if gap.kind.is_explained_by_compaction_at(self.recovery_revision) {
+            self.compact_revision = self.compact_revision.max(gap.kind.compacted_no_later_than);
         } else if let Some(previous) = self.incomplete_revisions.last_mut()
             && *previous.end() >= gap.first_incomplete_revision - 1
         {
@@ -119,7 +121,7 @@ impl<'a> RecordSelection<'a> {
 
         for (position, item) in history.iter().enumerate().rev() {
             let mod_revision = item.revision.main;
-            if mod_revision > self.target_revision {
+            if mod_revision > self.recovery_revision {
                 continue;
             }
             let Some(kv) = item.key_value() else { continue };
@@ -169,27 +171,27 @@ impl<'a> RecordSelection<'a> {
     }
 
     fn may_later_write_be_missing(&self, item: &HistoryItem<'_>) -> bool {
-        !item.is_key_history_complete_up_to(self.last_incomplete_revision)
+        !item.are_later_writes_known_up_to(self.last_incomplete_revision)
     }
 
     /// Whether a copy lacks the record, although nothing can have replaced it.
-    fn is_live_but_missing_from_some_db(
+    fn does_some_db_lack_record_while_live(
         &self,
         item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        let live_until = if self.may_later_write_be_missing(item) {
-            item.key_history_complete_up_to
+        let known_live_until_revision = if self.may_later_write_be_missing(item) {
+            item.no_later_write_missing_up_to
         } else {
-            self.target_revision
+            self.recovery_revision
         };
         let may_never_have_existed = matches!(
             item.unverified_reason,
-            Some(UnverifiedReason::RecordIsGuessed | UnverifiedReason::LaterWriteMayBeLost)
+            Some(UnverifiedReason::RecordIsGuessed | UnverifiedReason::UnreportedGuess)
         );
 
         is_latest_put(item, next)
-            && item.is_absent_from_db_compacted_at_most_to(live_until)
+            && item.appears_compacted_by(known_live_until_revision)
             && !may_never_have_existed
     }
 
@@ -198,8 +200,8 @@ impl<'a> RecordSelection<'a> {
         item: &HistoryItem<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        item.is_absent_from_db_compacted_at_most_to(self.target_revision)
-            && !self.is_live_but_missing_from_some_db(item, next)
+        item.appears_compacted_by(self.recovery_revision)
+            && !self.does_some_db_lack_record_while_live(item, next)
     }
 
     fn belongs_in_compacted_db(
@@ -226,7 +228,7 @@ impl<'a> RecordSelection<'a> {
         let is_superseded = next.mod_revision <= self.compact_revision;
         let is_deletion_missing_before_next = next.create_revision > mod_revision;
         let survives_compaction =
-            !is_compacted || item.dropped_by_compaction_at > self.compact_revision;
+            !is_compacted || item.compacted_no_later_than > self.compact_revision;
         !is_superseded && !is_deletion_missing_before_next && survives_compaction
     }
 
@@ -236,26 +238,25 @@ impl<'a> RecordSelection<'a> {
         next: Option<NextRecordOfKey>,
     ) -> Option<UnverifiedReason> {
         let is_latest = next.is_none();
-        let affects_current_key =
-            item.unverified_reason.is_some_and(|unverified_reason| match unverified_reason {
-                UnverifiedReason::KeyVersionUnproven
-                | UnverifiedReason::ValueDamagedInAllCopies => {
-                    is_latest && self.belongs_in_compacted_db(item, next)
-                }
-                UnverifiedReason::RecordIsGuessed => is_latest,
-                // The record may belong to another key.
-                UnverifiedReason::IntactCopiesDiffer
-                | UnverifiedReason::OnlyInFileWithBadChecksum
-                | UnverifiedReason::ContradictsWal => !self.is_compacted_in_some_db(item, next),
-                // `select_records` derives this reason from the gaps.
-                UnverifiedReason::LaterWriteMayBeLost => false,
-            });
-
+        let may_be_live_record_with_corrupt_key = || !self.is_compacted_in_some_db(item, next);
+        let affects_current_key = item.unverified_reason.is_some_and(|reason| match reason {
+            UnverifiedReason::KeyVersionUnproven | UnverifiedReason::ValueDamagedInAllCopies => {
+                is_latest && self.belongs_in_compacted_db(item, next)
+            }
+            UnverifiedReason::RecordIsGuessed => is_latest,
+            // The record may belong to another key.
+            UnverifiedReason::IntactCopiesDiffer
+            | UnverifiedReason::OnlyInFileWithBadChecksum
+            | UnverifiedReason::ContradictsWal => may_be_live_record_with_corrupt_key(),
+            // `select_records` derives lost writes from the gaps.
+            UnverifiedReason::UnreportedGuess | UnverifiedReason::LaterWriteMayBeLost => false,
+        });
         if affects_current_key {
             return item.unverified_reason;
         }
-        self.is_live_but_missing_from_some_db(item, next)
-            .then_some(UnverifiedReason::IntactCopiesDiffer)
+
+        let dbs_disagree_whether_key_exists = self.does_some_db_lack_record_while_live(item, next);
+        dbs_disagree_whether_key_exists.then_some(UnverifiedReason::IntactCopiesDiffer)
     }
 }
 

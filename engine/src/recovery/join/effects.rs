@@ -179,7 +179,10 @@ struct RequestEffectBuilder<'k, 'a> {
 
 impl<'a> RequestEffectBuilder<'_, 'a> {
     /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
-    fn find_in_encoded_request(&self, bytes: &[u8]) -> Result<&'a [u8], UnpredictableRequest> {
+    fn borrow_same_bytes_from_wal_entry(
+        &self,
+        bytes: &[u8],
+    ) -> Result<&'a [u8], UnpredictableRequest> {
         memchr::memmem::find(self.encoded_request, bytes)
             .and_then(|offset| self.encoded_request.get(offset..)?.get(..bytes.len()))
             .ok_or(UnpredictableRequest::BytesNotFoundInEntry)
@@ -237,10 +240,10 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         old_record: Option<KeyValueRef<'a>>,
     ) -> Result<KeyValueRef<'a>, UnpredictableRequest> {
         Ok(KeyValueRef {
-            key: self.find_in_encoded_request(&put.key)?,
+            key: self.borrow_same_bytes_from_wal_entry(&put.key)?,
             value: match old_record {
                 Some(old) if put.ignore_value => old.value,
-                _ => self.find_in_encoded_request(&put.value)?,
+                _ => self.borrow_same_bytes_from_wal_entry(&put.value)?,
             },
             lease: match old_record {
                 Some(old) if put.ignore_lease => old.lease,
@@ -254,14 +257,14 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
 
     fn delete_range(&mut self, range: Interval<'_>) -> Result<(), UnpredictableRequest> {
         if let Some(key) = range.single() {
-            self.delete_key(self.find_in_encoded_request(key)?);
+            self.delete_key(self.borrow_same_bytes_from_wal_entry(key)?);
             return Ok(());
         }
 
         let keys = self.keys;
         self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
-        let first_key = self.find_in_encoded_request(range.from())?;
+        let first_key = self.borrow_same_bytes_from_wal_entry(range.from())?;
         for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
             self.delete_key(key);
         }
@@ -291,7 +294,7 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
                 // A missing record may have given the key another lease.
                 let may_have_changed_lease = !lookup.is_certain_despite_gaps;
                 let unverified_reason =
-                    may_have_changed_lease.then_some(UnverifiedReason::LaterWriteMayBeLost);
+                    may_have_changed_lease.then_some(UnverifiedReason::UnreportedGuess);
                 let item = HistoryItem {
                     unverified_reason,
                     ..self.record_at_next_sub_revision(tombstone_for(key))

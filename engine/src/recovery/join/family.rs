@@ -148,7 +148,7 @@ impl<'a> SameHistoryCopies<'a> {
             let matching = candidates.iter().find(|candidate| candidate.relation.shares_raft_log());
             next_to_add = matching.map(|candidate| candidate.copy);
         }
-        sort_most_reusable_db_first(&mut copies);
+        sort_best_base_for_merged_db_first(&mut copies);
 
         for FamilyCandidate { copy, relation } in candidates {
             if relation.may_share_records() {
@@ -206,13 +206,14 @@ impl<'a> SameHistoryCopies<'a> {
 }
 
 /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
-fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
+fn sort_best_base_for_merged_db_first(copies: &mut [RelatedCopy<'_>]) {
     copies.stable_sort_by_key(|related| {
-        let compact_revision = related
+        let obsolete_records_removed_up_to = related
             .copy
-            .unfreed_db_commits()
+            .bbolt_commits_outside_free_pages()
             .map(|commit| commit.compaction.finished_revision)
             .max();
-        Reverse((compact_revision, related.copy.db.newest_tree_leaves.len()))
+        let reusable_leaf_count = related.copy.db.newest_tree_leaves.len();
+        Reverse((obsolete_records_removed_up_to, reusable_leaf_count))
     });
 }

@@ -5,14 +5,14 @@
 //! have. A revision is proven if all such sequences give it the same records.
 
 use super::{
-    anchors::{ContiguousWalPart, RevisionAfterWrites, RevisionAtIndex, WriteEntry},
+    anchors::{ContiguousWalPart, RevisionAtIndex, RevisionAtWriteCount, WriteEntry},
     effects::{RequestEffect, UnpredictableRequest, possible_effects},
     family::SameHistoryCopies,
     partial_keys::PartialKeySpace,
     requests::decode_request,
     slot::{
         EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, GapKind, HistoryItem, NEVER_COMPACTED,
-        UnverifiedReason, gap_after_revision, history_between, sort_and_dedup, start_of_txn,
+        UnverifiedReason, gap_after_revision, history_between, sentinel_before_txn, sort_and_dedup,
     },
     transaction::{ConflictPolicy, RebuiltTxn, TxnReconciler},
 };
@@ -88,7 +88,7 @@ enum WriteOutcome<'a> {
 
 /// A write to which the search can backtrack.
 struct SearchFrame<'a> {
-    before_write: RevisionAfterWrites,
+    before_write: RevisionAtWriteCount,
     history_len: usize,
     /// The likeliest is the last.
     untried_outcomes: Vec<WriteOutcome<'a>>,
@@ -127,7 +127,7 @@ struct HistoryRebuilder<'f, 'a> {
     inputs: &'f SameHistoryCopies<'a>,
     db_history: &'f [HistoryItem<'a>],
     newest_db_position: RevisionAtIndex,
-    /// The result so far. It ends with an empty item at the start of the next transaction.
+    /// The result so far. It ends with the sentinel before the next transaction.
     key_space: PartialKeySpace<'a>,
     last_rebuilt_revision: i64,
     replay_start_candidates: Vec<RevisionAtIndex>,
@@ -141,7 +141,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         newest_db_position: RevisionAtIndex,
     ) -> Self {
         let mut key_space = PartialKeySpace::default();
-        key_space.push(HistoryItem::empty_at_start_of_txn(FIRST_WRITE_REVISION));
+        key_space.push(HistoryItem::sentinel_to_hold_gap_at_start_of_txn(FIRST_WRITE_REVISION));
 
         Self {
             inputs,
@@ -159,7 +159,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         &self,
         wal_part: &ContiguousWalPart<'_, 'a>,
         db_commit_positions: &[RevisionAtIndex],
-    ) -> Option<RevisionAfterWrites> {
+    ) -> Option<RevisionAtWriteCount> {
         let can_replay_start_in_earlier_part = self
             .replay_start_candidates
             .last()
@@ -170,7 +170,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
 
         let revision = self.last_rebuilt_revision.max(self.newest_db_position.revision);
         let guess =
-            RevisionAfterWrites { applied_write_count: 0, revision, is_revision_guessed: true };
+            RevisionAtWriteCount { applied_write_count: 0, revision, is_revision_guessed: true };
         let index_before_writes = wal_part.raft_position(guess).index;
 
         let follows_all_db_records = self.last_rebuilt_revision >= self.newest_db_position.revision
@@ -183,8 +183,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn rebuild_txns_between(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
-        from: RevisionAfterWrites,
-        to: RevisionAfterWrites,
+        from: RevisionAtWriteCount,
+        to: RevisionAtWriteCount,
     ) {
         let are_both_ends_proven = !from.is_revision_guessed && !to.is_revision_guessed;
         let mut search = self.search_txn_sequences(
@@ -223,7 +223,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn rebuild_txns_after(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
-        last_inferred: RevisionAfterWrites,
+        last_inferred: RevisionAtWriteCount,
         revision_limit: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {
@@ -251,8 +251,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn apply_next_write(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
-        current: RevisionAfterWrites,
-    ) -> Option<RevisionAfterWrites> {
+        current: RevisionAtWriteCount,
+    ) -> Option<RevisionAtWriteCount> {
         let write = wal_part.writes.get(current.applied_write_count)?;
         let mut outcomes = self
             .possible_outcomes_likeliest_last(
@@ -272,7 +272,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         }
 
         let applied_write_count = current.applied_write_count + 1;
-        Some(RevisionAfterWrites {
+        Some(RevisionAtWriteCount {
             applied_write_count,
             revision: self.last_rebuilt_revision,
             is_revision_guessed,
@@ -283,8 +283,8 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
     fn search_txn_sequences(
         &mut self,
         wal_part: &ContiguousWalPart<'_, 'a>,
-        from: RevisionAfterWrites,
-        to: RevisionAfterWrites,
+        from: RevisionAtWriteCount,
+        to: RevisionAtWriteCount,
         conflict_policy: ConflictPolicy,
     ) -> PossibleTxnSequences<'a> {
         let initial_history_len = self.key_space.history.len();
@@ -338,7 +338,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         &mut self,
         frame: &mut SearchFrame<'a>,
         txn_sequence: &mut Vec<RebuiltTxn<'a>>,
-    ) -> RevisionAfterWrites {
+    ) -> RevisionAtWriteCount {
         let mut after_write = frame.before_write;
         after_write.applied_write_count += 1;
 
@@ -401,14 +401,14 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         guesses.retain(|record| !record.is_in_any_db());
         for guess in &mut guesses {
             // A compacted record only matters if it replaces one that would stay otherwise.
-            let affects_live_keys = guess.dropped_by_compaction_at == NEVER_COMPACTED
-                || self.replaces_surviving_record(guess);
+            let affects_live_keys = guess.compacted_no_later_than == NEVER_COMPACTED
+                || self.overwrites_uncompacted_put_or_reported_guess(guess);
             guess.unverified_reason = Some(if affects_live_keys {
                 UnverifiedReason::RecordIsGuessed
             } else {
-                UnverifiedReason::LaterWriteMayBeLost
+                UnverifiedReason::UnreportedGuess
             });
-            guess.gap_after = GapKind::left_by_compaction_at(guess.dropped_by_compaction_at);
+            guess.gap_after = GapKind::left_by_compaction_at(guess.compacted_no_later_than);
         }
 
         self.copy_and_edit_db_history_up_to(self.last_rebuilt_revision + 1, |items| {
@@ -426,11 +426,11 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         });
     }
 
-    fn replaces_surviving_record(&self, record: &HistoryItem<'a>) -> bool {
+    fn overwrites_uncompacted_put_or_reported_guess(&self, record: &HistoryItem<'a>) -> bool {
         let Some(kv) = record.key_value() else { return false };
         let Some(old) = self.key_space.latest_record(kv.key) else { return false };
 
-        let is_uncompacted_put = !old.tombstone && old.dropped_by_compaction_at == NEVER_COMPACTED;
+        let is_uncompacted_put = !old.tombstone && old.compacted_no_later_than == NEVER_COMPACTED;
         is_uncompacted_put || old.unverified_reason == Some(UnverifiedReason::RecordIsGuessed)
     }
 
@@ -460,14 +460,14 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             return;
         }
 
-        let end_of_rebuilt_history = start_of_txn(self.last_rebuilt_revision + 1);
+        let already_appended_sentinel = sentinel_before_txn(self.last_rebuilt_revision + 1);
         let db_history =
             history_between(self.db_history, self.last_rebuilt_revision, last_revision).iter();
         let mut items =
-            db_history.filter(|item| item.revision != end_of_rebuilt_history).cloned().collect();
+            db_history.filter(|item| item.revision != already_appended_sentinel).cloned().collect();
         edit(&mut items);
 
-        let gap_before_items = gap_after_revision(self.db_history, end_of_rebuilt_history);
+        let gap_before_items = gap_after_revision(self.db_history, already_appended_sentinel);
         self.append_history_up_to(items, gap_before_items, last_revision);
     }
 
@@ -484,7 +484,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             self.key_space.push(item);
         }
 
-        self.key_space.push(HistoryItem::empty_at_start_of_txn(last_revision + 1));
+        self.key_space.push(HistoryItem::sentinel_to_hold_gap_at_start_of_txn(last_revision + 1));
         self.last_rebuilt_revision = last_revision;
     }
 }

@@ -7,9 +7,9 @@ use super::{
     family::{CopySet, RelatedCopy, SameHistoryCopies},
     slot::{
         FIRST_WRITE_REVISION, GapKind, HistoryItem, ItemContent, UnverifiedReason,
-        are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_start_of_txn,
-        last_txn_with_records_before, last_txn_with_records_up_to, position_of, sort_and_dedup,
-        start_of_txn,
+        are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_sentinel_before_txn,
+        last_txn_with_records_before, last_txn_with_records_up_to, position_of,
+        sentinel_before_txn, sort_and_dedup,
     },
 };
 use crate::{
@@ -43,15 +43,16 @@ pub(super) fn merge_db_records<'a>(
     Ok(merger.resolve_conflicts(inputs))
 }
 
-/// The revisions of all records, and a boundary where a readable range ends between transactions.
+/// The revisions of all records, and a sentinel where a readable range ends between transactions.
 fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
-    let mut revisions = vec![start_of_txn(FIRST_WRITE_REVISION)];
+    let mut revisions = vec![sentinel_before_txn(FIRST_WRITE_REVISION)];
 
     for source in &inputs.copies {
         let record_revisions = source.copy.db.records.iter().map(SalvagedRecord::revision);
         let range_ends = source.copy.db.gapless_ranges.iter().map(|range| range.revisions.end);
-        let txn_boundaries =
-            range_ends.filter(|end| is_on_txn_boundary(*end)).map(|end| start_of_txn(end.main));
+        let txn_boundaries = range_ends
+            .filter(|end| is_on_txn_boundary(*end))
+            .map(|end| sentinel_before_txn(end.main));
         let is_in_common_history = |revision: &Revision| {
             revision.main >= FIRST_WRITE_REVISION
                 && last_txn_with_records_up_to(*revision)
@@ -136,9 +137,10 @@ impl<'a> RecordMerger<'a> {
         found_in: CopySet,
     ) {
         let last_revision_of_common_history = source.last_revision_of_common_history();
-        let range_end = range.revisions.end.min(start_of_txn(last_revision_of_common_history + 1));
+        let range_end =
+            range.revisions.end.min(sentinel_before_txn(last_revision_of_common_history + 1));
         let compacted_at_most_to = self.known_upper_bound_of_compact_revision(range, source);
-        let compacted_at_least_to =
+        let superseded_records_removed_up_to =
             last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
@@ -161,8 +163,9 @@ impl<'a> RecordMerger<'a> {
             }
 
             if let Some(record) = records.next_if(|record| record.revision() == item.revision) {
-                item.key_history_complete_up_to =
-                    item.key_history_complete_up_to.max(compacted_at_least_to);
+                // The compaction would have removed this record if a later one had replaced it.
+                item.no_later_write_missing_up_to =
+                    item.no_later_write_missing_up_to.max(superseded_records_removed_up_to);
                 let variant = RecordVariant {
                     encoded: record.encoded_key_value,
                     tombstone: record.tombstone,
@@ -177,7 +180,7 @@ impl<'a> RecordMerger<'a> {
             } else if let Some(compact_revision) = compacted_at_most_to
                 && item.revision.main <= compact_revision
             {
-                item.dropped_by_compaction_at = item.dropped_by_compaction_at.min(compact_revision);
+                item.compacted_no_later_than = item.compacted_no_later_than.min(compact_revision);
             }
         }
     }
@@ -265,12 +268,12 @@ fn mark_gap_as_compacted_or_empty(
     let may_be_compacted = last_txn_with_records_before(next_revision) <= compact_revision;
     let next_txn_follows =
         is_on_txn_boundary(next_revision) && next_revision.main - 1 == item.revision.main;
-    let is_whole_txn_absent = is_start_of_txn(item.revision);
+    let is_last_record_of_txn = next_txn_follows && !is_sentinel_before_txn(item.revision);
 
     if may_be_compacted {
         item.gap_after =
             GapKind::milder_of(item.gap_after, GapKind::left_by_compaction_at(compact_revision));
-    } else if next_txn_follows && !is_whole_txn_absent {
+    } else if is_last_record_of_txn {
         item.gap_after = GapKind::NO_GAP;
     }
 }

@@ -90,8 +90,9 @@ fn build_and_verify<'a>(
         if report.found_no_loss_or_contradiction()
             && let Some(reason) = find_contradiction(&verification, &replay)
         {
-            report
-                .add_missing_data(format!("the combined records contradict each other: {reason}"));
+            report.report_possible_data_loss(format!(
+                "the combined records contradict each other: {reason}"
+            ));
         }
 
         if verification.is_usable() {

@@ -86,7 +86,7 @@ impl<'a> PartialKeySpace<'a> {
     }
 
     pub fn may_have_lost_live_keys_before(&self, revision: i64) -> bool {
-        let are_missing_records_obsolete = self.worst_gap.dropped_by_compaction_at < revision;
+        let are_missing_records_obsolete = self.worst_gap.compacted_no_later_than < revision;
         !are_missing_records_obsolete
     }
 
@@ -96,15 +96,15 @@ impl<'a> PartialKeySpace<'a> {
             return KeyLookup { live_record: None, is_certain_despite_gaps: are_all_keys_known };
         };
 
-        let was_superseded_and_compacted = last_known.dropped_by_compaction_at < revision;
+        let was_superseded_and_compacted = last_known.compacted_no_later_than < revision;
         let is_live = !last_known.tombstone && !was_superseded_and_compacted;
         let is_certain_despite_gaps = if last_known.are_key_and_revision_certain() {
             let is_up_to_date =
-                last_known.is_key_history_complete_up_to(self.last_incomplete_revision);
+                last_known.are_later_writes_known_up_to(self.last_incomplete_revision);
             is_up_to_date || (!is_live && are_all_keys_known)
         } else {
             let is_certainly_superseded = was_superseded_and_compacted
-                && last_known.unverified_reason == Some(UnverifiedReason::LaterWriteMayBeLost);
+                && last_known.unverified_reason == Some(UnverifiedReason::UnreportedGuess);
             is_certainly_superseded && are_all_keys_known
         };
 

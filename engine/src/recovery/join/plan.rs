@@ -138,7 +138,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
             &self.wal,
             &self.history,
             &self.replay_start_candidates,
-            self.first_index_refusable_by_auth_or_alarm(),
+            self.first_index_that_auth_or_alarm_may_reject(),
         );
         let filled = fill_history_from_wal(
             self.inputs,
@@ -160,7 +160,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn first_index_refusable_by_auth_or_alarm(&self) -> u64 {
+    fn first_index_that_auth_or_alarm_may_reject(&self) -> u64 {
         const FROM_THE_START: u64 = 0;
         const NEVER: u64 = u64::MAX;
 

@@ -48,7 +48,9 @@ impl<'a> ComparableCopy<'a> {
     }
 
     fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
-        self.copy.unfreed_db_commits().any(|db_commit| self.last_puts_match_wal(db_commit, other))
+        self.copy
+            .bbolt_commits_outside_free_pages()
+            .any(|db_commit| self.last_puts_match_wal(db_commit, other))
     }
 
     /// Whether `other` has logged the last writes of `db_commit` in order, including a put.
@@ -119,8 +121,8 @@ impl CopyRelation {
             left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
 
         let has_equal_put = records.last_equal_put_revision > 0;
-        for left_commit in left.copy.unfreed_db_commits() {
-            for right_commit in right.copy.unfreed_db_commits() {
+        for left_commit in left.copy.bbolt_commits_outside_free_pages() {
+            for right_commit in right.copy.bbolt_commits_outside_free_pages() {
                 self.has_same_members |= have_same_member_ids(left_commit, right_commit);
                 self.agrees_at_some_raft_index |=
                     has_equal_put && are_at_same_entry(left_commit, right_commit);
@@ -232,7 +234,7 @@ fn may_have_forced_new_cluster_without(copy: &ReadableCopy<'_>, other: &Readable
     let member = MemberId(owner.node_id());
 
     let is_removed_in_db = copy
-        .unfreed_db_commits()
+        .bbolt_commits_outside_free_pages()
         .filter_map(|db_commit| db_commit.non_key_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db

@@ -71,11 +71,11 @@ impl JoinReport {
         self.missing_data.is_empty()
     }
 
-    pub(super) fn add_missing_data(&mut self, message: String) {
+    pub(super) fn report_possible_data_loss(&mut self, message: String) {
         self.missing_data.push(Finding::damage(Code::NoIntactCopy, Place::File, message));
     }
 
-    fn add_unverified_data(&mut self, message: String) {
+    fn report_intact_but_unverified(&mut self, message: String) {
         self.unverified_data.push(Finding::damage(Code::NotSettled, Place::File, message));
     }
 
@@ -119,21 +119,21 @@ impl JoinReport {
         if !plan.records.incomplete_revisions.is_empty() {
             let revisions =
                 describe_ranges("revision", "revisions", &plan.records.incomplete_revisions);
-            self.add_missing_data(format!(
+            self.report_possible_data_loss(format!(
                 "no input contains all records for {revisions}, so some keys may be missing"
             ));
         }
 
         if !plan.missing_indexes.is_empty() {
             let entries = describe_ranges("entry", "entries", &plan.missing_indexes);
-            self.add_missing_data(format!(
+            self.report_possible_data_loss(format!(
                 "no WAL contains {entries}: the corresponding writes may be missing, and later \
                  transactions may take the wrong branch"
             ));
         }
 
         if plan.wal_replay_start.is_revision_guessed {
-            self.add_missing_data(format!(
+            self.report_possible_data_loss(format!(
                 "cannot determine which WAL entry follows revision {}, so later writes may be \
                  missing or applied twice",
                 plan.wal_replay_start.revision
@@ -145,10 +145,12 @@ impl JoinReport {
         for buckets in &plan.non_key_buckets {
             let name = buckets.group.name();
             if !buckets.is_complete {
-                self.add_missing_data(format!("no input contains an intact copy of the {name}"));
+                self.report_possible_data_loss(format!(
+                    "no input contains an intact copy of the {name}"
+                ));
             }
             if buckets.copies_differ {
-                self.add_unverified_data(format!("the copies of the {name} differ"));
+                self.report_intact_but_unverified(format!("the copies of the {name} differ"));
             }
         }
     }
@@ -164,15 +166,10 @@ impl JoinReport {
             join_first_of_total(count, &first_keys)
         );
 
-        match reason {
-            UnverifiedReason::KeyVersionUnproven | UnverifiedReason::IntactCopiesDiffer => {
-                self.add_unverified_data(message)
-            }
-            UnverifiedReason::ValueDamagedInAllCopies
-            | UnverifiedReason::OnlyInFileWithBadChecksum
-            | UnverifiedReason::ContradictsWal
-            | UnverifiedReason::RecordIsGuessed
-            | UnverifiedReason::LaterWriteMayBeLost => self.add_missing_data(message),
+        if reason.has_value_from_intact_source() {
+            self.report_intact_but_unverified(message);
+        } else {
+            self.report_possible_data_loss(message);
         }
     }
 }
@@ -194,7 +191,7 @@ fn describe_unverified_reason(reason: UnverifiedReason) -> &'static str {
         UnverifiedReason::ContradictsWal => {
             "the record stored for the key is inconsistent with the writes in the WAL"
         }
-        UnverifiedReason::RecordIsGuessed => {
+        UnverifiedReason::RecordIsGuessed | UnverifiedReason::UnreportedGuess => {
             "etcdsnap inferred the last change to the key but could not confirm it"
         }
         UnverifiedReason::LaterWriteMayBeLost => "a later change or deletion may be lost",

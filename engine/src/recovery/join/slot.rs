@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::family::CopySet;
-pub(super) use crate::forensics::salvage::start_of_revision as start_of_txn;
+pub(super) use crate::forensics::salvage::start_of_revision as sentinel_before_txn;
 use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
@@ -20,31 +20,31 @@ pub(super) const NEVER_COMPACTED: i64 = i64::MAX;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct GapKind {
     /// A compaction to this revision removes all records that are missing in the gap.
-    pub dropped_by_compaction_at: i64,
+    pub compacted_no_later_than: i64,
 }
 
 impl GapKind {
-    pub const NO_GAP: Self = Self { dropped_by_compaction_at: 0 };
-    pub const POSSIBLE_DATA_LOSS: Self = Self { dropped_by_compaction_at: NEVER_COMPACTED };
+    pub const NO_GAP: Self = Self { compacted_no_later_than: 0 };
+    pub const POSSIBLE_DATA_LOSS: Self = Self { compacted_no_later_than: NEVER_COMPACTED };
 
     pub fn left_by_compaction_at(compact_revision: i64) -> Self {
-        Self { dropped_by_compaction_at: compact_revision }
+        Self { compacted_no_later_than: compact_revision }
     }
 
     pub fn worse_of(left: Self, right: Self) -> Self {
-        max_by_key(left, right, |gap| gap.dropped_by_compaction_at)
+        max_by_key(left, right, |gap| gap.compacted_no_later_than)
     }
 
     pub fn milder_of(left: Self, right: Self) -> Self {
-        min_by_key(left, right, |gap| gap.dropped_by_compaction_at)
+        min_by_key(left, right, |gap| gap.compacted_no_later_than)
     }
 
     pub fn may_hide_record_at(self, revision: i64) -> bool {
-        revision <= self.dropped_by_compaction_at
+        revision <= self.compacted_no_later_than
     }
 
     pub fn is_explained_by_compaction_at(self, revision: i64) -> bool {
-        self.dropped_by_compaction_at <= revision
+        self.compacted_no_later_than <= revision
     }
 }
 
@@ -68,8 +68,11 @@ pub(super) enum UnverifiedReason {
     ContradictsWal,
     /// The write or its content is likely, but not proven.
     RecordIsGuessed,
-    /// A later record of its key may be missing.
+    /// A later record of the key may be missing. Only keys have this reason, never records.
     LaterWriteMayBeLost,
+    /// A guessed record that does not by itself make its key unverified: a compacted one that
+    /// affects no live key, or the deletion of a key that may have changed its lease in a gap.
+    UnreportedGuess,
 }
 
 impl UnverifiedReason {
@@ -78,7 +81,7 @@ impl UnverifiedReason {
     }
 }
 
-/// A record of the bucket `key`, or an empty item at the start of a transaction.
+/// A record of the bucket `key`, or a sentinel that sorts before the records of a transaction.
 #[derive(Clone, Debug)]
 pub(super) struct HistoryItem<'a> {
     pub revision: Revision,
@@ -86,9 +89,9 @@ pub(super) struct HistoryItem<'a> {
     pub content: ItemContent<'a>,
     pub gap_after: GapKind,
     /// Up to this revision, no later record of its key is missing.
-    pub key_history_complete_up_to: i64,
+    pub no_later_write_missing_up_to: i64,
     /// A compaction to this revision removes the record.
-    pub dropped_by_compaction_at: i64,
+    pub compacted_no_later_than: i64,
     pub found_in_dbs: CopySet,
     pub unverified_reason: Option<UnverifiedReason>,
     /// Whether another intact copy differs, even if that was outvoted.
@@ -102,8 +105,8 @@ impl<'a> HistoryItem<'a> {
             tombstone: false,
             content: ItemContent::NoRecord,
             gap_after,
-            key_history_complete_up_to: revision.main,
-            dropped_by_compaction_at: NEVER_COMPACTED,
+            no_later_write_missing_up_to: revision.main,
+            compacted_no_later_than: NEVER_COMPACTED,
             found_in_dbs: CopySet::EMPTY,
             unverified_reason: None,
             do_intact_dbs_disagree: false,
@@ -114,16 +117,17 @@ impl<'a> HistoryItem<'a> {
         Self { content, tombstone, ..Self::without_record(revision, GapKind::NO_GAP) }
     }
 
-    pub fn empty_at_start_of_txn(main_revision: i64) -> Self {
-        Self::without_record(start_of_txn(main_revision), GapKind::NO_GAP)
+    pub fn sentinel_to_hold_gap_at_start_of_txn(main_revision: i64) -> Self {
+        Self::without_record(sentinel_before_txn(main_revision), GapKind::NO_GAP)
     }
 
-    pub fn is_absent_from_db_compacted_at_most_to(&self, revision: i64) -> bool {
-        self.dropped_by_compaction_at <= revision
+    /// Whether a db that was compacted to at most `revision` lacks the record.
+    pub fn appears_compacted_by(&self, revision: i64) -> bool {
+        self.compacted_no_later_than <= revision
     }
 
-    pub fn is_key_history_complete_up_to(&self, revision: i64) -> bool {
-        self.key_history_complete_up_to >= revision
+    pub fn are_later_writes_known_up_to(&self, revision: i64) -> bool {
+        self.no_later_write_missing_up_to >= revision
     }
 
     pub fn is_record(&self) -> bool {
@@ -138,7 +142,7 @@ impl<'a> HistoryItem<'a> {
         self.gap_after != GapKind::NO_GAP
     }
 
-    pub fn clone_without_gap(&self) -> Self {
+    pub fn clone_with_nothing_missing_after(&self) -> Self {
         Self { gap_after: GapKind::NO_GAP, ..self.clone() }
     }
 
@@ -176,12 +180,12 @@ impl<'a> HistoryItem<'a> {
     }
 }
 
-pub(super) fn is_start_of_txn(revision: Revision) -> bool {
+pub(super) fn is_sentinel_before_txn(revision: Revision) -> bool {
     revision.sub < FIRST_SUB_REVISION
 }
 
 pub(super) fn is_on_txn_boundary(revision: Revision) -> bool {
-    is_start_of_txn(revision) || revision.sub == FIRST_SUB_REVISION
+    is_sentinel_before_txn(revision) || revision.sub == FIRST_SUB_REVISION
 }
 
 /// The highest transaction that can have a record before `revision`.
@@ -191,7 +195,7 @@ pub(super) fn last_txn_with_records_before(revision: Revision) -> i64 {
 
 /// The highest transaction that can have a record at or before `revision`.
 pub(super) fn last_txn_with_records_up_to(revision: Revision) -> i64 {
-    if is_start_of_txn(revision) { revision.main - 1 } else { revision.main }
+    if is_sentinel_before_txn(revision) { revision.main - 1 } else { revision.main }
 }
 
 pub(super) fn are_consecutive_in_txn(revision: Revision, next: Revision) -> bool {
@@ -229,7 +233,7 @@ pub(super) fn gap_after_revision(history: &[HistoryItem<'_>], revision: Revision
     let (earlier, later) =
         history.split_at(history.partition_point(|item| item.revision <= revision));
 
-    let does_first_record_of_txn_follow = is_start_of_txn(revision)
+    let does_first_record_of_txn_follow = is_sentinel_before_txn(revision)
         && later.first().is_some_and(|next| are_consecutive_in_txn(revision, next.revision));
     if does_first_record_of_txn_follow {
         return GapKind::NO_GAP;

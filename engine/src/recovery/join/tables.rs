@@ -78,7 +78,7 @@ impl NonKeyBucketGroup {
 }
 
 struct CommitInFile<'a> {
-    file_position: usize,
+    file_index: usize,
     commit: &'a SalvagedCommit,
 }
 
@@ -95,13 +95,13 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             inputs.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
         let mut commits = Vec::new();
-        for (file_position, copy) in inputs.copies_sharing_raft_log().enumerate() {
+        for (file_index, copy) in inputs.copies_sharing_raft_log().enumerate() {
             for commit in &copy.db.bolt_commits {
                 // A restore keeps the free pages of the snapshot, with commits of the old cluster.
                 let is_leftover_on_free_pages = commit.has_freed_root;
                 let may_predate_restore = is_leftover_on_free_pages && !cluster_began_empty;
                 if !may_predate_restore || does_wal_confirm_index_and_term(commit, wal) {
-                    commits.push(CommitInFile { file_position, commit });
+                    commits.push(CommitInFile { file_index, commit });
                 }
             }
         }
@@ -156,8 +156,8 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         let mut joined = MergedBucketCopies::before_merging_any_bucket(group, applied_index);
         for name in group.bucket_names() {
             let copies = Vec::from_iter(commits.iter().filter_map(|in_file| {
-                Some(BucketInCommit {
-                    file_position: in_file.file_position,
+                Some(BucketInBboltCommit {
+                    file_index: in_file.file_index,
                     table: in_file.commit.non_key_bucket(name)?,
                 })
             }));
@@ -243,19 +243,19 @@ impl MergedBucketCopies {
     fn merge_damaged_copies(
         &mut self,
         bucket_name: &str,
-        copies: &[BucketInCommit<'_>],
+        copies: &[BucketInBboltCommit<'_>],
         inputs: &SameHistoryCopies<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
         trusted.retain(|copy| {
-            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.file_position))
+            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.file_index))
         });
         self.is_complete &= !trusted.is_empty() && !is_some_key_range_lost_in_all(&trusted);
         let sources = if self.is_complete { trusted.as_slice() } else { copies };
 
         let mut merged = Records::new();
         for copy in sources {
-            self.source_copies.insert(copy.file_position);
+            self.source_copies.insert(copy.file_index);
             for (key, value) in &copy.table.records {
                 let has_better_source = self.is_complete && copy.is_in_damaged_key_range(key);
                 if has_better_source {
@@ -281,12 +281,12 @@ impl MergedBucketCopies {
 }
 
 #[derive(Clone, Copy)]
-struct BucketInCommit<'a> {
-    file_position: usize,
+struct BucketInBboltCommit<'a> {
+    file_index: usize,
     table: &'a SalvagedBucket,
 }
 
-impl BucketInCommit<'_> {
+impl BucketInBboltCommit<'_> {
     fn is_in_damaged_key_range(&self, key: &[u8]) -> bool {
         let mut gaps = self.table.lost_key_ranges.iter();
         gaps.any(|(start, end)| {
@@ -296,7 +296,7 @@ impl BucketInCommit<'_> {
 }
 
 /// If ranges overlap, the start of one lies in all of them.
-fn is_some_key_range_lost_in_all(copies: &[BucketInCommit<'_>]) -> bool {
+fn is_some_key_range_lost_in_all(copies: &[BucketInBboltCommit<'_>]) -> bool {
     let mut gap_starts =
         copies.iter().flat_map(|copy| &copy.table.lost_key_ranges).map(|(start, _)| start);
     gap_starts.any(|key| copies.iter().all(|copy| copy.is_in_damaged_key_range(key)))
@@ -310,25 +310,25 @@ struct BucketVersion<'a> {
 
 fn distinct_intact_versions<'a>(
     bucket_name: &str,
-    copies: &[BucketInCommit<'a>],
+    newest_first_per_file: &[BucketInBboltCommit<'a>],
     allow_different_keys: bool,
 ) -> Vec<BucketVersion<'a>> {
     let mut versions: Vec<BucketVersion<'a>> = Vec::new();
 
-    for copy in copies.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
+    for copy in newest_first_per_file.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
         let records = &copy.table.records;
         // The older commit of a file has no vote of its own.
-        let has_newer_commit_of_file_voted =
-            versions.iter().any(|version| version.found_in.contains(copy.file_position));
+        let file_already_has_version =
+            versions.iter().any(|version| version.found_in.contains(copy.file_index));
         let matching = versions.iter_mut().find(|version| {
             (allow_different_keys || version.records.keys().eq(records.keys()))
                 && agree_on_common_keys(bucket_name, version.records, records)
         });
 
         if let Some(version) = matching {
-            version.found_in.insert(copy.file_position);
-        } else if !has_newer_commit_of_file_voted {
-            versions.push(BucketVersion { records, found_in: CopySet::only(copy.file_position) });
+            version.found_in.insert(copy.file_index);
+        } else if !file_already_has_version {
+            versions.push(BucketVersion { records, found_in: CopySet::only(copy.file_index) });
         }
     }
     versions

@@ -7,7 +7,7 @@ use super::{
     requests::can_have_written,
     slot::{
         GapKind, HistoryItem, ItemContent, UnverifiedReason, gap_after_revision, history_of_txn,
-        position_of, start_of_txn,
+        position_of, sentinel_before_txn,
     },
 };
 use crate::{
@@ -57,7 +57,7 @@ impl<'a> TxnReconciler<'_, 'a> {
         keys: &PartialKeySpace<'a>,
     ) -> Option<RebuiltTxn<'a>> {
         let txn_items = history_of_txn(self.db_history, self.revision);
-        let worst_gap = self.worst_gap_in_txn(txn_items);
+        let records_missing_in_txn = self.gap_least_explained_by_compaction(txn_items);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
         let mut unmatched_by_key =
             map_of(txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))));
@@ -85,18 +85,18 @@ impl<'a> TxnReconciler<'_, 'a> {
                 continue;
             }
 
-            let gap_in_dbs = if are_sub_revisions_known {
+            let records_missing_in_dbs = if are_sub_revisions_known {
                 gap_after_revision(self.db_history, from_wal.revision)
             } else {
-                worst_gap
+                records_missing_in_txn
             };
-            from_wal.dropped_by_compaction_at = gap_in_dbs.dropped_by_compaction_at;
+            from_wal.compacted_no_later_than = records_missing_in_dbs.compacted_no_later_than;
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
-            let may_dbs_lack_record = gap_in_dbs.may_hide_record_at(self.revision);
+            let may_dbs_lack_record = records_missing_in_dbs.may_hide_record_at(self.revision);
             let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
             let do_dbs_show_key_unchanged = keys
                 .latest_record(key)
-                .is_some_and(|old| old.is_key_history_complete_up_to(self.revision));
+                .is_some_and(|old| old.are_later_writes_known_up_to(self.revision));
             if fits_into_gap && !do_dbs_show_key_unchanged {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
@@ -111,20 +111,23 @@ impl<'a> TxnReconciler<'_, 'a> {
             if !effect.may_delete_unknown_keys || !is_deletion_by(request, from_db) {
                 return None;
             }
-            records.push(from_db.clone_without_gap());
+            records.push(from_db.clone_with_nothing_missing_after());
         }
         if records.is_empty() && !effect.may_delete_unknown_keys {
             return None;
         }
 
         records.sort_by_key(|item| item.revision);
-        // Only deletions of keys that may not exist leave the sub revisions unknown.
-        let has_guessed_tombstones = !are_sub_revisions_known && worst_gap != GapKind::NO_GAP;
+        // Nothing else leaves the sub revisions unknown.
+        let deletes_keys_that_may_not_exist = !are_sub_revisions_known;
+        let dbs_have_whole_txn = records_missing_in_txn == GapKind::NO_GAP;
+        let has_guessed_tombstones = deletes_keys_that_may_not_exist && !dbs_have_whole_txn;
         Some(RebuiltTxn { records, has_guessed_tombstones })
     }
 
-    fn worst_gap_in_txn(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
-        let gap_before_items = gap_after_revision(self.db_history, start_of_txn(self.revision));
+    fn gap_least_explained_by_compaction(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
+        let gap_before_items =
+            gap_after_revision(self.db_history, sentinel_before_txn(self.revision));
         txn_items.iter().map(|item| item.gap_after).fold(gap_before_items, GapKind::worse_of)
     }
 
@@ -141,7 +144,7 @@ impl<'a> TxnReconciler<'_, 'a> {
             return None;
         }
 
-        let item = from_db.clone_without_gap();
+        let item = from_db.clone_with_nothing_missing_after();
         let can_wal_check_content =
             from_wal.unverified_reason != Some(UnverifiedReason::RecordIsGuessed);
         if !can_wal_check_content {
@@ -201,6 +204,7 @@ impl<'a> TxnReconciler<'_, 'a> {
                 | UnverifiedReason::ValueDamagedInAllCopies
                 | UnverifiedReason::ContradictsWal
                 | UnverifiedReason::RecordIsGuessed
+                | UnverifiedReason::UnreportedGuess
                 | UnverifiedReason::LaterWriteMayBeLost,
             ) => only_value_or_lease_differs(),
             None => may_overrule_any_record && only_value_or_lease_differs(),
