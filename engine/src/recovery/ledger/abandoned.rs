@@ -23,28 +23,31 @@ use crate::{
     recovery::input_index::PerInput,
 };
 
+/// Stands for a revision that nothing shows. etcd's own begin at 1.
+pub(super) const UNKNOWN_REVISION: i64 = 0;
+
 impl DataLossLedger {
     /// The reports from `first_report_index` on are the results for one backup or one copy of a
     /// member. Returns whether a restore could explain them: they report writes that the recovered
     /// data may lack, and none of them rules a restore out. A report does that if it shows entries
     /// of the recovered data's own raft log, or if the WAL shows that the recovered data itself has
     /// lost writes.
-    pub(super) fn may_restore_explain_losses_from(&self, first_report_index: usize) -> bool {
+    pub(super) fn may_restore_explain_reports_since(&self, first_report_index: usize) -> bool {
         let has_other_cause = |report: &LedgerLine| {
             let is_recovered_data_itself_suspect =
                 report.cause.wal_replay_contradicts_recovered_data();
             let has_no_restore_in_between = report.shares_raft_log_with_recovered_data();
             is_recovered_data_itself_suspect || has_no_restore_in_between
         };
-        self.has_possible_loss_from(first_report_index)
-            && !self.possible_losses_from(first_report_index).any(has_other_cause)
+        self.has_possible_loss_in_reports_since(first_report_index)
+            && !self.possible_losses_in_reports_since(first_report_index).any(has_other_cause)
     }
 
     /// The reports from `first_report_index` on are the results for one backup or one copy of a
     /// member. Returns whether they prove writes that the recovered data lacks, and do not only
     /// report a lack of evidence.
-    pub(super) fn has_proven_loss_from(&self, first_report_index: usize) -> bool {
-        self.possible_losses_from(first_report_index).any(|report| {
+    pub(super) fn has_proven_loss_in_reports_since(&self, first_report_index: usize) -> bool {
+        self.possible_losses_in_reports_since(first_report_index).any(|report| {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if report.has_diverged() {
@@ -83,14 +86,14 @@ impl UnusedFileChecker<'_> {
         input: &RecoveryInput<'_>,
         first_report_index: usize,
     ) -> Result<(), LedgerError> {
-        let is_leftover_in_given_data_dir = self.enclosing_input.member_files().is_some()
+        let is_leftover_in_given_data_dir = self.input_being_checked.member_files().is_some()
             && self.given_inputs.iter().any(|data_dir| input.path.parent() == Some(data_dir.path));
         if !is_leftover_in_given_data_dir {
             return Ok(());
         }
 
-        let has_unrecovered_writes = ledger.has_proven_loss_from(first_report_index);
-        if has_unrecovered_writes || !ledger.may_restore_explain_losses_from(first_report_index) {
+        let has_unrecovered_writes = ledger.has_proven_loss_in_reports_since(first_report_index);
+        if has_unrecovered_writes || !ledger.may_restore_explain_reports_since(first_report_index) {
             return Ok(());
         }
 
@@ -157,7 +160,7 @@ impl UnusedFileChecker<'_> {
             return Ok(false);
         }
         let predates_restore_that_began_current_wal = old_copy.was_moved_aside_by_admin
-            && self.evidence.is_before_restored_log(db_and_wal)?;
+            && self.evidence.is_outside_raft_log_begun_by_restore(db_and_wal)?;
 
         let backups_in_recovered_data =
             self.evidence.inputs_with_db_in_recovered_data.iter().filter(|input| input.is_backup());
@@ -297,31 +300,39 @@ impl UnusedFileChecker<'_> {
             return true;
         }
 
-        let may_be_source_of_restore = old_copy.has_db && !old_copy.has_unrecovered_writes;
-        let revision_that_old_copy_must_precede = if may_be_source_of_restore {
-            backup_db.revision
-        } else {
-            backup_db.min_revision_at_raft_log_start()
-        };
-        let is_backup_newer_by_content = match old_copy.facts.revision {
-            Some(old_revision @ 1..) => old_revision < revision_that_old_copy_must_precede,
-            _ => {
-                let is_old_from_replaced_cluster = old_copy.was_moved_aside_by_admin
-                    && old_copy.facts.members.is_disjoint(&backup_db.members);
-                let is_backup_from_current_cluster =
-                    self.evidence.recovered_db.members == backup_db.members;
-                is_old_from_replaced_cluster && is_backup_from_current_cluster
-            }
-        };
-
         // A later restore may have had a lower bump, so revisions alone do not order two timelines.
         // A member's WAL shows the current one.
-        let is_current_timeline_known = self.evidence.has_wal_of_recovered_db();
-        let may_trust_revision_order =
-            !old_copy.has_unrecovered_writes || is_current_timeline_known;
+        let are_timelines_different = old_copy.has_unrecovered_writes;
+        let does_member_wal_show_current_timeline = self.evidence.has_wal_of_recovered_db();
+        let may_old_copy_be_current_timeline =
+            are_timelines_different && !does_member_wal_show_current_timeline;
+
         backup_facts.shows_restore_since(&[&old_copy.facts])
-            && is_backup_newer_by_content
-            && may_trust_revision_order
+            && self.looks_older_by_revision_or_members(old_copy, backup_db)
+            && !may_old_copy_be_current_timeline
+    }
+
+    fn looks_older_by_revision_or_members(
+        &self,
+        old_copy: &OldBackupOrMemberDir,
+        backup_db: &IntactDb<'_>,
+    ) -> bool {
+        let old_revision = old_copy.facts.revision.unwrap_or(UNKNOWN_REVISION);
+        if old_revision <= UNKNOWN_REVISION {
+            let is_old_from_replaced_cluster = old_copy.was_moved_aside_by_admin
+                && old_copy.facts.members.is_disjoint(&backup_db.members);
+            let is_backup_from_current_cluster =
+                self.evidence.recovered_db.members == backup_db.members;
+            return is_old_from_replaced_cluster && is_backup_from_current_cluster;
+        }
+
+        let may_backup_descend_from_old_db = old_copy.has_db && !old_copy.has_unrecovered_writes;
+        if may_backup_descend_from_old_db {
+            return old_revision < backup_db.revision;
+        }
+
+        let min_revision_after_restore = backup_db.min_revision_at_raft_log_start();
+        old_revision < min_revision_after_restore
     }
 
     /// Whether `path` may be a member dir that an admin has renamed to make room for a new one,
@@ -358,11 +369,13 @@ impl DbAndWal<'_> {
         let wal = self.wal.as_ref()?;
         let revision = highest_revision_named_in_requests(wal);
         // An index is only of use beside a revision, because their distance shows a restore.
-        let is_revision_known = revision > 0;
+        let can_detect_restore_from_index_and_revision = revision > UNKNOWN_REVISION;
+        let index = can_detect_restore_from_index_and_revision
+            .then_some(wal.last_index_including_unreadable);
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: is_revision_known.then_some(wal.last_index_including_unreadable),
+            index,
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })

@@ -150,14 +150,14 @@ impl DataLossLedger {
 
             match input.opened {
                 Ok(opened) => {
-                    ledger.report_applied_delta_snapshots(opened, first_report_index);
+                    // A report of a loss already names the revisions that are lacking.
+                    let has_input_no_possible_loss =
+                        !ledger.has_possible_loss_in_reports_since(first_report_index);
+                    if has_input_no_possible_loss {
+                        ledger.report_applied_deltas_as_recovered(opened);
+                    }
                     ledger.check_for_lost_bolt_commit(&evidence, db_and_wal, opened, options)?;
-                    if may_be_result_of_replaying_wal_of(
-                        recovered,
-                        &recovered_db,
-                        input_index,
-                        opened,
-                    ) {
+                    if may_recovered_data_come_from(recovered, &recovered_db, input_index, opened) {
                         ledger.check_for_entries_applied_twice(
                             &evidence, db_and_wal, opened, options,
                         )?;
@@ -194,25 +194,17 @@ impl DataLossLedger {
     /// The results for those dbs, WALs and files whose writes the recovered data lacks or may lack.
     /// It is complete only if there is none.
     pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.possible_losses_from(0)
+        self.possible_losses_in_reports_since(0)
     }
 
-    pub(super) fn possible_losses_from(
+    pub(super) fn possible_losses_in_reports_since(
         &self,
         first_report_index: usize,
     ) -> impl Iterator<Item = &LedgerLine> {
         self.reports.iter().skip(first_report_index).filter(|report| report.is_possible_loss())
     }
 
-    /// Reports each delta snapshot that was applied to `opened` as contained in the recovered data.
-    /// It does nothing if a report on that input, from `first_report_index` on, shows a possible
-    /// loss, because that report already names the lacking revisions.
-    fn report_applied_delta_snapshots(&mut self, opened: &Opened, first_report_index: usize) {
-        let are_deltas_part_of_reported_loss = self.has_possible_loss_from(first_report_index);
-        if are_deltas_part_of_reported_loss {
-            return;
-        }
-
+    fn report_applied_deltas_as_recovered(&mut self, opened: &Opened) {
         for delta_path in opened.applied_deltas() {
             let report = LedgerLine::new(LossCheckOutcome::DeltaSnapshotInRecoveredData);
             self.add_report(
@@ -223,8 +215,8 @@ impl DataLossLedger {
         }
     }
 
-    pub(super) fn has_possible_loss_from(&self, first_report_index: usize) -> bool {
-        self.possible_losses_from(first_report_index).next().is_some()
+    pub(super) fn has_possible_loss_in_reports_since(&self, first_report_index: usize) -> bool {
+        self.possible_losses_in_reports_since(first_report_index).next().is_some()
     }
 
     pub(super) fn add_report(&mut self, path: &Path, kind: ReportedFileKind, report: LedgerLine) {
@@ -328,20 +320,22 @@ fn ensure_damaged_dbs_unchanged(
     Ok(())
 }
 
-/// Whether the recovered data may have got its last writes by replaying the WAL of `input`. A
+/// Whether the recovered data may have got its last writes by replaying the WAL of an input. A
 /// mistake in that replay is then a mistake in the recovered data, so the caller must check it.
 ///
 /// Data that was joined from several damaged inputs may have the replay of any input that ends at
 /// the same revision.
-fn may_be_result_of_replaying_wal_of(
+fn may_recovered_data_come_from(
     recovered: &RecoveredData<'_>,
     recovered_db: &IntactDb<'_>,
     input_index: InputIndex,
-    input: &Opened,
+    input_after_wal_replay: &Opened,
 ) -> bool {
-    let may_have_supplied_last_merged_writes = recovered.is_merged_from_damaged_inputs()
-        && input.known_current_revision() == Some(recovered_db.revision);
-    recovered.is_built_on_db_of(input_index) || may_have_supplied_last_merged_writes
+    if recovered.is_merged_from_damaged_inputs() {
+        input_after_wal_replay.known_current_revision() == Some(recovered_db.revision)
+    } else {
+        input_index == recovered.base_input
+    }
 }
 
 /// Checks whether the recovered data has the writes of each intact db, and returns these results by

@@ -24,9 +24,6 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// A bump that is no multiple of this suggests that the backup is the wrong one.
-const ROUND_REVISION_BUMP_UNIT: i64 = 1000;
-
 /// The claim that the log of an input was applied to another db than its own. The ledger checks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppliedWal {
@@ -179,6 +176,13 @@ fn index_up_to_which_merged_entries_are_applied(
     Ok((!is_db_from_other_cluster).then_some(applied_index))
 }
 
+/// A restore keeps the revision, or people add a round number to it. Any other distance suggests
+/// the wrong backup.
+fn looks_like_bump_chosen_by_admin(added_revisions: i64) -> bool {
+    const ROUND_NUMBER: i64 = 1000;
+    added_revisions % ROUND_NUMBER == 0
+}
+
 /// The caller may have given a db file together with the WAL of some member.
 fn replay_on_standalone_db_file(
     recovered: &RecoveredData<'_>,
@@ -263,27 +267,21 @@ impl<'a> RecoveryEvidence<'_, 'a> {
             && wal.has_entry(1)
             && wal.restore_index.is_none()
             && !has_write(entries_before_replay);
-        if starts_on_empty_db
-            || self
-                .recovered_prefix_by_shared_entries(wal)
-                .is_some_and(|recovered_prefix| recovered_prefix.is_same_raft_log)
-        {
+        if starts_on_empty_db || self.shares_entries_with_recovered_log(wal) {
             return Ok(WalMatch::Confirmed);
         }
 
         // The WAL of a restored cluster has no entry from before the restore that could be compared
         // with the db.
         if replay.starts_at_snapshot_restore_in(wal) {
-            // A restore keeps the revision, or people add a round number to it. Any other distance
-            // suggests the wrong backup.
-            let is_round_bump_from =
-                |revision: i64| replay.revision_bump_from(revision) % ROUND_REVISION_BUMP_UNIT == 0;
-            let is_bump_plausible = db_before_replay.is_none_or(|db| {
-                is_round_bump_from(db.revision)
-                    || is_round_bump_from(db.key_space.revision_of_last_record())
+            let may_be_restored_backup = db_before_replay.is_none_or(|db| {
+                looks_like_bump_chosen_by_admin(replay.revision_bump_from(db.revision))
+                    || looks_like_bump_chosen_by_admin(
+                        replay.revision_bump_from(db.key_space.revision_of_last_record()),
+                    )
             });
             let is_proven = has_user_confirmed_restore
-                || (is_bump_plausible
+                || (may_be_restored_backup
                     && self.txn_compares_confirm_replayed_revisions(wal, replay)?);
             return Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown });
         }

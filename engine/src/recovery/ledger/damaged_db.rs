@@ -255,7 +255,7 @@ impl<'a> DamagedDbScan<'a> {
             let record_id = RecordId::for_revision(encoded_revision.to_vec());
             let is_verified = evidence
                 .recovered_value_wins_member_vote_against(&record_id, Some(damaged_db_value))?
-                || evidence.is_put_in_applied_wal(recovered_kv);
+                || evidence.is_put_in_recovered_entries(recovered_kv);
             if !is_verified {
                 unverified_keys.insert(recovered_kv.key);
             }

@@ -9,7 +9,7 @@ use super::{
     parts::DbAndWal,
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
-    records::{RecordComparison, estimate_revision_before_bump},
+    records::{RecordComparison, backup_revision_assuming_round_bump},
     wal_match::WalMatch,
 };
 use crate::keyspace::mvcc::Error;
@@ -65,7 +65,7 @@ impl OldAndNewDb<'_> {
         if new_db_continues_same_restore {
             return Ok(revision);
         }
-        Ok(estimate_revision_before_bump(revision_of(previous_item)?, revision))
+        Ok(backup_revision_assuming_round_bump(revision_of(previous_item)?, revision))
     }
 
     /// Decides whether the new db has all writes of the old one.
@@ -88,11 +88,12 @@ impl OldAndNewDb<'_> {
             new_db_evidence.match_db_with_recovered_log(old_db, old_db_position)?
         };
 
-        let has_revision_bump = comparison.new_db_restored_from_revision.is_some()
-            || last_old_write_revision != old_db_position.revision;
+        let old_db_ends_with_bump = last_old_write_revision != old_db_position.revision;
+        let has_revision_bump =
+            old_db_ends_with_bump || comparison.new_db_restored_from_revision.is_some();
         let metadata_allows_same_raft_log =
             !has_revision_bump && self.does_metadata_allow_same_raft_log();
-        if let Some(report) = self.find_loss_in_records(
+        if let Some(report) = self.find_loss_unless_old_records_are_corrupt(
             &comparison,
             last_old_write_revision,
             metadata_allows_same_raft_log,
@@ -108,9 +109,11 @@ impl OldAndNewDb<'_> {
                 shared_prefix.is_same_raft_log
             }
             _ => {
+                let does_new_log_contradict_intact_records = old_db_match_with_new_log
+                    == WalMatch::Contradicted
+                    && !has_corrupt_records_in_old_db;
                 metadata_allows_same_raft_log
-                    && (old_db_match_with_new_log != WalMatch::Contradicted
-                        || has_corrupt_records_in_old_db)
+                    && !does_new_log_contradict_intact_records
                     && !has_conflict
             }
         };
@@ -124,7 +127,7 @@ impl OldAndNewDb<'_> {
             } else {
                 WalMatch::Contradicted
             };
-            self.check_entries_between_dbs(
+            self.simulate_new_wal_on_old_db(
                 &comparison,
                 last_old_write_revision,
                 old_db_match_with_new_log,
@@ -167,7 +170,7 @@ impl OldAndNewDb<'_> {
             comparison.new_db_bumped_to_revision.is_none_or(|bumped| bumped < new_db.revision);
         let relation = OldToNewRelation {
             is_same_raft_log: is_same_raft_log && has_last_write,
-            is_old_proven_earlier: has_last_write
+            is_old_proven_to_precede_new: has_last_write
                 && (self.old_db_predates_backup_restored_into_new_db(
                     &comparison,
                     last_old_write_revision,
@@ -263,8 +266,7 @@ impl OldAndNewDb<'_> {
         last_old_write_revision: i64,
         is_same_raft_log: bool,
     ) -> Option<LossCheckOutcome> {
-        let is_restored_from_later_backup = self
-            .min_revision_of_backup_restored_into_new_db(comparison)
+        let is_restored_from_later_backup = self.estimate_revision_of_restored_backup(comparison)
             > Some(last_old_write_revision)
             && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
             && self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth);
@@ -289,15 +291,15 @@ impl OldAndNewDb<'_> {
     /// The record of a revision bump gives this revision, if the bump was large and round. A small
     /// one cannot be told from writes. Without a bump, the distance between revision and raft index
     /// gives it.
-    fn min_revision_of_backup_restored_into_new_db(
+    fn estimate_revision_of_restored_backup(
         &self,
         comparison: &RecordComparison<'_>,
     ) -> Option<i64> {
-        if let Some(estimated_revision) = comparison.new_db_restored_from_revision
+        if let Some(revision_without_round_bump) = comparison.new_db_restored_from_revision
             && let Some(bumped_revision) = comparison.new_db_bumped_to_revision
         {
-            let is_bump_large_enough_to_estimate = estimated_revision < bumped_revision;
-            return is_bump_large_enough_to_estimate.then_some(estimated_revision);
+            let can_tell_bump_from_writes = revision_without_round_bump < bumped_revision;
+            return can_tell_bump_from_writes.then_some(revision_without_round_bump);
         }
         Some(self.new_db.min_revision_at_raft_log_start())
     }

@@ -16,7 +16,7 @@ pub(super) struct OldToNewRelation {
     /// Whether both have one raft log.
     pub is_same_raft_log: bool,
     /// Whether the old db is shown to be the earlier one.
-    pub is_old_proven_earlier: bool,
+    pub is_old_proven_to_precede_new: bool,
     /// Whether the new db was restored from the old one's revision, and has taken writes since.
     pub is_new_restored_from_old_and_written_to: bool,
 }
@@ -42,8 +42,9 @@ impl OldAndNewDb<'_> {
             return Ok(None);
         }
 
-        let is_proven_loss = !self.may_new_leases_and_auth_derive_from_old()
-            || self.must_new_db_have_all_old_leases_and_auth();
+        let is_proven_loss = self.has_old_db_auth_changes_that_new_lacks()
+            || self.has_new_db_stopped_before_old_at_same_revision()
+            || self.new_has_all_entries_of_old();
         let reason = if is_proven_loss {
             LossCheckOutcome::LeaseOrAuthChangesLost
         } else {
@@ -65,17 +66,16 @@ impl OldAndNewDb<'_> {
 
         // The old db may have applied uncommitted entries. They are judged with its WAL, and not
         // here.
-        let replayed_uncommitted_entries =
-            self.old_input.wal.iter().flat_map(|wal| wal.after(self.old_db_position.applied_index));
-        for entry in
-            replayed_uncommitted_entries.take_while(|entry| entry.index <= old_db.applied_index)
-        {
+        let last_compared_index = self.old_db_position.applied_index;
+        let last_replayed_index = old_db.applied_index;
+        let uncommitted_entries =
+            self.old_input.wal.iter().flat_map(|wal| wal.after(last_compared_index));
+        for entry in uncommitted_entries.take_while(|entry| entry.index <= last_replayed_index) {
             remove_differences_explained_by(&mut differences, entry);
         }
 
-        // If the old db has seen more changes of users and roles than the new one, no later change
-        // explains anything.
-        if !self.may_new_leases_and_auth_derive_from_old() {
+        // No later change explains anything then.
+        if self.has_old_db_auth_changes_that_new_lacks() {
             return differences;
         }
 
@@ -90,8 +90,8 @@ impl OldAndNewDb<'_> {
             // counts. Leases do not: one with keys would have shown as a difference in the keys,
             // and one without holds no data.
             differences.retain(|record_id| {
-                let is_auth_record = !record_id.is_lease();
-                is_auth_record && old_db.leases_and_auth.contains(record_id)
+                let is_covered_by_key_comparison = record_id.is_lease();
+                !is_covered_by_key_comparison && old_db.leases_and_auth.contains(record_id)
             });
         }
 
@@ -101,38 +101,30 @@ impl OldAndNewDb<'_> {
         let unknown_entries_may_explain_all = if relation.is_same_raft_log {
             !has_all_later_entries
         } else {
-            relation.is_old_proven_earlier
+            relation.is_old_proven_to_precede_new
         };
         if unknown_entries_may_explain_all { BTreeSet::new() } else { differences }
     }
 
-    /// Whether the leases and users of the old db can be an earlier state of those in the new one.
-    /// etcd counts the changes of users and roles, so a higher count in the old db rules that out.
-    /// The count says nothing if it includes uncommitted entries, or if the new db has applied all
-    /// entries of the old one anyway.
-    fn may_new_leases_and_auth_derive_from_old(&self) -> bool {
-        let old_has_uncommitted_entries =
-            self.old_db_position.applied_index < self.old_db.applied_index;
-        old_has_uncommitted_entries
-            || self.new_has_all_entries_of_old()
-            || self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth)
+    /// etcd counts the changes of users and roles. The count says nothing if it includes
+    /// uncommitted entries, or if the new db has applied all entries of the old one anyway.
+    fn has_old_db_auth_changes_that_new_lacks(&self) -> bool {
+        let last_compared_index = self.old_db_position.applied_index;
+        let old_has_uncommitted_entries = last_compared_index < self.old_db.applied_index;
+        !old_has_uncommitted_entries
+            && !self.new_has_all_entries_of_old()
+            && !self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth)
     }
 
-    /// Whether any difference in leases, users or roles is a loss in the new db, because nothing
-    /// later can have changed them there. The new db is the one that is meant to contain all writes
-    /// of the old db.
-    ///
-    /// That is so if the new db has applied exactly the entries of the old one. It is also so if it
-    /// has the same keys, and stopped at an earlier entry of the same raft log. etcd 3.4, which
-    /// stores no term, does not record that entry reliably.
-    fn must_new_db_have_all_old_leases_and_auth(&self) -> bool {
+    /// Any difference in leases, users or roles is then a loss in the new db, because nothing later
+    /// can have changed them there. etcd 3.4 does not record its last entry reliably.
+    fn has_new_db_stopped_before_old_at_same_revision(&self) -> bool {
         let Self { old_db, new_db, .. } = *self;
         let is_new_index_reliable = new_db.is_from_etcd_3_5_or_later();
-        let has_new_stopped_earlier = old_db.revision == new_db.revision
+        old_db.revision == new_db.revision
             && new_db.applied_index < old_db.applied_index
             && is_new_index_reliable
-            && new_db.may_be_earlier_state_of(old_db);
-        has_new_stopped_earlier || self.new_has_all_entries_of_old()
+            && new_db.may_be_earlier_state_of(old_db)
     }
 
     /// The raft index in the new db's own log after which its entries may have changed the leases

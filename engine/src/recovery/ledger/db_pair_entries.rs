@@ -25,14 +25,14 @@ pub(super) enum WalSimulationVerdict {
 /// A raft index from which the new db's entries may continue the old db.
 struct WalSimulationStart {
     raft_index: u64,
-    conclusion_if_keys_match: WalSimulationVerdict,
+    how_new_derives_from_old: WalSimulationVerdict,
 }
 
 impl OldAndNewDb<'_> {
     /// Applies the new db's WAL entries to the keys of the old db, and checks that they lead to the
     /// keys of the new db. `old_db_match_with_new_log` says whether the entries before the old db's
     /// index have made the old db.
-    pub fn check_entries_between_dbs(
+    pub fn simulate_new_wal_on_old_db(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
@@ -72,7 +72,7 @@ impl OldAndNewDb<'_> {
             let matches_except_for_missing_keys = simulation.final_revision == new_db.revision
                 && simulation.differing_keys.is_empty();
             if matches_except_for_missing_keys && simulation.missing_keys.is_empty() {
-                return Ok(start.conclusion_if_keys_match);
+                return Ok(start.how_new_derives_from_old);
             }
 
             // No write can prove that the restore itself created the old db, but its raft index
@@ -81,10 +81,12 @@ impl OldAndNewDb<'_> {
                 && old_db_match_with_new_log == WalMatch::Unknown
                 && new_db_evidence.is_before_first_write_since_restore(start.raft_index);
             let has_new_db_lost_revisions = simulation.final_revision > new_db.revision;
-            let is_start_index_trustworthy = old_db_match_with_new_log == WalMatch::Confirmed
-                || matches_except_for_missing_keys
-                || (is_old_freshly_restored && has_new_db_lost_revisions);
-            if simulation.is_sure_to_match_etcd && is_start_index_trustworthy {
+            let is_start_index_confirmed =
+                old_db_match_with_new_log == WalMatch::Confirmed || matches_except_for_missing_keys;
+            let has_lost_writes_since_restore =
+                is_old_freshly_restored && has_new_db_lost_revisions;
+            let is_new_db_at_fault = is_start_index_confirmed || has_lost_writes_since_restore;
+            if simulation.is_sure_to_match_etcd && is_new_db_at_fault {
                 return Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(
                     self.describe_mismatch(&simulation),
                 )));
@@ -116,14 +118,14 @@ impl OldAndNewDb<'_> {
         {
             starts.push(WalSimulationStart {
                 raft_index,
-                conclusion_if_keys_match: WalSimulationVerdict::NewRestoredFromOld,
+                how_new_derives_from_old: WalSimulationVerdict::NewRestoredFromOld,
             });
         }
         let may_share_raft_log = old_db_match_with_new_log != WalMatch::Contradicted;
         if may_share_raft_log {
             starts.push(WalSimulationStart {
                 raft_index: self.old_db_position.applied_index,
-                conclusion_if_keys_match: WalSimulationVerdict::NewContinuesOld,
+                how_new_derives_from_old: WalSimulationVerdict::NewContinuesOld,
             });
         }
         starts

@@ -23,7 +23,7 @@ use crate::{
 impl OldAndNewDb<'_> {
     /// The new db is shown to lack writes of the old one if records differ, if the old db is ahead,
     /// or if the new db was restored from an earlier revision.
-    pub fn find_loss_in_records(
+    pub fn find_loss_unless_old_records_are_corrupt(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
@@ -139,8 +139,8 @@ impl OldAndNewDb<'_> {
             if let Ok(old_kv) = KeyValueRef::decode(old_value)
                 && let Ok(new_kv) = KeyValueRef::decode(new_value)
             {
-                let is_old_in_wal = self.new_db_evidence.is_put_in_applied_wal(&old_kv);
-                let is_new_in_wal = self.new_db_evidence.is_put_in_applied_wal(&new_kv);
+                let is_old_in_wal = self.new_db_evidence.is_put_in_recovered_entries(&old_kv);
+                let is_new_in_wal = self.new_db_evidence.is_put_in_recovered_entries(&new_kv);
                 let wal_has_only_one_version = is_old_in_wal != is_new_in_wal;
                 if wal_has_only_one_version {
                     return Ok(is_new_in_wal);

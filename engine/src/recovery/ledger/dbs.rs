@@ -97,10 +97,11 @@ impl RecoveryEvidence<'_, '_> {
         // A db that was rebuilt from a WAL in which a forced start discarded entries may differ
         // from the db that the member really had. Comparing its records would raise a false alarm,
         // so it is enough that the recovered data has applied the same entries.
-        let has_forced_new_cluster =
+        let has_wal_discarded_entries =
             input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_force_new_cluster.is_empty());
-        let may_comparison_raise_false_alarm = input.is_rebuilt_from_wal && has_forced_new_cluster;
-        if may_comparison_raise_false_alarm && pair.new_has_all_entries_of_old() {
+        let may_rebuilt_db_differ_from_original =
+            input.is_rebuilt_from_wal && has_wal_discarded_entries;
+        if may_rebuilt_db_differ_from_original && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(LossCheckOutcome::ProducedByRecoveredEntries));
         }
 
@@ -115,7 +116,7 @@ impl RecoveryEvidence<'_, '_> {
         if !is_inconclusive {
             return Ok(report);
         }
-        let Some(later) = self.oldest_intermediate_db_in_recovered_data(position.revision) else {
+        let Some(later) = self.oldest_fully_recovered_input_at_or_after(position.revision) else {
             return Ok(report);
         };
 
@@ -137,7 +138,7 @@ impl RecoveryEvidence<'_, '_> {
     }
 
     /// A copy of the recovered db itself does not count.
-    fn oldest_intermediate_db_in_recovered_data(
+    fn oldest_fully_recovered_input_at_or_after(
         &self,
         min_revision: i64,
     ) -> Option<InputWithDb<'_, '_>> {

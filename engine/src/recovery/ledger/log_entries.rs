@@ -110,25 +110,30 @@ impl<'a> WalEntries<'a> {
     }
 
     /// Whether this looks like a WAL that etcd created when it found a db, with the consistent
-    /// index `db_consistent_index`, but no WAL, and that no client has written to. It must be
+    /// index `old_db_consistent_index`, but no WAL, and that no client has written to. It must be
     /// complete from entry 1 on, show no restore or forced start, and have lost no entry after
-    /// `db_consistent_index`.
+    /// `old_db_consistent_index`.
     ///
-    /// Such a server serves nobody until its new log has passed `db_consistent_index`. It proposes
-    /// revocations of expired leases meanwhile, but does not apply them, so they are no writes.
-    pub fn is_new_without_client_writes(&self, db_consistent_index: u64) -> bool {
+    /// Such a server serves nobody until its new log has passed `old_db_consistent_index`. It
+    /// proposes revocations of expired leases meanwhile, but does not apply them, so they are no
+    /// writes.
+    pub fn is_recreated_for_old_db_without_client_writes(
+        &self,
+        old_db_consistent_index: u64,
+    ) -> bool {
         let last_index = self.entries.last().map_or(0, |entry| entry.index);
         let is_complete = self.has_entry(1)
             && self.entries.len() as u64 == last_index
-            && self.last_index_including_unreadable <= last_index.max(db_consistent_index);
+            && self.last_index_including_unreadable <= last_index.max(old_db_consistent_index);
         let shows_restore_or_force_new_cluster =
             self.restore_index.is_some() || !self.discarded_by_force_new_cluster.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {
             let Some(request) = decode_request(entry) else { return false };
-            let is_before_server_served_clients = entry.index <= db_consistent_index;
-            let is_lease_expiry = request.lease_revoke.is_some() && is_before_server_served_clients;
-            is_write(&request) && !is_lease_expiry
+            let is_wal_still_catching_up_with_db = entry.index <= old_db_consistent_index;
+            let is_unapplied_lease_revoke =
+                request.lease_revoke.is_some() && is_wal_still_catching_up_with_db;
+            is_write(&request) && !is_unapplied_lease_revoke
         };
         is_complete
             && !shows_restore_or_force_new_cluster

@@ -32,7 +32,7 @@ impl DataLossLedger {
         input: &DbAndWal<'_>,
         mut finished_checks: DbAndReplayChecks,
     ) -> Result<bool, LedgerError> {
-        let mut wal_reports = Vec::from_iter(finished_checks.replay_warning.take());
+        let mut wal_reports = Vec::from_iter(finished_checks.replay_warning.clone());
         let is_whole_wal_recovered = match &input.wal {
             Some(wal) => self.collect_wal_reports(
                 evidence,
@@ -64,32 +64,37 @@ impl DataLossLedger {
         finished_checks: &mut DbAndReplayChecks,
         wal_reports: &mut Vec<LedgerLine>,
     ) -> Result<bool, LedgerError> {
-        let DbAndReplayChecks { intact_db_report, recovered_wal_prefix, .. } = finished_checks;
-        let wal_report =
-            evidence.check_wal(input, wal, intact_db_report.as_ref(), recovered_wal_prefix)?;
-        let is_any_entry_recovered = recovered_wal_prefix.is_some();
-        let is_whole_wal_recovered = is_any_entry_recovered && !wal_report.is_possible_loss();
+        let DbAndReplayChecks { intact_db_report, recovered_wal_prefix, replay_warning } =
+            finished_checks;
+        let wal_report = evidence.check_wal_and_extend_recovered_prefix(
+            input,
+            wal,
+            intact_db_report.as_ref(),
+            recovered_wal_prefix,
+        )?;
+        let wal_overlaps_recovered_data = recovered_wal_prefix.is_some();
+        let is_whole_wal_recovered = wal_overlaps_recovered_data && !wal_report.is_possible_loss();
         self.raise_upper_bound_of_served_revisions(
             evidence,
             input,
             wal,
             &wal_report,
-            is_any_entry_recovered,
+            wal_overlaps_recovered_data,
         );
 
         let has_db_applied_whole_wal = input
             .replayed_db()
             .is_some_and(|db| wal.last_index_including_unreadable <= db.applied_index);
         // After a warning about this WAL, a second report must not call it contained.
-        let would_contradict_earlier_warning =
-            !wal_reports.is_empty() && !wal_report.is_possible_loss();
+        let would_contradict_replay_warning =
+            replay_warning.is_some() && !wal_report.is_possible_loss();
         if let Some(intact_db_report) = intact_db_report
             && has_db_applied_whole_wal
             && intact_db_report.is_possible_loss()
             && wal_report.is_possible_loss()
         {
-            merge_reports_of_same_loss(intact_db_report, wal_report, is_any_entry_recovered);
-        } else if !would_contradict_earlier_warning {
+            merge_reports_of_same_loss(intact_db_report, wal_report, wal_overlaps_recovered_data);
+        } else if !would_contradict_replay_warning {
             wal_reports.push(wal_report);
         }
 
@@ -112,27 +117,32 @@ impl DataLossLedger {
     ) -> Result<(), LedgerError> {
         self.raise_highest_revision(input.db.as_ref().map_or(0, |db| db.revision));
 
-        let mut db_report = finished_checks.intact_db_report;
-        if let Some(damaged_db) = input.damaged_db {
-            let report = self.check_damaged_db(
+        let db_report = if let Some(damaged_db_file) = input.damaged_db {
+            let damaged_file_report = self.check_damaged_db(
                 evidence,
-                damaged_db,
+                damaged_db_file,
                 finished_checks.recovered_wal_prefix,
                 is_whole_wal_recovered,
             )?;
-            // The input may also have data that was rebuilt from its WAL. A possible loss in that
-            // must stay in the ledger.
-            let already_reports_loss = db_report.as_ref().is_some_and(LedgerLine::is_possible_loss);
-            if !already_reports_loss {
-                db_report = Some(report);
-            } else if report.is_possible_loss() {
-                self.add_report(&input.path, ReportedFileKind::Db, report);
+            // The input may also have usable data, such as a db that was rebuilt from its WAL. A
+            // possible loss in that must stay in the ledger.
+            let loss_in_fallback_db =
+                finished_checks.intact_db_report.filter(LedgerLine::is_possible_loss);
+            match loss_in_fallback_db {
+                Some(loss) => {
+                    if damaged_file_report.is_possible_loss() {
+                        self.add_report(&input.path, ReportedFileKind::Db, damaged_file_report);
+                    }
+                    Some(loss)
+                }
+                None => Some(damaged_file_report),
             }
-        } else if input.is_rebuilt_from_wal {
-            // This db was rebuilt from the WAL and is no file of the input, so only a possible loss
-            // is worth a report.
-            db_report = db_report.filter(LedgerLine::is_possible_loss);
-        }
+        } else {
+            let has_db_file_to_account_for = !input.is_rebuilt_from_wal;
+            finished_checks
+                .intact_db_report
+                .filter(|report| has_db_file_to_account_for || report.is_possible_loss())
+        };
 
         if let Some(report) = db_report {
             let kind = if input.is_continuous_archive {
@@ -196,15 +206,15 @@ impl DataLossLedger {
 
     /// Estimates the highest revision that the member of `input` may have served, so that a new
     /// cluster can begin above it. `wal_report` is the result of comparing its `wal` with the
-    /// recovered data, and `is_any_entry_recovered` says whether the recovered data has some of
-    /// those entries.
+    /// recovered data, and `wal_overlaps_recovered_data` says whether the recovered data has some
+    /// of those entries.
     fn raise_upper_bound_of_served_revisions(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
         wal_report: &LedgerLine,
-        is_any_entry_recovered: bool,
+        wal_overlaps_recovered_data: bool,
     ) {
         if wal_report.is_possible_loss() {
             let (first_missing_index, last_missing_index) =
@@ -227,7 +237,7 @@ impl DataLossLedger {
         }
 
         let are_revisions_of_wal_entries_unknown =
-            input.replayed_db().is_none() && !is_any_entry_recovered;
+            input.replayed_db().is_none() && !wal_overlaps_recovered_data;
         if are_revisions_of_wal_entries_unknown {
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
             self.is_highest_served_revision_unknown |=
@@ -281,13 +291,13 @@ impl DataLossLedger {
 fn merge_reports_of_same_loss(
     db_report: &mut LedgerLine,
     wal_report: LedgerLine,
-    is_any_entry_recovered: bool,
+    wal_overlaps_recovered_data: bool,
 ) {
     if wal_report.has_diverged() {
         db_report.mark_as_diverged();
     }
 
-    let is_wal_the_only_evidence = db_report.is_inconclusive() && is_any_entry_recovered;
+    let is_wal_the_only_evidence = db_report.is_inconclusive() && wal_overlaps_recovered_data;
     let is_wal_report_more_precise = wal_report.is_proven_loss()
         && (wal_report.shares_raft_log_with_recovered_data() || is_wal_the_only_evidence);
     if is_wal_report_more_precise {

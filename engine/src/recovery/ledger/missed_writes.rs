@@ -50,7 +50,7 @@ impl RecoveryEvidence<'_, '_> {
             self.has_missing_or_unexpected_keys_after(&requests, put_revisions)?;
         Ok(are_all_puts_compacted
             && !is_contradicted
-            && !self.has_stale_value_despite(entries, revision_before_entries)?)
+            && !self.has_value_that_should_be_overwritten_by(entries, revision_before_entries)?)
     }
 
     fn has_only_tombstones_at_revisions_of(
@@ -109,15 +109,17 @@ impl RecoveryEvidence<'_, '_> {
 
     /// Whether the recovered data has the last writes of `wal`, but has missed an earlier one, so
     /// that a key still has an outdated value. Returns `false` if the last writes are not found.
-    pub fn has_stale_value_despite_last_writes_of(
-        &self,
-        wal: &WalEntries<'_>,
-    ) -> Result<bool, Error> {
+    pub fn has_skipped_a_write_in(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
         let entries = wal.up_to(self.recovered_db.applied_index);
         let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
             return Ok(false);
         };
-        self.has_stale_value_despite(wal.up_to(last_applied.raft_index), last_applied.revision)
+        let supposedly_applied_entries = wal.up_to(last_applied.raft_index);
+        let ignore_keys_modified_after = last_applied.revision;
+        self.has_value_that_should_be_overwritten_by(
+            supposedly_applied_entries,
+            ignore_keys_modified_after,
+        )
     }
 
     /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
@@ -128,7 +130,7 @@ impl RecoveryEvidence<'_, '_> {
     /// present value is found. If another write to it is found first, and cannot have failed, the
     /// recovered data has missed that write. The search ends where authentication or an alarm may
     /// have made etcd refuse requests.
-    fn has_stale_value_despite(
+    fn has_value_that_should_be_overwritten_by(
         &self,
         entries: &[EntryRef<'_>],
         max_mod_revision: i64,

@@ -27,10 +27,10 @@ const MAX_NESTING_DEPTH: usize = 2;
 #[derive(Clone, Copy)]
 pub(super) struct UnusedFileChecker<'s> {
     pub evidence: &'s RecoveryEvidence<'s, 's>,
-    pub enclosing_input: &'s Opened,
+    pub input_being_checked: &'s Opened,
     /// If the enclosing input was taken from a folder: the other files there.
     pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
-    /// Whether the recovered data has all that the member of `enclosing_input` ever applied.
+    /// Whether the recovered data has all that the member of `input_being_checked` ever applied.
     pub is_whole_wal_of_enclosing_input_recovered: bool,
     /// The inputs that the caller gave.
     pub given_inputs: &'s [RecoveryInput<'s>],
@@ -44,7 +44,7 @@ pub(super) struct UnusedFileChecker<'s> {
 impl<'s> UnusedFileChecker<'s> {
     pub fn new(
         evidence: &'s RecoveryEvidence<'s, 's>,
-        enclosing_input: &'s Opened,
+        input_being_checked: &'s Opened,
         unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
         is_whole_wal_of_enclosing_input_recovered: bool,
         given_inputs: &'s [RecoveryInput<'s>],
@@ -52,7 +52,7 @@ impl<'s> UnusedFileChecker<'s> {
     ) -> Self {
         Self {
             evidence,
-            enclosing_input,
+            input_being_checked,
             unchosen_files_in_backup_folder,
             is_whole_wal_of_enclosing_input_recovered,
             given_inputs,
@@ -77,7 +77,7 @@ impl<'s> UnusedFileChecker<'s> {
         ledger: &mut DataLossLedger,
     ) -> Result<(), LedgerError> {
         let unused_files = self
-            .enclosing_input
+            .input_being_checked
             .list_extra_files_in_data_dir(self.evidence.progress)
             .map_err(mvcc::Error::from)?;
         for file in &unused_files {
@@ -128,7 +128,7 @@ impl<'s> UnusedFileChecker<'s> {
     /// The inputs that the user gave, except the one whose nearby files are being checked, and any
     /// directory that contains it.
     fn other_inputs(&self) -> impl Iterator<Item = &RecoveryInput<'_>> {
-        let enclosing_path = real_path(&self.enclosing_input.located().path);
+        let enclosing_path = real_path(&self.input_being_checked.located().path);
         self.given_inputs
             .iter()
             .filter(move |input| !enclosing_path.starts_with(real_path(input.path)))
@@ -141,11 +141,11 @@ impl<'s> UnusedFileChecker<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether the file at `path`, in the data dir `enclosing_input`, is checked elsewhere and must
-    /// not be reported twice. That is so if the data dir contains a folder of backups, one of them
-    /// is an input of the recovery too, and `path` is among the other files in that folder.
+    /// Whether the file at `path`, in the data dir `input_being_checked`, is checked elsewhere and
+    /// must not be reported twice. That is so if the data dir contains a folder of backups, one of
+    /// them is an input of the recovery too, and `path` is among the other files in that folder.
     fn is_reported_with_backup_inside_data_dir(&self, path: &Path) -> bool {
-        let enclosing_path = real_path(&self.enclosing_input.located().path);
+        let enclosing_path = real_path(&self.input_being_checked.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&enclosing_path));
         nested_inputs.flat_map(|input| input.unchosen_files_in_backup_folder).any(
@@ -280,10 +280,10 @@ impl<'s> UnusedFileChecker<'s> {
             archived_wal.as_ref(),
             self.options,
         )?;
-        if ledger.may_restore_explain_losses_from(first_report_index)
+        if ledger.may_restore_explain_reports_since(first_report_index)
             && self.is_superseded_by_deliberate_restore(
                 &input,
-                ledger.has_proven_loss_from(first_report_index),
+                ledger.has_proven_loss_in_reports_since(first_report_index),
             )?
         {
             ledger.replace_reports_from(

@@ -12,7 +12,7 @@ use super::{
     log_entries::{WalEntries, are_consecutive, decode_request},
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::WalEvidence,
-    records::{TYPICAL_REVISION_BUMP_UNIT, estimate_revision_before_bump},
+    records::{TYPICAL_REVISION_BUMP_UNIT, backup_revision_assuming_round_bump},
     requests::{
         MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_named_in_requests,
         may_write_keys, revision_conditions,
@@ -129,11 +129,11 @@ impl RecoveryEvidence<'_, '_> {
     fn has_overwritten_last_writes_of(
         &self,
         wal: &WalEntries<'_>,
-        revisions_skipped_by_bump: Range<i64>,
+        gap_between_records: Range<i64>,
     ) -> Result<bool, Error> {
         let Some(last_matched_index) = find_raft_index_of_revision(
             self.recovered_db,
-            revisions_skipped_by_bump.start,
+            gap_between_records.start,
             &wal.entries,
         )?
         else {
@@ -146,21 +146,20 @@ impl RecoveryEvidence<'_, '_> {
         }
 
         // With a round bump, the gap shows how many more revisions the restored db can have had.
-        let Range { start: last_revision_before_bump, end: first_revision_after_bump } =
-            revisions_skipped_by_bump;
-        let first_revision_beyond_backup =
-            estimate_revision_before_bump(last_revision_before_bump, first_revision_after_bump);
+        let Range { start: last_revision_before_gap, end: first_revision_after_gap } =
+            gap_between_records;
+        let gap_end_without_bump =
+            backup_revision_assuming_round_bump(last_revision_before_gap, first_revision_after_gap);
+        let max_compacted_writes_in_gap = gap_end_without_bump - last_revision_before_gap - 1;
         let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
-        let do_all_puts_fit_in_backup =
-            (plain_puts as i64) < first_revision_beyond_backup - last_revision_before_bump;
-        if !do_all_puts_fit_in_backup {
+        if plain_puts as i64 > max_compacted_writes_in_gap {
             return Ok(false);
         }
 
         let mut unexplained_changes = KeyChanges::from_requests(&remaining_requests);
         for item in self.recovered_db.raw_records() {
             let record = Record::decode(&item?)?;
-            let is_written_after_restore = record.key.revision.main >= first_revision_after_bump;
+            let is_written_after_restore = record.key.revision.main >= first_revision_after_gap;
             if is_written_after_restore {
                 unexplained_changes.put_keys.remove(record.kv.key);
             } else if unexplained_changes.would_replace(&record.kv) {
@@ -171,7 +170,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // The compaction has also removed the tombstones of keys that the restored cluster deleted.
         if let Some(restored_wal) =
-            self.find_restored_wal_with_revision(first_revision_after_bump)?
+            self.find_restored_wal_with_revision(first_revision_after_gap)?
         {
             for request in restored_wal.entries.iter().filter_map(decode_request) {
                 if let Some(delete) = &request.delete_range {
@@ -218,17 +217,18 @@ impl RecoveryEvidence<'_, '_> {
     fn was_restored_from_end_of(
         &self,
         wal: &WalEntries<'_>,
-        revisions_skipped_by_bump: Range<i64>,
+        gap_between_records: Range<i64>,
     ) -> Result<bool, Error> {
+        let Range { start: last_surviving_revision, end: bumped_revision } = gap_between_records;
         let possible_final_revisions = estimate_final_revision(wal);
         let lowest_final_revision =
-            possible_final_revisions.map_or(revisions_skipped_by_bump.start, |range| range.first);
+            possible_final_revisions.map_or(last_surviving_revision, |range| range.first);
         let restored_revision =
-            estimate_revision_before_bump(lowest_final_revision, revisions_skipped_by_bump.end);
+            backup_revision_assuming_round_bump(lowest_final_revision, bumped_revision);
 
         // Without a write after the bump, nothing shows that the restored cluster was ever used.
-        let was_restored_cluster_used = revisions_skipped_by_bump.end < self.recovered_db.revision;
-        if !revisions_skipped_by_bump.contains(&restored_revision) || !was_restored_cluster_used {
+        let was_restored_cluster_used = bumped_revision < self.recovered_db.revision;
+        if !gap_between_records.contains(&restored_revision) || !was_restored_cluster_used {
             return Ok(false);
         }
 

@@ -232,7 +232,8 @@ impl<'a> DbAndWal<'a> {
         let is_shown_by_file_times =
             opened.wal().is_some_and(|wal_facts| wal_facts.was_recreated_for_existing_db);
         is_shown_by_file_times
-            || (!self.is_wal_replayed && wal.is_new_without_client_writes(db.applied_index))
+            || (!self.is_wal_replayed
+                && wal.is_recreated_for_old_db_without_client_writes(db.applied_index))
     }
 
     pub fn has_replayed_uncommitted_entries(&self) -> bool {

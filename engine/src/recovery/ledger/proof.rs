@@ -227,6 +227,12 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             .max_by_key(|prefix| (prefix.last_index, prefix.is_same_raft_log))
     }
 
+    /// Entries from before a restore or a forced start do not count, even if they are recovered.
+    pub fn shares_entries_with_recovered_log(&self, wal: &WalEntries<'_>) -> bool {
+        self.recovered_prefix_by_shared_entries(wal)
+            .is_some_and(|shared_entries| shared_entries.is_same_raft_log)
+    }
+
     pub fn first_conflicting_recovered_entry(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
         let index_before_first_entry = 0;
         self.first_conflicting_recovered_entry_after(wal, index_before_first_entry)
@@ -267,17 +273,17 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether no election can replace the recovered data's entry at the raft `index`. That is so
     /// if a WAL or a db shows that it is committed, or if the inputs have whole WALs of at least
     /// half of the voters, because every majority then includes one of them.
-    pub fn is_recovered_entry_final(&self, index: u64) -> bool {
+    pub fn is_recovered_entry_safe_from_elections(&self, index: u64) -> bool {
         let is_committed_in_wal = self
             .copies_of_recovered_log()
             .any(|copy| copy.wal.commit_index.min(copy.recovered_prefix.last_index) >= index);
         let is_committed_in_db = self.commit_index_of_newest_recovered_input() >= Some(index);
 
         let voters_to_overlap_every_quorum = self.recovered_db.voters.len().div_ceil(2);
-        let rules_out_quorum_of_unseen_voters =
+        let has_wal_from_every_quorum =
             self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum;
 
-        is_committed_in_wal || is_committed_in_db || rules_out_quorum_of_unseen_voters
+        is_committed_in_wal || is_committed_in_db || has_wal_from_every_quorum
     }
 
     /// All that a db has applied is committed, unless a WAL replay went beyond the commit index.
@@ -374,7 +380,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether a WAL entry that the recovered data has applied puts exactly the key, value and
     /// lease of `kv`. A WAL has checksums and a db has none, so this shows that the value is
     /// undamaged.
-    pub fn is_put_in_applied_wal(&self, kv: &KeyValueRef<'_>) -> bool {
+    pub fn is_put_in_recovered_entries(&self, kv: &KeyValueRef<'_>) -> bool {
         let is_matching_put = |write: KeyWrite<'_>| match write {
             KeyWrite::Put(put) => {
                 put.key == kv.key && put.value == kv.value && put.lease == kv.lease

@@ -38,7 +38,7 @@ impl UnusedFileChecker<'_> {
         let access = self.options.access;
         // An input that was rebuilt in memory has no files beside it.
         let open_result = self
-            .enclosing_input
+            .input_being_checked
             .open_member_file(path, access)
             .or_else(|_| self.options.unpacking.source(path, access));
         let content = match open_result {
@@ -103,14 +103,14 @@ impl UnusedFileChecker<'_> {
         Ok(())
     }
 
-    /// Whether the extra file `entry` in the data dir `enclosing_input` can only be a copy of that
-    /// member's db, and so has no writes of its own.
+    /// Whether the extra file `entry` in the data dir `input_being_checked` can only be a copy of
+    /// that member's db, and so has no writes of its own.
     ///
     /// etcd leaves temporary copies beside the db, the repair instructions that this tool prints
     /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an unfinished
     /// file.
     fn is_leftover_copy_of_member_db(&self, entry: &Entry) -> bool {
-        let Some(files) = self.enclosing_input.member_files() else { return false };
+        let Some(files) = self.input_being_checked.member_files() else { return false };
         let path = &entry.path;
         let is_db_moved_aside_for_repair = path.ends_with("snap/db.aside");
         let has_name_of_copy =
@@ -159,12 +159,11 @@ impl UnusedFileChecker<'_> {
             // compares a db with its WAL, and then for a db that has gone on since the segment
             // ended.
             let recovered_db = self.evidence.recovered_db;
-            let lacks_earlier_write =
-                member::db_lacks_writes_of_wal(
-                    recovered_db.bolt_db,
-                    recovered_db.applied_index,
-                    &segment_read_past_damage,
-                )? || self.evidence.has_stale_value_despite_last_writes_of(wal)?;
+            let lacks_earlier_write = member::db_lacks_writes_of_wal(
+                recovered_db.bolt_db,
+                recovered_db.applied_index,
+                &segment_read_past_damage,
+            )? || self.evidence.has_skipped_a_write_in(wal)?;
             if lacks_earlier_write {
                 ledger.replace_reports_from(
                     first_report_index,
@@ -179,7 +178,7 @@ impl UnusedFileChecker<'_> {
 
     /// Recognises a harmless `*.broken` WAL segment, and returns up to which entry the recovered
     /// data has it. `segment` is the content of the file at `path`, which was found in the data dir
-    /// `enclosing_input`. `None` means that nothing is proven.
+    /// `input_being_checked`. `None` means that nothing is proven.
     ///
     /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original
     /// there, and goes on. It purges the original later, but never the copy. So if this member made
@@ -190,8 +189,8 @@ impl UnusedFileChecker<'_> {
         path: &Path,
         segment: &Log<'_>,
     ) -> Option<WalPrefixInRecoveredData> {
-        let member_files = self.enclosing_input.member_files()?;
-        let member_wal = self.enclosing_input.wal()?;
+        let member_files = self.input_being_checked.member_files()?;
+        let member_wal = self.input_being_checked.wal()?;
         let original_name =
             SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
         let last_entry = segment.entries.last()?.entry;

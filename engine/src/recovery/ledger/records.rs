@@ -50,7 +50,7 @@ pub struct RecordComparison<'a> {
 /// Estimates the revision of the backup that a restore has bumped to the revision `bumped`. People
 /// choose round bumps, so it is the first revision from `lowest_possible` on whose distance to
 /// `bumped` is a multiple of a million.
-pub fn estimate_revision_before_bump(lowest_possible: i64, bumped: i64) -> i64 {
+pub fn backup_revision_assuming_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
     let revisions_not_from_bump = (bumped - lowest_possible) % TYPICAL_REVISION_BUMP_UNIT;
     lowest_possible + revisions_not_from_bump
 }
@@ -169,7 +169,7 @@ impl<'a> RecordComparison<'a> {
                 }
             } else if in_old.is_none() && is_revision_bump_marker(&item) {
                 self.new_db_restored_from_revision =
-                    Some(estimate_revision_before_bump(previous_revision_in_new, revision));
+                    Some(backup_revision_assuming_round_bump(previous_revision_in_new, revision));
                 self.new_db_bumped_to_revision = Some(revision);
                 break;
             }

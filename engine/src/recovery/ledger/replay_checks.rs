@@ -92,7 +92,7 @@ impl DataLossLedger {
         let has_no_earlier_write_to_verify_index =
             evidence.is_before_first_write_since_restore(consistent_index);
         let db_seems_ahead_of_its_index = has_no_earlier_write_to_verify_index
-            && db_has_writes_of_entries_after(
+            && has_db_applied_entries_beyond_its_index(
                 evidence.recovered_db,
                 replay.revision_before_replay,
                 wal,
@@ -132,18 +132,18 @@ impl DataLossLedger {
     }
 }
 
-/// Whether the revisions of `db` up to `revision` match the writes of `wal` up to some entry after
-/// the raft `index`. The db then had applied more than that index says.
-fn db_has_writes_of_entries_after(
+/// Whether the revisions of `db` up to `db_end_revision` match the writes of `wal` up to some entry
+/// after `consistent_index`. The db then had applied more than that index says.
+fn has_db_applied_entries_beyond_its_index(
     db: &IntactDb<'_>,
-    revision: i64,
+    db_end_revision: i64,
     wal: &WalEntries<'_>,
-    index: u64,
+    consistent_index: u64,
 ) -> Result<bool, LedgerError> {
     /// How many of the last entries are tried as the true end of the db.
     const MAX_TRIED_ENTRIES: usize = 256;
-    for last_applied_entry in wal.after(index).iter().rev().take(MAX_TRIED_ENTRIES) {
-        if match_wal_with_db(db, revision, wal.up_to(last_applied_entry.index))?
+    for last_applied_entry in wal.after(consistent_index).iter().rev().take(MAX_TRIED_ENTRIES) {
+        if match_wal_with_db(db, db_end_revision, wal.up_to(last_applied_entry.index))?
             == WalMatch::Confirmed
         {
             return Ok(true);

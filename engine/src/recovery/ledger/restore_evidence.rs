@@ -14,11 +14,14 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether the recovered data's raft log began with a restore, and `old_member` has
     /// nothing of that log, so that it is from before the restore. This finds a restore that has
     /// kept the member ids and the revision.
-    pub fn is_before_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, LedgerError> {
+    pub fn is_outside_raft_log_begun_by_restore(
+        &self,
+        old_member: &DbAndWal<'_>,
+    ) -> Result<bool, LedgerError> {
         let Some(old_wal) = &old_member.wal else { return Ok(false) };
-        if self.restore_index().is_none()
-            || self.recovered_prefix_by_shared_entries(old_wal).is_some()
-        {
+        let has_recovered_entries = || self.recovered_prefix_by_shared_entries(old_wal).is_some();
+        let recovered_log_began_with_restore = self.restore_index().is_some();
+        if !recovered_log_began_with_restore || has_recovered_entries() {
             return Ok(false);
         }
 
@@ -37,7 +40,7 @@ impl RecoveryEvidence<'_, '_> {
                 .newest_matching_revision;
         let newest_shared_record = old_db.first_record_at(newest_matching_revision)?;
         let shares_write_after_restore =
-            newest_shared_record.is_some_and(|record| self.is_put_in_applied_wal(&record.kv));
+            newest_shared_record.is_some_and(|record| self.is_put_in_recovered_entries(&record.kv));
         Ok(!shares_write_after_restore)
     }
 
@@ -45,7 +48,8 @@ impl RecoveryEvidence<'_, '_> {
     /// from after it. Both must have a common past, and `old_db` must have nothing that the
     /// recovered data's cluster wrote since its last restore.
     pub fn may_db_predate_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
-        let shares_write_after_restore = self.shares_record_written_after_restore(old_db)?;
+        let shares_write_after_restore =
+            self.shares_newest_record_or_one_after_last_restore(old_db)?;
         let comparison =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
 
@@ -61,7 +65,7 @@ impl RecoveryEvidence<'_, '_> {
 
     /// A revision bump shows where the last restore was. Without one, only the very last recovered
     /// record is sure to be from after it.
-    fn shares_record_written_after_restore(
+    fn shares_newest_record_or_one_after_last_restore(
         &self,
         old_db: &IntactDb<'_>,
     ) -> Result<bool, LedgerError> {
@@ -72,9 +76,9 @@ impl RecoveryEvidence<'_, '_> {
         for item in self.recovered_db.raw_records() {
             let item = item?;
             if is_revision_bump_marker(&item) {
-                let has_later_restore_begun_raft_log =
+                let is_bump_of_earlier_restore =
                     revision_of(&item)? < self.recovered_db.min_revision_at_raft_log_start();
-                is_after_last_restore = !has_later_restore_begun_raft_log;
+                is_after_last_restore = !is_bump_of_earlier_restore;
                 shares_record_after_bump = false;
                 shares_newest_recovered_record = false;
                 continue;

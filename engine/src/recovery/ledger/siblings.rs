@@ -1,7 +1,7 @@
 //! The reports on the other files in a folder of backups.
 
 use super::{
-    abandoned::last_write_time,
+    abandoned::{UNKNOWN_REVISION, last_write_time},
     account::DataLossLedger,
     folder::{RevisionDropCause, UnchosenBackupFile, WhyNotChosen},
     line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
@@ -40,9 +40,9 @@ impl UnusedFileChecker<'_> {
         let was_highest_revision_unknown = ledger.is_highest_served_revision_unknown;
         self.compare_unchosen_file_as_needed(ledger, unchosen_file)?;
 
-        let is_merely_unreadable = ledger.has_possible_loss_from(first_report_index)
+        let is_merely_unreadable = ledger.has_possible_loss_in_reports_since(first_report_index)
             && ledger
-                .possible_losses_from(first_report_index)
+                .possible_losses_in_reports_since(first_report_index)
                 .all(|report| report.cause.is_lack_of_readable_data());
         if is_merely_unreadable && self.do_member_wals_make_file_redundant(unchosen_file) {
             let path = &unchosen_file.entry.path;
@@ -101,7 +101,7 @@ impl UnusedFileChecker<'_> {
                 Some(LedgerLine::new(LossCheckOutcome::UnusableAndLater))
             }
             WhyNotChosen::Earlier { facts, next: next_backup } => {
-                self.check_earlier_backup(entry, facts, next_backup)?
+                self.spot_check_backup_older_than_chosen(entry, facts, next_backup)?
             }
             WhyNotChosen::LowerRevisionOfUnknownAge(facts) => {
                 self.check_lower_revision_backup_of_unknown_age(entry, facts)?
@@ -137,21 +137,23 @@ impl UnusedFileChecker<'_> {
     /// Reading every backup would lengthen the outage, so only a sample of its records is compared
     /// with the recovered data. If the sample differs while that of `next_backup` does not, the
     /// history changed between the two, and the backup is compared in full.
-    fn check_earlier_backup(
+    fn spot_check_backup_older_than_chosen(
         &self,
         file: &Entry,
         backup: &BackupFacts,
         next_backup: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
         let sample = self.compare_sample_of_recovered_puts(backup)?;
-        let is_last_on_other_timeline = sample == SampleComparison::Different
+        let is_newest_backup_of_diverged_timeline = sample == SampleComparison::Different
             && self.compare_sample_of_recovered_puts(next_backup)? != SampleComparison::Different;
-        if is_last_on_other_timeline {
+        if is_newest_backup_of_diverged_timeline {
             // Treat it as if the cluster's revision had gone backwards between the two backups, and
             // then caught up.
-            let file_checker = self.with_revision_drop_cause(RevisionDropCause::Unknown);
+            let checker_assuming_rollback =
+                self.with_revision_drop_cause(RevisionDropCause::Unknown);
             let reason_if_diverged = LossCheckOutcome::LaterBackupsHaveDiverged;
-            return file_checker.fully_compare_lower_revision_backup(file, reason_if_diverged);
+            return checker_assuming_rollback
+                .worst_report_of_full_comparison(file, reason_if_diverged);
         }
 
         Ok(Some(LedgerLine::new(LossCheckOutcome::EarlierBackup {
@@ -190,10 +192,10 @@ impl UnusedFileChecker<'_> {
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
         let reason_if_diverged = LossCheckOutcome::DivergedBackupOfUnknownAge;
-        let report = self.fully_compare_lower_revision_backup(entry, reason_if_diverged)?;
+        let report = self.worst_report_of_full_comparison(entry, reason_if_diverged)?;
 
         let seems_recovered = report.as_ref().is_some_and(LedgerLine::are_all_writes_recovered);
-        let backup_revision = facts.revision.unwrap_or_default();
+        let backup_revision = facts.revision.unwrap_or(UNKNOWN_REVISION);
         let has_record_at_backup_revision =
             self.evidence.recovered_db.first_record_at(backup_revision)?.is_some();
         let has_last_write = seems_recovered && has_record_at_backup_revision;
@@ -209,7 +211,7 @@ impl UnusedFileChecker<'_> {
     /// A contradiction is a possible loss, with `reason_if_diverged` if it shows another
     /// history. A mere lack of evidence is none, because compaction leaves little of any old
     /// backup.
-    fn fully_compare_lower_revision_backup(
+    fn worst_report_of_full_comparison(
         &self,
         file: &Entry,
         reason_if_diverged: LossCheckOutcome,
@@ -270,7 +272,7 @@ impl UnusedFileChecker<'_> {
     fn is_within_replayed_wal_range(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let Some(revision) = backup.revision else { return false };
-        let chosen_backup_revision = self.enclosing_input.known_current_revision();
+        let chosen_backup_revision = self.input_being_checked.known_current_revision();
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.
@@ -289,21 +291,17 @@ impl UnusedFileChecker<'_> {
     /// key or a permission would open it.
     fn do_member_wals_make_file_redundant(&self, unchosen_file: &UnchosenBackupFile) -> bool {
         let UnchosenBackupFile { entry, why_not_chosen } = unchosen_file;
-        let may_matter_despite_wals = match why_not_chosen {
+        let may_be_more_than_debris = match why_not_chosen {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.
             WhyNotChosen::Unusable(facts) => {
-                let claims_unrecovered_revision = facts.revision.is_some();
-                claims_unrecovered_revision
+                let is_revision_known = facts.revision.is_some();
+                is_revision_known
                     || (entry.kind == EntryKind::Backup && self.is_later_than_member_wals(facts))
             }
             // Nothing is known about it, so it may be later. A single file or a broken link is
             // taken for debris, but a folder that cannot be listed may have any backup in it.
-            WhyNotChosen::PossiblyNewerThanChosen => {
-                let is_file = entry.bytes.is_some();
-                let is_broken_link = entry.missing_link_target().is_some();
-                !is_file && !is_broken_link
-            }
+            WhyNotChosen::PossiblyNewerThanChosen => may_be_folder_of_backups(entry),
             // In any other case, its revision has shown that it matters.
             WhyNotChosen::Skipped(_)
             | WhyNotChosen::NextToRevisionDrop { .. }
@@ -312,16 +310,16 @@ impl UnusedFileChecker<'_> {
         };
 
         self.evidence.has_complete_wals_of_half_the_voters()
-            && !may_matter_despite_wals
+            && !may_be_more_than_debris
             && !entry.is_inaccessible_backup()
     }
 
     /// Whether `backup` was written clearly after the last WAL write of all members that the user
     /// gave. Those WALs may then be outdated copies.
     ///
-    /// `enclosing_input` is the backup that was chosen for the recovery. The WALs continue it, so
-    /// it must be older than they are. If it looks later too, copying has reset the file times, and
-    /// the result is `false`.
+    /// `input_being_checked` is the backup that was chosen for the recovery. The WALs continue it,
+    /// so it must be older than they are. If it looks later too, copying has reset the file times,
+    /// and the result is `false`.
     fn is_later_than_member_wals(&self, backup: &BackupFacts) -> bool {
         let data_dirs = self
             .given_inputs
@@ -331,14 +329,19 @@ impl UnusedFileChecker<'_> {
         let last_wal_write_time =
             data_dirs.filter_map(|data_dir| last_write_time(data_dir, self.options)).max();
 
-        let chosen_backup_file = self
-            .options
-            .unpacking
-            .file_metadata(&self.enclosing_input.located().path)
-            .ok()
-            .flatten();
-        let has_copying_reset_file_times =
-            is_clearly_later(chosen_backup_file.map(|file| file.modified), last_wal_write_time);
+        let backup_that_wals_continue = &self.input_being_checked.located().path;
+        let file_known_to_predate_wals =
+            self.options.unpacking.file_metadata(backup_that_wals_continue).ok().flatten();
+        let has_copying_reset_file_times = is_clearly_later(
+            file_known_to_predate_wals.map(|file| file.modified),
+            last_wal_write_time,
+        );
         !has_copying_reset_file_times && is_clearly_later(backup.time, last_wal_write_time)
     }
+}
+
+fn may_be_folder_of_backups(entry: &Entry) -> bool {
+    let is_file = entry.bytes.is_some();
+    let is_broken_link = entry.missing_link_target().is_some();
+    !is_file && !is_broken_link
 }

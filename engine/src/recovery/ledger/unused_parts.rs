@@ -27,15 +27,15 @@ impl DataLossLedger {
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, enclosing_input, given_inputs, .. } = *file_checker;
+        let UnusedFileChecker { evidence, input_being_checked, given_inputs, .. } = *file_checker;
         file_checker.report_files_in_data_dir_and_backup_folder(self)?;
 
         let first_report_index = self.reports.len();
-        self.report_unused_archiver_runs(file_checker)?;
-        for unapplied_file in &enclosing_input.ignored_data_files {
-            let is_checked_elsewhere = given_inputs
-                .iter()
-                .any(|input| is_read_by_other_input(input, &unapplied_file.path, enclosing_input));
+        self.report_unused_wal_archive_dirs(file_checker)?;
+        for unapplied_file in &input_being_checked.ignored_data_files {
+            let is_checked_elsewhere = given_inputs.iter().any(|input| {
+                is_read_by_other_input(input, &unapplied_file.path, input_being_checked)
+            });
             if !is_checked_elsewhere {
                 self.report_unapplied_file(unapplied_file, evidence.recovered_db.revision);
             }
@@ -48,17 +48,17 @@ impl DataLossLedger {
         Ok(())
     }
 
-    fn report_unused_archiver_runs(
+    fn report_unused_wal_archive_dirs(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { enclosing_input, given_inputs, .. } = *file_checker;
-        let Some(archive) = enclosing_input.position_in_wal_archive() else { return Ok(()) };
+        let UnusedFileChecker { input_being_checked, given_inputs, .. } = *file_checker;
+        let Some(archive) = input_being_checked.position_in_wal_archive() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
         let has_user_chosen_point_in_time = archive.requested_point_in_time.is_some();
-        for run in enclosing_input.other_archiver_runs() {
-            let is_an_input = run.path == enclosing_input.located().db
+        for run in input_being_checked.other_archiver_runs() {
+            let is_an_input = run.path == input_being_checked.located().db
                 || given_inputs.iter().any(|input| input.path == run.path);
             if is_an_input {
                 continue;
@@ -71,7 +71,7 @@ impl DataLossLedger {
                     LossCheckOutcome::UserChoseOtherArchiverRun,
                 );
             } else {
-                self.report_unused_archiver_run(file_checker, run)?;
+                self.report_unused_wal_archive_dir(file_checker, run)?;
             }
         }
         Ok(())
@@ -83,12 +83,13 @@ impl DataLossLedger {
     ///
     /// A run from before a deliberate restore is only noted. If the revision goes backwards after
     /// it without a restore, that is a possible loss.
-    fn report_unused_archiver_run(
+    fn report_unused_wal_archive_dir(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
         run: &WalArchiverRun,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, enclosing_input: archive, options, .. } = *file_checker;
+        let UnusedFileChecker { evidence, input_being_checked: archive, options, .. } =
+            *file_checker;
         let first_report_index = self.reports.len();
         let (final_data, archived_wal) =
             ArchivedWal::read_with_final_state(run, options, evidence.progress)?;
@@ -124,7 +125,7 @@ impl DataLossLedger {
             return Ok(());
         };
 
-        if self.may_restore_explain_losses_from(first_report_index)
+        if self.may_restore_explain_reports_since(first_report_index)
             && archive.is_restored_after(run, options)
             && evidence.may_db_predate_last_restore(&IntactDb::from_opened(&final_data)?)?
         {
@@ -142,7 +143,7 @@ impl DataLossLedger {
             |revision: i64| revision < evidence.recovered_db.compact_revision;
         if let Some(final_revision) = final_data.known_current_revision()
             && may_compaction_hide_rollback_from(final_revision)
-            && !self.has_possible_loss_from(first_report_index)
+            && !self.has_possible_loss_in_reports_since(first_report_index)
             && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)
             && next_run_revision < final_revision
             && !archive.is_restored_after(run, options)
@@ -194,15 +195,15 @@ impl DataLossLedger {
     }
 }
 
-/// Whether another `input` of the recovery covers `path`, which was found in `enclosing_input` but
-/// not used there. It then need not be reported as unused.
+/// Whether another `input` of the recovery covers `path`, which was found in `input_being_checked`
+/// but not used there. It then need not be reported as unused.
 fn is_read_by_other_input(
     input: &RecoveryInput<'_>,
     path: &Path,
-    enclosing_input: &Opened,
+    input_being_checked: &Opened,
 ) -> bool {
     let Ok(opened) = input.opened else { return false };
-    if std::ptr::eq(opened, enclosing_input) {
+    if std::ptr::eq(opened, input_being_checked) {
         return false;
     }
 

@@ -27,7 +27,7 @@ struct PossiblyLostWalTail<'t> {
     index_before_tail: u64,
     entries: &'t [EntryRef<'t>],
     /// Whether the entries before it are those of the recovered data's own log.
-    starts_from_recovered_raft_log: bool,
+    shares_prefix_with_recovered_log: bool,
     /// The first entry that the recovered data's own log has in place of one of these.
     conflicting_recovered_entry: Option<EntryRef<'t>>,
     /// Whether the recovered data's own log has a forced start after the common entries.
@@ -90,7 +90,7 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// If writes seem to be lacking and no intact db can speak for this WAL, it searches for more
     /// evidence, extends `recovered_prefix`, and checks again.
-    pub fn check_wal(
+    pub fn check_wal_and_extend_recovered_prefix(
         &self,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
@@ -155,7 +155,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // The recovered data has applied the unreadable entries too, if it has gone past them in
         // the same raft log.
-        let is_recovered_db_past_tail = tail.starts_from_recovered_raft_log
+        let is_recovered_db_past_tail = tail.shares_prefix_with_recovered_log
             && !tail.may_be_discarded_by_force_new_cluster
             && tail.conflicting_recovered_entry.is_none()
             && wal.last_index_including_unreadable <= self.recovered_db.applied_index;
@@ -168,7 +168,7 @@ impl RecoveryEvidence<'_, '_> {
             };
             let has_diverged = false;
             let timeline =
-                RelationToRecoveredData::new(tail.starts_from_recovered_raft_log, has_diverged);
+                RelationToRecoveredData::new(tail.shares_prefix_with_recovered_log, has_diverged);
             return Ok(LedgerLine { timeline, ..LedgerLine::new(reason) });
         }
 
@@ -190,7 +190,7 @@ impl RecoveryEvidence<'_, '_> {
             self.is_superseded_by_later_leader(tail, does_replayed_tail_contradict_recovered_db);
         let reason = if !is_superseded {
             self.reason_for_missing_tail(tail)
-        } else if self.is_recovered_entry_final(tail.first_differing_index()) {
+        } else if self.is_recovered_entry_safe_from_elections(tail.first_differing_index()) {
             LossCheckOutcome::OverruledByLaterLeader
         } else {
             LossCheckOutcome::MaybeAcknowledgedButMissedByLaterLeader
@@ -203,7 +203,7 @@ impl RecoveryEvidence<'_, '_> {
             tail.wal.last_index_including_unreadable,
         ));
         report.timeline =
-            RelationToRecoveredData::new(tail.starts_from_recovered_raft_log, has_diverged);
+            RelationToRecoveredData::new(tail.shares_prefix_with_recovered_log, has_diverged);
         if !tail.are_all_entries_readable {
             let unknown_count = None;
             report.writes = unknown_count;
@@ -236,7 +236,7 @@ impl RecoveryEvidence<'_, '_> {
             wal,
             index_before_tail,
             entries,
-            starts_from_recovered_raft_log: recovered_prefix
+            shares_prefix_with_recovered_log: recovered_prefix
                 .is_some_and(|recovered_prefix| recovered_prefix.is_same_raft_log),
             conflicting_recovered_entry,
             may_be_discarded_by_force_new_cluster,
@@ -258,17 +258,16 @@ impl RecoveryEvidence<'_, '_> {
         let has_later_term =
             tail.entries.last().is_some_and(|entry| recovered_term > Some(entry.term));
         // If the recovered entry at that index is known, as a conflict, its term has been counted.
-        let is_term_unknown =
-            tail.conflicting_recovered_entry.is_none() && self.recovered_db.term.is_none();
-        let does_divergence_imply_new_leader =
-            does_replayed_tail_contradict_recovered_db && is_term_unknown;
-        let has_later_leader = has_later_term || does_divergence_imply_new_leader;
+        let can_compare_terms =
+            tail.conflicting_recovered_entry.is_some() || self.recovered_db.term.is_some();
+        let has_later_leader =
+            has_later_term || (!can_compare_terms && does_replayed_tail_contradict_recovered_db);
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
         // A single voter may come from a forced start, whose higher term proves no election.
         let may_have_forced_new_cluster =
             tail.may_be_discarded_by_force_new_cluster || self.recovered_db.voters.len() <= 1;
-        tail.starts_from_recovered_raft_log
+        tail.shares_prefix_with_recovered_log
             && has_later_leader
             && may_be_uncommitted
             && !may_have_forced_new_cluster
@@ -283,8 +282,8 @@ impl RecoveryEvidence<'_, '_> {
     fn reason_for_missing_tail(&self, tail: &PossiblyLostWalTail<'_>) -> LossCheckOutcome {
         let recovered_db = self.recovered_db;
         if tail.conflicting_recovered_entry.is_some() {
-            let is_before_restore =
-                !tail.starts_from_recovered_raft_log && self.do_requests_predate_restore(tail.wal);
+            let is_before_restore = !tail.shares_prefix_with_recovered_log
+                && self.do_requests_predate_restore(tail.wal);
             return if is_before_restore {
                 LossCheckOutcome::FollowedByRestore
             } else {
@@ -294,7 +293,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // Raft indexes can only be compared if no restore has begun to count them anew.
         let are_indexes_comparable =
-            tail.starts_from_recovered_raft_log || !recovered_db.is_known_to_be_restored();
+            tail.shares_prefix_with_recovered_log || !recovered_db.is_known_to_be_restored();
         if are_indexes_comparable
             && tail.wal.last_index_including_unreadable > recovered_db.applied_index
         {
