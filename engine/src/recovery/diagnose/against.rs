@@ -425,12 +425,13 @@ impl DifferenceExplainer<'_> {
     }
 
     fn explain_bucket_difference(&self, finding: Finding) -> Finding {
-        // Who may revoke a lease depends on its keys.
+        // Who may revoke a lease depends on its keys, which a transaction may have written on some
+        // members only.
         let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
-        let exists_on_one_side_only = finding.code == Code::LogDiffers;
-        let may_txn_have_affected_revocation = is_lease && exists_on_one_side_only;
+        let is_only_in_db_or_only_in_wal_rebuild = finding.code == Code::LogDiffers;
+        let may_revoke_permission_have_differed = is_lease && is_only_in_db_or_only_in_wal_rebuild;
         let unknown_revision = None;
-        if may_txn_have_affected_revocation
+        if may_revoke_permission_have_differed
             && let Some(note) = self.note_if_txn_varies_between_members(unknown_revision)
         {
             return note;

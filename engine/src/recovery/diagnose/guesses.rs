@@ -107,7 +107,9 @@ impl RequestOutcomeSearch {
             .is_none_or(|best| similarity > best || (similarity == best && has_new_suspect));
         if is_promising {
             self.best_similarity = Some(similarity);
-            for indexes in candidate_sets_of_misguessed_entries(&possibly_misguessed).iter().rev() {
+            for indexes in
+                entry_sets_whose_assumed_success_to_flip(&possibly_misguessed).iter().rev()
+            {
                 self.guesses_to_try.push(failed.with_opposite_guess_for(indexes));
             }
             self.suspected_indexes.extend(possibly_misguessed);
@@ -143,20 +145,23 @@ impl RequestOutcomeSearch {
 ///
 /// A crash changes the outcome of consecutive requests. Two outcomes are swapped if a record was
 /// attributed to the wrong request.
-fn candidate_sets_of_misguessed_entries(raft_indexes_newest_first: &[u64]) -> Vec<BTreeSet<u64>> {
-    let run_reapplied_after_crash =
-        |first: usize, last: usize| set_of(raft_indexes_newest_first[first..=last].iter().copied());
+fn entry_sets_whose_assumed_success_to_flip(
+    suspect_indexes_newest_first: &[u64],
+) -> Vec<BTreeSet<u64>> {
+    let consecutive_suspects = |first: usize, last: usize| {
+        set_of(suspect_indexes_newest_first[first..=last].iter().copied())
+    };
 
     let mut likeliest_first = Vec::new();
-    for (position, &index) in raft_indexes_newest_first.iter().enumerate() {
-        likeliest_first.push(run_reapplied_after_crash(0, position));
+    for (position, &index) in suspect_indexes_newest_first.iter().enumerate() {
+        likeliest_first.push(consecutive_suspects(0, position));
         likeliest_first.push(set_of([index]));
     }
 
-    for (last, &older_index) in raft_indexes_newest_first.iter().enumerate() {
-        for (first, &newer_index) in raft_indexes_newest_first[..last].iter().enumerate() {
+    for (last, &older_index) in suspect_indexes_newest_first.iter().enumerate() {
+        for (first, &newer_index) in suspect_indexes_newest_first[..last].iter().enumerate() {
             let pair_with_swapped_outcomes = set_of([newer_index, older_index]);
-            likeliest_first.push(run_reapplied_after_crash(first, last));
+            likeliest_first.push(consecutive_suspects(first, last));
             likeliest_first.push(pair_with_swapped_outcomes);
         }
     }

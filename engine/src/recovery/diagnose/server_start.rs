@@ -268,15 +268,16 @@ fn find_problem_in_findings(findings: &[Finding]) -> Option<StartProblem> {
     findings.iter().filter(|finding| finding.severity != Severity::Note).find_map(start_problem_for)
 }
 
+/// A finding with a narrower place is about etcd's own records, such as a compaction mark or a sub
+/// revision, which need not change any answer.
+fn is_about_changed_key_values(finding: &Finding) -> bool {
+    let is_about_etcd_metadata = finding.place != Place::File;
+    finding.code == Code::ValueChanged && !is_about_etcd_metadata
+}
+
 fn shows_wrong_data(finding: &Finding) -> bool {
-    // A finding with a narrower place is about a compaction mark or a sub revision, which need not
-    // change any answer.
-    let is_limited_to_one_bucket_or_record = finding.place != Place::File;
-    let affects_clients = match finding.code {
-        Code::ValueChanged => !is_limited_to_one_bucket_or_record,
-        Code::WriteNotInDb | Code::RevisionsLost => true,
-        _ => false,
-    };
+    let affects_clients = is_about_changed_key_values(finding)
+        || matches!(finding.code, Code::WriteNotInDb | Code::RevisionsLost);
     affects_clients && finding.severity == Severity::Damage
 }
 

@@ -76,10 +76,10 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
     if !applies_refused_txns_at_startup {
         return;
     }
-    let refused_txns = &replay.txns_writing_on_some_members_only;
-    let Some(first) = refused_txns.first() else { return };
+    let txns_refused_only_by_proposer = &replay.txns_writing_on_some_members_only;
+    let Some(first) = txns_refused_only_by_proposer.first() else { return };
 
-    let count = refused_txns.len();
+    let count = txns_refused_only_by_proposer.len();
     let keys: Vec<String> = first.keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     let refusal = match count {
         1 => format!("etcd refused the transaction in entry {}", first.index),
@@ -93,9 +93,9 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
 
     // Only the member that answers the client refuses such a transaction. If it has peers, they
     // have applied the writes already.
-    let would_restart_add_writes_to_cluster = replay.is_member_only_voter();
+    let have_peers_already_applied_txns = !replay.is_member_only_voter();
     let verdict =
-        if would_restart_add_writes_to_cluster { Verdict::Recoverable } else { Verdict::Healthy };
+        if have_peers_already_applied_txns { Verdict::Healthy } else { Verdict::Recoverable };
     diagnosis.add_warning(verdict, Code::RefusedTxn, message);
 }
 
@@ -167,12 +167,16 @@ fn check_replay(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         report_successful_replay(opened, replay, diagnosis);
     } else if let Some(failure) = opened.wal_replay_failure() {
         report_failed_replay(opened, failure, diagnosis);
-    } else if let Some(wal_created_by_restore_at) = opened.wal().and_then(|wal| wal.restored) {
-        // The WAL is not applied to a damaged db, but it still has the writes since the restore.
-        diagnosis.recovery_methods = vec![Way::FromWal];
-        let message = BootError::RestoredLog { index: wal_created_by_restore_at }.to_string();
-        diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::RestoredLog, message);
+    } else if let Some(restore_index) = opened.wal().and_then(|wal| wal.restored) {
+        report_restored_data_lost_with_damaged_db(restore_index, diagnosis);
     }
+}
+
+/// The WAL is not applied to a damaged db, but it still has the writes since the restore.
+fn report_restored_data_lost_with_damaged_db(restore_index: u64, diagnosis: &mut DiagnosisBuilder) {
+    diagnosis.recovery_methods = vec![Way::FromWal];
+    let message = BootError::RestoredLog { index: restore_index }.to_string();
+    diagnosis.add_damage(Verdict::RecoverableWithLoss, Code::RestoredLog, message);
 }
 
 fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut DiagnosisBuilder) {
@@ -182,7 +186,7 @@ fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut 
     if is_own_db_intact(opened) && !is_db_missing_restored_data {
         diagnosis.recovery_methods.push(Way::NoWal);
     }
-    if is_wal_usable_without_db(opened, code) {
+    if is_wal_worth_recovering_alone(opened, code) {
         diagnosis.recovery_methods.push(Way::FromWal);
     }
 
@@ -203,7 +207,7 @@ fn was_wal_recreated(opened: &Opened) -> bool {
     opened.wal().is_some_and(|wal| wal.was_recreated_for_existing_db)
 }
 
-fn is_wal_usable_without_db(opened: &Opened, replay_failure: Code) -> bool {
+fn is_wal_worth_recovering_alone(opened: &Opened, replay_failure: Code) -> bool {
     // A WAL without keys is no alternative to an intact db. etcd begins one if it starts without
     // its WAL, and derives its ids from its settings again.
     let is_all_data_in_db = || is_own_db_intact(opened) && has_wal_never_written_keys(opened);
@@ -216,7 +220,9 @@ fn is_wal_usable_without_db(opened: &Opened, replay_failure: Code) -> bool {
             has_writes_since_restore || wal.is_some_and(|wal| wal.can_rebuild_db())
         }
         // The db was restored next to an older WAL, which has the data from before the restore.
-        Code::RestoredDb => wal.is_some_and(|wal| wal.begins_at_first),
+        Code::RestoredDb => {
+            wal.is_some_and(|wal_from_before_restore| wal_from_before_restore.begins_at_first)
+        }
         // The restored db is lost, but the WAL has the writes since the restore.
         Code::RestoredLog => true,
         _ => false,
@@ -236,12 +242,14 @@ fn has_wal_never_written_keys(opened: &Opened) -> bool {
 pub(super) fn replay_failure_code(failure: &NotReplayed) -> Code {
     match &*failure.error {
         Error::Boot(BootError::NoLog { .. }) => Code::WalMissing,
+        // In each case, the WAL lacks earlier writes that no db supplies.
         Error::Boot(BootError::Gap(_) | BootError::NoBase { .. } | BootError::NewLog) => {
             Code::WalPurged
         }
         Error::Boot(BootError::DbBehind { .. }) => Code::SnapDbMissing,
         Error::Boot(BootError::LogBehind { .. }) => Code::WalBehind,
         Error::Boot(BootError::Foreign { .. }) => Code::ForeignWal,
+        // The db and the WAL have diverged, as when a db is restored next to the old WAL.
         Error::Boot(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => {
             Code::RestoredDb
         }

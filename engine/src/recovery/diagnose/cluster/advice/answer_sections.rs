@@ -3,7 +3,7 @@
 use super::{
     answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer},
     context::{ComparedInput, Gathered, input_indexes, member_ids},
-    difference_findings::{have_diverged, were_discarded_by_later_leader},
+    difference_findings::{is_reported_as_divergence, were_discarded_by_later_leader},
     input_findings::revisions_behind_recovery_source,
 };
 use crate::{
@@ -116,6 +116,8 @@ fn member_row_without_details(
     let ComparedInput { index, facts, wal_comparison } = input;
     let log = facts.log.as_ref();
     let last_wal_entry = log.filter(|log| !log.is_wal_missing()).map(|log| log.last());
+    let last_write_time = facts.state.as_ref().map(|state| state.written);
+    let etcd_releases_refusing_to_start = Vec::new();
 
     MemberAnswer {
         path: gathered.path(index),
@@ -126,7 +128,7 @@ fn member_row_without_details(
         name: facts.name().map(str::to_owned),
         version: None,
         kubernetes: false,
-        refused_by: Vec::new(),
+        refused_by: etcd_releases_refusing_to_start,
         start: checked.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
         typed_verdict: verdict,
@@ -140,7 +142,7 @@ fn member_row_without_details(
         },
         counts: input.counts_toward_quorum(),
         revision: facts.state.as_ref().map(|state| state.revision),
-        last_write: facts.state.as_ref().map(|state| state.written),
+        last_write: last_write_time,
         keys: facts.state.as_ref().and_then(|state| state.keys),
         last_index: last_wal_entry.as_ref().map(|entry| entry.index),
         last_term: last_wal_entry.as_ref().map(|entry| entry.term),
@@ -167,7 +169,7 @@ pub(super) fn key_difference_rows(
         Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
     };
-    let is_in_keyspace_comparison = |one, other| have_diverged(checked, one, other);
+    let is_in_keyspace_comparison = |one, other| is_reported_as_divergence(checked, one, other);
     let further_snapshot_differences = gathered
         .snapshot_comparisons()
         .iter()
@@ -273,7 +275,7 @@ fn missing_revisions_row(
         }
         _ => None,
     };
-    let has_diverged = have_diverged(checked, newer.as_usize(), older.as_usize());
+    let has_diverged = is_reported_as_divergence(checked, newer.as_usize(), older.as_usize());
 
     LackingAnswer {
         path: gathered.path(older),

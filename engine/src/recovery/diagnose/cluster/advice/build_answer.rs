@@ -16,7 +16,7 @@ use super::{
     recover_command::MIN_REVISION_BUMP,
     recovery_findings::findings_about_recovery,
     roster::MemberRoster,
-    step::apply_shortcuts,
+    step::short_advice,
     summary::{overall_verdict, summarize_diagnosis},
     task::Task,
 };
@@ -105,11 +105,15 @@ pub(crate) fn build_answer(
     };
     let context_with_paths_as_typed =
         Gathered { command: &command_with_paths_as_typed, ..*gathered };
+    let context_with_selected_files = gathered;
     // If one backup of a folder has every write, commands can name it instead of the folder.
-    let does_only_input_have_every_write =
+    let can_commands_ignore_rest_of_typed_folder =
         is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
-    let step_context =
-        if does_only_input_have_every_write { gathered } else { &context_with_paths_as_typed };
+    let step_context = if can_commands_ignore_rest_of_typed_folder {
+        context_with_selected_files
+    } else {
+        &context_with_paths_as_typed
+    };
     let next = plan_next_steps(step_context, checked, user_options, members_named_in_wals);
 
     let new_cluster = MemberRoster::decide_new_cluster_members(gathered, checked);
@@ -134,7 +138,7 @@ pub(crate) fn build_answer(
         reason: reason_for_choice(gathered, checked),
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,
-        next_short: apply_shortcuts(&next.steps),
+        next_short: short_advice(&next.steps),
         next_for_copy: steps_for_copied_data_dir(&context_with_paths_as_typed, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,

@@ -94,23 +94,29 @@ pub(super) fn snapshot_findings(
         let has_reported_loss = file_reports.any(|report| {
             report.input_index.as_usize() == snapshot_input && report.is_possible_loss()
         });
-        if has_reported_loss || have_diverged(checked, snapshot_input, reference_input) {
+        if has_reported_loss || is_reported_as_divergence(checked, snapshot_input, reference_input)
+        {
             continue;
         }
 
         let path = gathered.path_at(snapshot_input);
         let reference_path = gathered.path_at(reference_input);
-        if snapshot.has_same_history() {
-            findings.extend(newer_or_older_snapshot_findings(&path, &reference_path, snapshot));
-        } else if let Some(differing) = &snapshot.differing {
-            findings.push(differing_snapshot_finding(
+        let may_be_unrelated = snapshot.unrelated;
+        match &snapshot.differing {
+            Some(at_shared_revisions) => findings.push(differing_snapshot_finding(
                 &path,
                 &reference_path,
-                &differing.difference,
-                snapshot.unrelated,
-            ));
-        } else if checked.recovery.is_none() {
-            findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
+                &at_shared_revisions.difference,
+                may_be_unrelated,
+            )),
+            None if may_be_unrelated => {
+                if checked.recovery.is_none() {
+                    findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
+                }
+            }
+            None => {
+                findings.extend(newer_or_older_snapshot_findings(&path, &reference_path, snapshot))
+            }
         }
     }
     findings
@@ -191,7 +197,7 @@ fn unrelated_snapshot_finding(
 /// Whether the inputs with the indexes `first` and `second` were found to hold different data after
 /// the same raft entries. That gets a finding of its own, so callers need not report the difference
 /// again.
-pub(super) fn have_diverged(
+pub(super) fn is_reported_as_divergence(
     checked: &CheckedRecoveryDecision,
     first: usize,
     second: usize,

@@ -9,11 +9,12 @@ use super::{
     export_steps::{add_steps_for_db_contradicting_wal, add_v2_export_step},
     node_commands::ClusterNodes,
     recover_command::{
-        BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task, recovery_output_name,
+        MIN_REVISION_BUMP, RestoredWithBumpFlag, recover_task, recovery_output_name,
     },
     roster::{MemberRoster, NewClusterMembers},
     step::{
-        Step, mark_as_fallback, offer_shortcut, offer_shortcut_for_copied_dir, set_condition, step,
+        Step, mark_as_fallback, replace_in_advice_for_unknown_node, replace_in_short_advice,
+        set_condition, step,
     },
     task::{NodeAction, Task},
     wal_dir_steps::{lacks_wal, unset_wal_dir_instruction},
@@ -44,8 +45,7 @@ pub(super) enum OldCluster {
     CanStart,
     /// It may still be running without these members, which can then rejoin it.
     MayBeRunning,
-    /// No earlier step continues it.
-    NotKept,
+    NoStepContinuesIt,
 }
 
 /// Adds the steps that create a new cluster from `recovery_source`. If its db and WAL disagree,
@@ -93,7 +93,7 @@ pub(super) fn add_recovery_steps(
     if let Some(condition) =
         condition_for_new_cluster(gathered, checked, recovery_source, old_cluster)
     {
-        if let Some(situation) = condition.fallback_label {
+        if let StepPriority::FallbackIf(situation) = condition.priority {
             mark_as_fallback(&mut recovery_steps, situation);
         }
         set_condition(&mut recovery_steps, &condition.only_if);
@@ -107,9 +107,15 @@ struct RecoveryCondition {
     /// A few words that follow "if".
     summary: &'static str,
     only_if: String,
-    /// Set if the recovery is a fallback for earlier steps that keep the old cluster: when it is
-    /// needed, in a few words that follow "if".
-    fallback_label: Option<&'static str>,
+    priority: StepPriority,
+}
+
+#[derive(Clone, Copy)]
+enum StepPriority {
+    MainPlan,
+    /// Earlier steps keep the old cluster. The text says when they cannot work, in a few words that
+    /// follow "if".
+    FallbackIf(&'static str),
 }
 
 fn condition_for_new_cluster(
@@ -121,7 +127,11 @@ fn condition_for_new_cluster(
     if old_cluster == OldCluster::CanStart {
         let summary = "the nodes are gone";
         let only_if = "only if the nodes are gone and these copies are all that is left".to_owned();
-        return Some(RecoveryCondition { summary, only_if, fallback_label: Some(summary) });
+        return Some(RecoveryCondition {
+            summary,
+            only_if,
+            priority: StepPriority::FallbackIf(summary),
+        });
     }
 
     let is_backup_newer_than_members = checked
@@ -139,22 +149,26 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the nodes have no newer data dirs",
             only_if,
-            fallback_label: None,
+            priority: StepPriority::MainPlan,
         });
     }
     if let Some(only_if) = precondition_for_replaying_wal_on_other_db(gathered) {
         return Some(RecoveryCondition {
             summary: "both come from one backup",
             only_if,
-            fallback_label: None,
+            priority: StepPriority::MainPlan,
         });
     }
 
-    let fallback_label = (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
+    let priority = if old_cluster == OldCluster::MayBeRunning {
+        StepPriority::FallbackIf(QUORUM_IS_LOST)
+    } else {
+        StepPriority::MainPlan
+    };
     if gathered.facts.iter().any(lacks_wal) {
         let only_if =
             format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
-        return Some(RecoveryCondition { summary: "the WALs are lost", only_if, fallback_label });
+        return Some(RecoveryCondition { summary: "the WALs are lost", only_if, priority });
     }
     if missing_voter_count(gathered) > 0 {
         let only_if =
@@ -162,7 +176,7 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the other members are lost",
             only_if,
-            fallback_label,
+            priority,
         });
     }
     None
@@ -244,7 +258,7 @@ struct NewClusterPlan<'p> {
 impl NewClusterPlan<'_> {
     /// Returns the step that writes the recovered data, and then those that start a new cluster on
     /// it. k3s and RKE2 use their own restore. If the node's settings are known, the command prints
-    /// the later steps itself. Where possible, a shortcut is attached.
+    /// the later steps itself.
     fn steps(&self) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let output_name = recovery_output_name(gathered, self.recovery_source);
@@ -252,7 +266,7 @@ impl NewClusterPlan<'_> {
         let task = recover_task(
             gathered,
             self.user_options,
-            BumpOfEarlierRestore::FromUsersCommand,
+            RestoredWithBumpFlag::AsUserTypedIt,
             &output_name,
             bump,
         );
@@ -271,13 +285,13 @@ impl NewClusterPlan<'_> {
         let command_prints_start_steps = self.nodes.is_unit_or_manifest_known();
         if !command_prints_start_steps {
             steps.extend(self.manual_start_steps(&output_name));
-            offer_shortcut_for_copied_dir(
+            replace_in_advice_for_unknown_node(
                 &mut steps,
                 self.recover_and_follow_output_steps(&command),
             );
         }
-        if let Some(shortcut) = self.shortcut_if_available(task, &command) {
-            offer_shortcut(&mut steps, shortcut);
+        if let Some(short_steps) = self.steps_without_manual_start(task, &command) {
+            replace_in_short_advice(&mut steps, short_steps);
         }
         steps
     }
@@ -378,7 +392,8 @@ impl NewClusterPlan<'_> {
         ]
     }
 
-    fn shortcut_if_available(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
+    /// Returns the steps for the short advice, or `None` if it needs the manual steps too.
+    fn steps_without_manual_start(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
         let data = self.describe_data();
         let completeness = self.describe_completeness();
 
@@ -393,7 +408,7 @@ impl NewClusterPlan<'_> {
             );
             return Some(vec![step(why, recover_command)]);
         }
-        if !self.nodes.can_etcdsnap_stop_and_start_etcd() {
+        if !self.nodes.supports_etcdsnap_node_commands() {
             return None;
         }
 

@@ -14,7 +14,7 @@ use super::{
     rejoin_steps::ClusterToRejoin,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
-    step::{Step, apply_shortcuts_for_copied_dir, mark_as_fallback, step, step_with_loss_warning},
+    step::{Step, mark_as_fallback, shorten_advice_for_unknown_node, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
     undecided_steps::check_each_recovery_alternative_steps,
@@ -189,14 +189,14 @@ fn check_each_timeline_steps(
 }
 
 /// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy.
-/// It is the `manual_steps`, each replaced by its shortcut if it has one.
+/// It is the `manual_steps`, with the replacements that were planned for this case.
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
     gathered: &Gathered<'_>,
     manual_steps: &[Step],
 ) -> Vec<Step> {
-    let mut steps = apply_shortcuts_for_copied_dir(manual_steps);
+    let mut steps = shorten_advice_for_unknown_node(manual_steps);
 
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again
     // without a new cluster.

@@ -48,7 +48,7 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns whether etcdsnap's own commands can stop and start etcd on these nodes. They cannot
     /// under k3s or RKE2, or in Bitnami containers.
-    pub fn can_etcdsnap_stop_and_start_etcd(&self) -> bool {
+    pub fn supports_etcdsnap_node_commands(&self) -> bool {
         self.distribution.is_none() && !self.are_bitnami_containers
     }
 
@@ -135,7 +135,7 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns the step that stops the member `name`: through the unit of k3s or RKE2, or with
     /// etcdsnap if the node's settings are known. Otherwise it assumes a unit called `etcd`, and
-    /// the shortcut uses etcdsnap where that works.
+    /// the short advice uses etcdsnap where that works.
     pub fn stop_step(&self, why: &str, name: String) -> Step {
         let etcdsnap_step = self.etcdsnap_node_command_step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch_settings) {
@@ -146,8 +146,8 @@ impl<'n> ClusterNodes<'n> {
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
                 );
                 let manual = step(why, "systemctl stop etcd");
-                if self.can_etcdsnap_stop_and_start_etcd() {
-                    manual.with_shortcut([etcdsnap_step])
+                if self.supports_etcdsnap_node_commands() {
+                    manual.replaced_in_short_advice_by([etcdsnap_step])
                 } else {
                     manual
                 }
@@ -165,31 +165,31 @@ impl<'n> ClusterNodes<'n> {
         }
     }
 
-    /// Returns the step that starts the members `member_names` in a shortcut. If no
+    /// Returns the step that starts the members `member_names` in the short advice. If no
     /// systemd unit is known and etcdsnap can control the nodes, it uses etcdsnap's command instead
     /// of guessing a unit name.
     pub fn start_step_preferring_etcdsnap(&self, why: &str, member_names: &[String]) -> Step {
         let would_guess_unit_name = self
             .launch_settings
             .is_none_or(|launch_settings| launch_settings.systemd_unit.is_none());
-        if self.can_etcdsnap_stop_and_start_etcd() && would_guess_unit_name {
+        if self.supports_etcdsnap_node_commands() && would_guess_unit_name {
             self.etcdsnap_node_command_step(why, NodeAction::Start, member_names)
         } else {
             self.start_step(why, member_names)
         }
     }
 
-    /// Returns the etcdctl status check `manual`. If etcdsnap can control the nodes, its own check
-    /// for a leader, explained by `why`, is attached as the shortcut.
-    pub fn with_etcdsnap_check_as_shortcut(&self, manual: Step, why: &str) -> Step {
-        if self.can_etcdsnap_stop_and_start_etcd() {
-            let on_any_member = &[];
-            let diagnose_and_ask_for_leader =
-                self.etcdsnap_node_command_step(why, NodeAction::Examine, on_any_member);
-            manual.with_shortcut([diagnose_and_ask_for_leader])
-        } else {
-            manual
+    /// Returns `etcdctl_check`. Where etcdsnap's node commands work, the short advice shows its own
+    /// check for a leader instead, explained by `why`.
+    pub fn use_etcdsnap_check_in_short_advice(&self, etcdctl_check: Step, why: &str) -> Step {
+        if !self.supports_etcdsnap_node_commands() {
+            return etcdctl_check;
         }
+
+        let on_any_member = &[];
+        let etcdsnap_check =
+            self.etcdsnap_node_command_step(why, NodeAction::Examine, on_any_member);
+        etcdctl_check.replaced_in_short_advice_by([etcdsnap_check])
     }
 
     /// Returns the step in which one etcdsnap command replaces a member. `display_name` is its name

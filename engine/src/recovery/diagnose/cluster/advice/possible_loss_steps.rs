@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     context::Gathered,
     divergence_steps::list_differing_keys_step,
-    recover_command::{BumpOfEarlierRestore, recover_task, recovery_output_name},
+    recover_command::{RestoredWithBumpFlag, recover_task, recovery_output_name},
     step::{Step, step, step_with_loss_warning},
     task::Task,
 };
@@ -114,7 +114,7 @@ impl PossibleLossAdvisor<'_> {
         );
         step_with_loss_warning(
             why,
-            self.recover_command(&self.arguments, BumpOfEarlierRestore::AskUser),
+            self.recover_command(&self.arguments, RestoredWithBumpFlag::WithPlaceholder),
         )
     }
 
@@ -307,7 +307,7 @@ impl PossibleLossAdvisor<'_> {
     fn users_command_with_paths(&self, arguments: &[GivenPath]) -> String {
         let user_ran_recover = self.user_options.is_recovery;
         if user_ran_recover {
-            return self.recover_command(arguments, BumpOfEarlierRestore::FromUsersCommand);
+            return self.recover_command(arguments, RestoredWithBumpFlag::AsUserTypedIt);
         }
         let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
         self.gathered.command_line(&doctor)
@@ -316,7 +316,7 @@ impl PossibleLossAdvisor<'_> {
     fn recover_command(
         &self,
         arguments: &[GivenPath],
-        bump_of_earlier_restore: BumpOfEarlierRestore,
+        restored_with_bump_flag: RestoredWithBumpFlag,
     ) -> String {
         let Self { gathered, user_options, recovery, .. } = self;
         // The caller may have written to the usual name just now.
@@ -329,17 +329,14 @@ impl PossibleLossAdvisor<'_> {
         let mut task = recover_task(
             gathered,
             user_options,
-            bump_of_earlier_restore,
+            restored_with_bump_flag,
             &output_name,
             recovery.bump_revision,
         );
-        if let Task::Recover {
-            paths, wal_dirs, is_repeated: avoids_outputs_of_users_command, ..
-        } = &mut task
-        {
+        if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
             // The user's command may have written its outputs already, so this asks for new names
             // for them.
-            *avoids_outputs_of_users_command = true;
+            *is_repeated = true;
             *paths = paths_of(arguments);
             *wal_dirs = wal_dirs_of(arguments);
         }

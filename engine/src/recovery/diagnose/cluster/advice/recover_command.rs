@@ -20,14 +20,15 @@ use crate::{
     },
 };
 
-/// How a command states the revision bump of the restore that created the WALs.
+/// How a suggested command passes `--restored-with-bump`, the revision bump of the restore that
+/// created the WALs.
 #[derive(Clone, Copy)]
-pub(super) enum BumpOfEarlierRestore {
-    Omitted,
+pub(super) enum RestoredWithBumpFlag {
+    OmitFromCommand,
     /// As in the user's own command, which may omit it.
-    FromUsersCommand,
+    AsUserTypedIt,
     /// The user must fill it in.
-    AskUser,
+    WithPlaceholder,
 }
 
 /// The smallest revision bump that is suggested for a new cluster.
@@ -39,22 +40,23 @@ const ROOT_UID: u32 = 0;
 pub(super) fn recover_task(
     gathered: &Gathered<'_>,
     user_options: &RecoverySettings,
-    bump_of_earlier_restore: BumpOfEarlierRestore,
+    restored_with_bump_flag: RestoredWithBumpFlag,
     output_name: &str,
     new_cluster_bump: u64,
 ) -> Task {
     let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
     let manifest = user_options.node_launch.as_ref().map(|settings| settings.manifest.clone());
     let left_for_user_to_fill_in = Some(None);
-    let restored_with_bump = match bump_of_earlier_restore {
-        BumpOfEarlierRestore::Omitted => None,
-        BumpOfEarlierRestore::FromUsersCommand => user_options.restored_with_bump.map(Some),
-        BumpOfEarlierRestore::AskUser => left_for_user_to_fill_in,
+    let restored_with_bump = match restored_with_bump_flag {
+        RestoredWithBumpFlag::OmitFromCommand => None,
+        RestoredWithBumpFlag::AsUserTypedIt => user_options.restored_with_bump.map(Some),
+        RestoredWithBumpFlag::WithPlaceholder => left_for_user_to_fill_in,
     };
     // A command that writes data dirs chooses the bump itself.
     let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
-    let may_etcd_version_differ = gathered.recovery_source().is_some_and(Facts::is_backup_file)
-        || gathered.facts.iter().any(needs_other_etcd_version);
+    let may_target_etcd_release_refuse_data =
+        gathered.recovery_source().is_some_and(Facts::is_backup_file)
+            || gathered.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {
         paths: gathered.input_paths(),
@@ -70,7 +72,7 @@ pub(super) fn recover_task(
         },
         snapshot: bump_if_output_is_snapshot,
         manifest: if is_k3s_or_rke2 { None } else { manifest },
-        may_be_refused: may_etcd_version_differ,
+        may_be_refused: may_target_etcd_release_refuse_data,
         // By default, the command only writes its output. It does not install the data on the node.
         apply: false,
         others_stopped: false,

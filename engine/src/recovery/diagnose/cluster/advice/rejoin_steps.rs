@@ -10,13 +10,16 @@ use super::{
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     move_steps::move_data_dir_away_step,
+    new_cluster_steps::OldCluster,
     node_commands::ClusterNodes,
     nospace_steps::add_clear_nospace_steps,
     returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
     step::{
-        Step, mark_as_fallback, offer_shortcut, offer_shortcut_for_copied_dir, set_condition, step,
+        Step, mark_as_fallback, replace_in_advice_for_unknown_node, replace_in_short_advice,
+        set_condition, step,
     },
+    step_list::StepList,
     task::Task,
 };
 use crate::{
@@ -105,21 +108,18 @@ impl<'r> ClusterToRejoin<'r> {
     }
 
     /// Adds the steps that bring stopped members back into a cluster that may still have quorum
-    /// without them: check for a leader, start the intact members, and replace the others. Returns
-    /// a short summary, or `None` without adding steps if the remaining voters cannot form a quorum
-    /// or there is no member to bring back.
-    pub fn add_rejoin_steps_if_others_may_have_quorum(
-        &self,
-        steps: &mut Vec<Step>,
-    ) -> Option<Vec<String>> {
+    /// without them: check for a leader, start the intact members, and replace the others. Adds
+    /// nothing if the remaining voters cannot form a quorum or there is no member to bring back.
+    /// Returns what the steps assume about the cluster.
+    pub fn add_rejoin_steps_if_others_may_have_quorum(&self, next: &mut StepList) -> OldCluster {
         let mut running_voters = self.possibly_running_voters();
         if !self.may_have_quorum(&running_voters) {
-            return None;
+            return OldCluster::NoStepContinuesIt;
         }
         let plan = self.plan_rejoin();
         let has_member_to_bring_back = !plan.action_summaries.is_empty();
         if !has_member_to_bring_back {
-            return None;
+            return OldCluster::NoStepContinuesIt;
         }
 
         let etcdctl =
@@ -130,8 +130,8 @@ impl<'r> ClusterToRejoin<'r> {
             running_voters
                 .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
         }
-        let is_nospace_left_to_other_steps = self.gathered.has_running_member();
-        if !is_nospace_left_to_other_steps {
+        let is_nospace_left_to_running_member_advice = self.gathered.has_running_member();
+        if !is_nospace_left_to_running_member_advice {
             add_clear_nospace_steps(
                 self.nodes,
                 &self.roster.client_urls(&running_voters),
@@ -142,19 +142,20 @@ impl<'r> ClusterToRejoin<'r> {
         let is_replacement_the_only_repair = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
         if is_replacement_the_only_repair && let [damaged] = plan.dirs_to_replace.as_slice() {
-            offer_shortcut_for_copied_dir(
+            replace_in_advice_for_unknown_node(
                 &mut main_steps,
                 self.replace_member_with_etcdsnap_steps(damaged),
             );
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
-        steps.extend(main_steps);
-        steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &etcdctl));
-        Some(vec![
+        next.steps.extend(main_steps);
+        next.steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &etcdctl));
+        next.set_headline_unless_already_set([
             "check whether the other members are running".to_owned(),
             joined_with_and(&plan.action_summaries),
-        ])
+        ]);
+        OldCluster::MayBeRunning
     }
 
     fn may_have_quorum(&self, possibly_running_voters: &[MemberId]) -> bool {
@@ -204,9 +205,9 @@ impl<'r> ClusterToRejoin<'r> {
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
 
-        let shortcut_why = "check whether the other members have a leader (run on a cluster node). \
+        let short_why = "check whether the other members have a leader (run on a cluster node). \
             If so, no data is lost";
-        self.nodes.with_etcdsnap_check_as_shortcut(status, shortcut_why)
+        self.nodes.use_etcdsnap_check_in_short_advice(status, short_why)
     }
 
     fn steps_after_failed_start(
@@ -227,9 +228,9 @@ impl<'r> ClusterToRejoin<'r> {
         steps
     }
 
-    /// Returns the shortcut for the steps that replace the member of `damaged`, for a
-    /// user who examined a copy of that dir. It uses etcdsnap's rejoin command if that can do the
-    /// job, and otherwise the command that lists the manual steps.
+    /// Returns the steps that replace the member of `damaged`, for a user who examined a copy of
+    /// that dir. They use etcdsnap's rejoin command if that can do the job, and otherwise the
+    /// command that lists the manual steps.
     fn replace_member_with_etcdsnap_steps(&self, damaged: &Facts) -> Vec<Step> {
         let display_name = self.display_name(damaged);
         if self.join_method(damaged).works_with_rejoin_command(self.nodes) {
@@ -295,8 +296,8 @@ impl<'r> ClusterToRejoin<'r> {
         )
     }
 
-    /// Returns the step that starts a stopped member on its existing `data_dir`, with a shortcut
-    /// that prefers etcdsnap's commands.
+    /// Returns the step that starts a stopped member on its existing `data_dir`. The short advice
+    /// prefers etcdsnap's commands.
     fn start_step(&self, data_dir: &Facts) -> Step {
         let precondition = match data_dir.verdict() {
             _ if needs_other_etcd_version(data_dir) => {
@@ -314,7 +315,7 @@ impl<'r> ClusterToRejoin<'r> {
         let names = self.member_name_if_known(data_dir);
         self.nodes
             .start_step(&format!("{why}{}", self.nodes.static_pod_hint()), &names)
-            .with_shortcut([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
+            .replaced_in_short_advice_by([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
     }
 
     /// Returns the name of the member of `data_dir` as a list of one, or an empty list if the
@@ -327,25 +328,28 @@ impl<'r> ClusterToRejoin<'r> {
     /// promoted, and a learner stays one. If another member is a learner, it joins directly as a
     /// voter, because etcd allows only one learner by default.
     fn join_method(&self, data_dir: &Facts) -> JoinMethod {
-        match self.membership.learners.as_slice() {
-            [] => JoinMethod::LearnerThenVoter,
-            learners if data_dir.member.is_some_and(|id| learners.contains(&id.0)) => {
-                JoinMethod::Learner
-            }
-            _ => JoinMethod::Voter,
+        const ETCD_DEFAULT_MAX_LEARNERS: usize = 1;
+
+        let learners = &self.membership.learners;
+        if data_dir.member.is_some_and(|id| learners.contains(&id.0)) {
+            JoinMethod::Learner
+        } else if learners.len() < ETCD_DEFAULT_MAX_LEARNERS {
+            JoinMethod::LearnerThenVoter
+        } else {
+            JoinMethod::Voter
         }
     }
 
     /// Returns the steps that remove the members of `dirs` and add them back one by one. All are
     /// removed first, because etcd adds a member only if it reaches all voters. For a single
-    /// member, the shortcut omits the removal if etcdsnap's rejoin command performs it.
+    /// member, the short advice omits the removal if etcdsnap's rejoin command performs it.
     fn replacement_steps(&self, dirs: &[&Facts], etcdctl: &EtcdctlCommands) -> Vec<Step> {
         let mut steps: Vec<Step> =
             dirs.iter().map(|data_dir| self.removal_step(data_dir, etcdctl)).collect();
         let is_removed_by_rejoin_command =
             matches!(dirs, [only] if self.join_method(only).works_with_rejoin_command(self.nodes));
         if is_removed_by_rejoin_command {
-            steps = steps.into_iter().map(Step::skipped_by_shortcut).collect();
+            steps = steps.into_iter().map(Step::omitted_from_short_advice).collect();
         }
 
         let mut waiting = dirs;
@@ -425,7 +429,7 @@ impl<'r> ClusterToRejoin<'r> {
 
         if join_method.works_with_rejoin_command(self.nodes) {
             let endpoint_override = None;
-            offer_shortcut(
+            replace_in_short_advice(
                 &mut steps,
                 vec![self.nodes.rejoin_step(
                     &display_name,

@@ -10,7 +10,7 @@ use super::{
     node_commands::ClusterNodes,
     returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
-    step::{Step, offer_shortcut, set_condition, step},
+    step::{Step, replace_in_short_advice, set_condition, step},
 };
 use crate::{
     base::ids::MemberId,
@@ -152,7 +152,7 @@ impl<'r> MemberReplacement<'r> {
             let mut removal =
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
-                removal = removal.skipped_by_shortcut();
+                removal = removal.omitted_from_short_advice();
             }
             when_to_replace.append_steps_with_this_condition(vec![removal], steps);
         }
@@ -206,7 +206,7 @@ impl<'r> MemberReplacement<'r> {
                 &[roster.name(id)],
                 self.endpoints.first(),
             );
-            offer_shortcut(&mut steps, vec![rejoin]);
+            replace_in_short_advice(&mut steps, vec![rejoin]);
         }
         steps
     }

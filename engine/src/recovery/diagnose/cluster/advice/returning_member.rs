@@ -30,7 +30,7 @@ impl JoinMethod {
     /// Returns whether etcdsnap's rejoin command can add a member in this way. It always adds a
     /// learner and promotes it, and it must be able to stop and start etcd on the node.
     pub fn works_with_rejoin_command(self, nodes: &ClusterNodes<'_>) -> bool {
-        self == Self::LearnerThenVoter && nodes.can_etcdsnap_stop_and_start_etcd()
+        self == Self::LearnerThenVoter && nodes.supports_etcdsnap_node_commands()
     }
 }
 

@@ -87,9 +87,9 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
     );
     let health_check = step(why, etcdctl.line(&["endpoint", "health"]));
 
-    let shortcut_why = "check whether the running members have a leader. Enough are running to \
+    let short_why = "check whether the running members have a leader. Enough are running to \
         form a quorum";
-    nodes.with_etcdsnap_check_as_shortcut(health_check, shortcut_why)
+    nodes.use_etcdsnap_check_in_short_advice(health_check, short_why)
 }
 
 fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
@@ -105,7 +105,7 @@ fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
 }
 
 /// The step uses etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the
-/// shortcut uses etcdsnap.
+/// short advice uses etcdsnap.
 pub(super) fn save_snapshot_step(
     nodes: &ClusterNodes<'_>,
     client_urls: &[String],
@@ -121,12 +121,12 @@ pub(super) fn save_snapshot_step(
         format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
         etcdctl.with_environment(&etcdsnap_command),
     );
-    // A node may have no etcdctl.
-    if nodes.is_unit_or_manifest_known() {
+    let is_for_node_that_may_lack_etcdctl = nodes.is_unit_or_manifest_known();
+    if is_for_node_that_may_lack_etcdctl {
         return etcdsnap_step;
     }
 
     let etcdctl_command = etcdctl.line(&["snapshot", "save", &output.to_string_lossy()]);
     step(format!("{why}{}", etcdctl.password_hint()), etcdctl_command)
-        .with_shortcut([etcdsnap_step])
+        .replaced_in_short_advice_by([etcdsnap_step])
 }

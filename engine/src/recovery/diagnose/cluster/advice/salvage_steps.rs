@@ -3,7 +3,7 @@
 use super::{
     context::Gathered,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
-    recover_command::{BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task},
+    recover_command::{MIN_REVISION_BUMP, RestoredWithBumpFlag, recover_task},
     step::{Step, step, step_with_loss_warning, with_condition},
 };
 use crate::{
@@ -92,7 +92,7 @@ fn recover_command_with_salvage_flag(
     let task = recover_task(
         gathered,
         &with_salvage,
-        BumpOfEarlierRestore::Omitted,
+        RestoredWithBumpFlag::OmitFromCommand,
         output_name,
         new_cluster_bump,
     );

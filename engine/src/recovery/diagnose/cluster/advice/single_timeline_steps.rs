@@ -15,7 +15,7 @@ use super::{
     new_cluster_steps::{OldCluster, add_recovery_steps},
     node_commands::ClusterNodes,
     nospace_steps::{add_clear_nospace_steps, should_clear_nospace_first},
-    recover_command::{BumpOfEarlierRestore, MIN_REVISION_BUMP, recover_task},
+    recover_command::{MIN_REVISION_BUMP, RestoredWithBumpFlag, recover_task},
     rejoin_steps::ClusterToRejoin,
     replace_steps::add_replacement_steps,
     salvage_steps::salvage_step,
@@ -122,21 +122,16 @@ fn add_old_cluster_steps(
         && needs_snapshot_of_each_member(gathered, divergence)
     {
         add_save_and_compare_steps(nodes, divergence, next);
-        let are_members_to_replace_known = divergence.evidence() == DivergenceEvidence::Wal;
-        if !are_members_to_replace_known {
-            return OldCluster::NotKept;
+        let does_wal_show_which_members_to_replace =
+            divergence.evidence() == DivergenceEvidence::Wal;
+        if !does_wal_show_which_members_to_replace {
+            return OldCluster::NoStepContinuesIt;
         }
     } else {
         next.add_with_headline("find the missing WALs", find_missing_wals_step(gathered));
     }
 
-    match cluster_to_rejoin.add_rejoin_steps_if_others_may_have_quorum(&mut next.steps) {
-        Some(action_summaries) => {
-            next.set_headline_unless_already_set(action_summaries);
-            OldCluster::MayBeRunning
-        }
-        None => OldCluster::NotKept,
-    }
+    cluster_to_rejoin.add_rejoin_steps_if_others_may_have_quorum(next)
 }
 
 fn add_intact_quorum_steps(
@@ -344,7 +339,7 @@ fn ask_for_backup_of_earlier_restore_step(
     let mut task = recover_task(
         gathered,
         user_options,
-        BumpOfEarlierRestore::AskUser,
+        RestoredWithBumpFlag::WithPlaceholder,
         output_name,
         new_cluster_bump,
     );

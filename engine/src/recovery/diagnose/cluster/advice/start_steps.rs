@@ -55,7 +55,7 @@ pub(super) fn add_start_steps(
         roster: MemberRoster::new(gathered),
         steps,
         is_single_voter: voter_count == 1,
-        has_loss_caveat: loss_caveat.is_some(),
+        is_lossless: loss_caveat.is_none(),
         data_loss_note_to_show_once: format!(
             "{}. {loss_statement}",
             describe_intact_quorum(gathered, intact, voter_count)
@@ -74,10 +74,10 @@ pub(super) fn add_start_steps(
         let is_first_member = position == 0;
         builder.add_start_step(id, is_first_member);
     }
-    // Repairs lie between the start steps, so the shortcut takes the place of the last one.
+    // Repairs lie between the start steps, so the combined step replaces the last one.
     let start_all = builder.start_all_at_once_step(&stopped_members, &loss_statement);
     if let Some(last_start_step) = builder.steps.last_mut() {
-        last_start_step.shortcut = Some(vec![start_all]);
+        last_start_step.replacement_in_short_advice = Some(vec![start_all]);
     }
 
     if repairs_permissions {
@@ -92,7 +92,7 @@ struct StartStepBuilder<'b> {
     roster: MemberRoster,
     steps: &'b mut Vec<Step>,
     is_single_voter: bool,
-    has_loss_caveat: bool,
+    is_lossless: bool,
     /// Says whether data may be lost. The first step that uses this text takes it.
     data_loss_note_to_show_once: String,
 }
@@ -108,9 +108,9 @@ impl StartStepBuilder<'_> {
             self.add_free_disk_space_step(dir_on_full_disk);
             Some("free 64 MB or more")
         } else if data_dirs().any(|dir| !files_to_move_before_start(dir).is_empty()) {
-            // In this case, the summary after the verdict already says "no data is lost".
-            let would_note_repeat_verdict = self.is_single_voter && !self.has_loss_caveat;
-            if would_note_repeat_verdict {
+            // The summary of a single voter with damaged files says "no data is lost" itself.
+            let does_summary_already_say_no_data_is_lost = self.is_single_voter && self.is_lossless;
+            if does_summary_already_say_no_data_is_lost {
                 self.data_loss_note_to_show_once.clear();
             }
             Some("move the damaged files away")
@@ -185,7 +185,8 @@ impl StartStepBuilder<'_> {
              dir{}{blocking_hint}{data_loss_note}",
             self.nodes.static_pod_hint()
         );
-        self.steps.push(self.nodes.start_step(&why, &[self.roster.name(id)]).skipped_by_shortcut());
+        self.steps
+            .push(self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_short_advice());
     }
 
     fn start_all_at_once_step(&self, members: &[MemberId], loss_statement: &str) -> Step {

@@ -1,8 +1,9 @@
 //! A step that the user takes next.
 //!
-//! The advice is planned as manual steps. A step can have a shortcut: steps that do the same job
-//! with less effort, usually with etcdsnap's own commands. Shorter versions of the advice show
-//! these instead.
+//! The full advice lists every manual step. Two other versions are derived from it by replacing or
+//! omitting steps. The short advice uses etcdsnap's own commands where they do the job. The advice
+//! for an unknown node is for one data dir that may be a copy, so it never assumes that the local
+//! etcd is the right one.
 
 use serde::Serialize;
 
@@ -36,15 +37,14 @@ pub struct Step {
     /// The action of the command, and its explanation.
     #[serde(skip)]
     main_action: String,
-    /// `why` without the situation.
     #[serde(skip)]
-    why_without_condition: String,
+    why_without_only_if_prefix: String,
     /// The steps that replace this one in `Answer::next_short`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) shortcut: Option<Vec<Step>>,
+    pub(super) replacement_in_short_advice: Option<Vec<Step>>,
     /// The steps that replace this one in `Answer::next_for_copy`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) shortcut_for_copied_dir: Option<Vec<Step>>,
+    replacement_if_node_is_unknown: Option<Vec<Step>>,
 }
 
 impl Step {
@@ -59,10 +59,10 @@ impl Step {
             warns_of_loss: false,
             acts_on_node: false,
             preparations: Vec::new(),
-            why_without_condition: main_action.clone(),
+            why_without_only_if_prefix: main_action.clone(),
             main_action,
-            shortcut: None,
-            shortcut_for_copied_dir: None,
+            replacement_in_short_advice: None,
+            replacement_if_node_is_unknown: None,
         }
     }
 
@@ -75,7 +75,7 @@ impl Step {
     ) -> Self {
         self.preparations.extend(preparations.into_iter().map(Into::into));
         let instructions = Vec::from_iter(self.actions()).join(". Then ");
-        self.why_without_condition.clone_from(&instructions);
+        self.why_without_only_if_prefix.clone_from(&instructions);
         self.why = instructions;
         self
     }
@@ -86,29 +86,25 @@ impl Step {
         Self { acts_on_node: true, ..self }
     }
 
-    /// Sets the steps that replace this one in `Answer::next_short`. An empty
-    /// `shortcut` omits it there.
-    pub(super) fn with_shortcut(self, shortcut: impl IntoIterator<Item = Step>) -> Self {
-        Self { shortcut: Some(shortcut.into_iter().collect()), ..self }
+    pub(super) fn replaced_in_short_advice_by(
+        self,
+        replacement: impl IntoIterator<Item = Step>,
+    ) -> Self {
+        Self { replacement_in_short_advice: Some(replacement.into_iter().collect()), ..self }
     }
 
-    pub(super) fn skipped_by_shortcut(self) -> Self {
-        self.with_shortcut([])
+    pub(super) fn omitted_from_short_advice(self) -> Self {
+        self.replaced_in_short_advice_by([])
     }
 
-    /// Returns a copy of this step to stand for `replaced`, a step of the full instructions,
-    /// in a shorter version of them.
-    ///
-    /// The copy applies in the same situation as `replaced` (`only_if`, `fallback_if`), and keeps
-    /// its own `only_if` if `replaced` has none. It has no replacements of its own. Its explanation
-    /// has no "only if" prefix, which the caller adds once for each run of steps.
-    pub(super) fn in_place_of(&self, replaced: &Step) -> Self {
+    /// Returns a copy of this step that applies in the same situation as `replaced`. It keeps its
+    /// own `only_if` if `replaced` has none.
+    fn with_conditions_of(&self, replaced: &Step) -> Self {
         Self {
             only_if: replaced.only_if.clone().or_else(|| self.only_if.clone()),
-            why: self.why_without_condition.clone(),
             fallback_if: replaced.fallback_if,
-            shortcut: None,
-            shortcut_for_copied_dir: None,
+            replacement_in_short_advice: None,
+            replacement_if_node_is_unknown: None,
             ..self.clone()
         }
     }
@@ -116,7 +112,7 @@ impl Step {
     /// Returns the explanation without its "only if" prefix, for output that prints the condition
     /// above the steps.
     pub fn why_alone(&self) -> &str {
-        &self.why_without_condition
+        &self.why_without_only_if_prefix
     }
 
     /// Returns what the user must do in this step: the preparations, and last the action that the
@@ -137,49 +133,52 @@ pub(super) fn step_with_loss_warning(
     Step { warns_of_loss: true, ..step(warning, command) }
 }
 
-pub(super) fn offer_shortcut(steps: &mut [Step], shortcut: Vec<Step>) {
+pub(super) fn replace_in_short_advice(steps: &mut [Step], replacement: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
-        omitted.shortcut = Some(Vec::new());
+        omitted.replacement_in_short_advice = Some(Vec::new());
     }
-    last_step.shortcut = Some(shortcut);
+    last_step.replacement_in_short_advice = Some(replacement);
 }
 
-pub(super) fn offer_shortcut_for_copied_dir(steps: &mut [Step], shortcut: Vec<Step>) {
+pub(super) fn replace_in_advice_for_unknown_node(steps: &mut [Step], replacement: Vec<Step>) {
     let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
     for omitted in omitted_steps {
-        omitted.shortcut_for_copied_dir = Some(Vec::new());
+        omitted.replacement_if_node_is_unknown = Some(Vec::new());
     }
-    last_step.shortcut_for_copied_dir = Some(shortcut);
+    last_step.replacement_if_node_is_unknown = Some(replacement);
 }
 
 /// The version of the advice that prefers etcdsnap's commands to manual ones: `Answer::next_short`.
-pub(super) fn apply_shortcuts(manual_steps: &[Step]) -> Vec<Step> {
-    replace_by_shortcuts(manual_steps, |step| step.shortcut.as_deref())
+pub(super) fn short_advice(manual_steps: &[Step]) -> Vec<Step> {
+    replace_steps(manual_steps, |step| step.replacement_in_short_advice.as_deref())
 }
 
 /// The version of the advice for a data dir whose node is unknown, such as a copy:
 /// `Answer::next_for_copy`.
-pub(super) fn apply_shortcuts_for_copied_dir(manual_steps: &[Step]) -> Vec<Step> {
-    replace_by_shortcuts(manual_steps, |step| step.shortcut_for_copied_dir.as_deref())
+pub(super) fn shorten_advice_for_unknown_node(manual_steps: &[Step]) -> Vec<Step> {
+    replace_steps(manual_steps, |step| step.replacement_if_node_is_unknown.as_deref())
 }
 
-/// A step without a shortcut is kept. A condition is stated once for each run of steps that share
-/// it.
-fn replace_by_shortcuts(
-    manual_steps: &[Step],
-    shortcut_of: fn(&Step) -> Option<&[Step]>,
-) -> Vec<Step> {
+/// A step without a replacement is kept.
+fn replace_steps(manual_steps: &[Step], replacement_of: fn(&Step) -> Option<&[Step]>) -> Vec<Step> {
     let mut steps = Vec::new();
     for manual_step in manual_steps {
-        let substitutes = shortcut_of(manual_step).unwrap_or(std::slice::from_ref(manual_step));
-        steps.extend(substitutes.iter().map(|substitute| substitute.in_place_of(manual_step)));
+        let replacement = replacement_of(manual_step).unwrap_or(std::slice::from_ref(manual_step));
+        steps.extend(replacement.iter().map(|step| step.with_conditions_of(manual_step)));
     }
 
+    state_shared_conditions_once(&mut steps);
+    steps
+}
+
+fn state_shared_conditions_once(steps: &mut [Step]) {
+    for step in steps.iter_mut() {
+        step.why.clone_from(&step.why_without_only_if_prefix);
+    }
     for group in steps.chunk_by_mut(|step, next| step.only_if == next.only_if) {
         state_condition_in_first_explanation(group);
     }
-    steps
 }
 
 fn state_condition_in_first_explanation(steps: &mut [Step]) {

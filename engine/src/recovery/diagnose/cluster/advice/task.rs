@@ -170,9 +170,9 @@ impl RecoverySettings {
             paths.retain(|path| !is_input(path));
             let at_front = 0..0;
             paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
-            // A backup that was built from several of the paths does not carry their WAL dirs.
-            let may_inputs_lack_typed_wal_dirs = self.earlier_recovery.is_some();
-            if may_inputs_lack_typed_wal_dirs {
+            // Such a backup does not carry the WAL dirs of the paths that it was built from.
+            let were_typed_paths_merged_into_one_backup = self.earlier_recovery.is_some();
+            if were_typed_paths_merged_into_one_backup {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }

@@ -181,18 +181,19 @@ fn add_writes_since_restore_step(
     member: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    if !member.has(Code::RestoredLog) || !member.recovery_methods().contains(&Way::FromWal) {
+    let has_lost_restored_db = member.has(Code::RestoredLog);
+    if !has_lost_restored_db || !member.recovery_methods().contains(&Way::FromWal) {
         return;
     }
 
     let output = PathBuf::from(format!("written-since-restore-{input_number}.db"));
     let save = Task::save_data_dir(member, Way::FromWal, output);
-    let unreplayable_writes_warning =
+    let warning_about_writes_needing_older_keys =
         member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
         "save the writes made to {} since the restore. The result omits older keys, which exist \
          only in the original backup. To recover those keys too, specify that backup as an \
-         additional input{unreplayable_writes_warning}",
+         additional input{warning_about_writes_needing_older_keys}",
         member.path.display()
     );
     steps.push(step_with_loss_warning(why, gathered.command_line(&save)));
