@@ -34,7 +34,7 @@ pub(super) struct DbAndWal {
     pub member_files: MemberFiles,
     /// Set if the db does not belong to the WAL's member. Then the contents must show that the WAL
     /// continues from it.
-    pub must_verify_wal_continues_db: bool,
+    pub may_db_be_unrelated_to_wal: bool,
 }
 
 pub(super) fn apply_wal(
@@ -47,7 +47,7 @@ pub(super) fn apply_wal(
         db_file,
         still_compressed_db,
         member_files,
-        must_verify_wal_continues_db,
+        may_db_be_unrelated_to_wal,
     } = input;
 
     let (raft_files, page_findings) = parallel::join(
@@ -64,7 +64,7 @@ pub(super) fn apply_wal(
     let wal = raft_files.as_log();
     let mut raft_snapshots = raft_files.snapfiles();
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
-    if !must_verify_wal_continues_db
+    if !may_db_be_unrelated_to_wal
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
         && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {
@@ -77,7 +77,7 @@ pub(super) fn apply_wal(
         wal,
         wal_facts: &facts,
         raft_snapshots,
-        must_verify_wal_continues_db,
+        may_db_be_unrelated_to_wal,
         still_compressed_db: still_compressed_db.as_deref(),
         options,
         progress,
@@ -96,14 +96,14 @@ pub(super) fn apply_wal(
     Ok(opened)
 }
 
-/// A server ignores them too.
+/// A server ignores them too. They are expected beside a recreated WAL, so none is reported.
 fn ignore_raft_snapshots_of_lost_wal(
     recreated_wal: &Log<'_>,
     raft_snapshots: &mut Vec<ReadSnapfile>,
-    leftover_files_to_report: &mut Vec<PathBuf>,
+    unexpected_files: &mut Vec<PathBuf>,
 ) {
-    let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
-    leftover_files_to_report.retain(|path| !is_raft_snapshot(path));
+    let is_expected_after_wal_loss = |path: &Path| path.extension() == Some("snap".as_ref());
+    unexpected_files.retain(|path| !is_expected_after_wal_loss(path));
 
     let belongs_to_lost_wal =
         |snapshot: &ReadSnapfile| snapshot.proves_wal_is_truncated(recreated_wal);
@@ -147,13 +147,12 @@ struct BuiltState {
 }
 
 impl BuiltState {
-    /// Whoever reads an unmodified db meets its damage, so the check need not report that too.
     fn with_unmodified_db(
         db: SelectedDb,
         mut db_check: DbCheck,
         replay_outcome: ReplayOutcome,
     ) -> Self {
-        db_check.findings_hidden_by_replay.clear();
+        db_check.drop_findings_that_readers_will_rediscover();
         Self { db, db_check, replay_outcome }
     }
 
@@ -254,7 +253,7 @@ struct StateBuilder<'b, 'wal> {
     wal: &'b Log<'wal>,
     wal_facts: &'b WalFacts,
     raft_snapshots: Vec<ReadSnapfile>,
-    must_verify_wal_continues_db: bool,
+    may_db_be_unrelated_to_wal: bool,
     still_compressed_db: Option<&'b StillCompressedDb>,
     options: &'b Options,
     progress: &'b dyn Progress,
@@ -423,7 +422,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
             return self.replay_without_comparing_db_and_wal(db, startup, until);
         }
 
-        if starts_from_db_file && self.must_verify_wal_continues_db {
+        if starts_from_db_file && self.may_db_be_unrelated_to_wal {
             self.require_wal_continues_db(db)?;
         }
         replay::replay(db, self.wal, startup, until, self.progress)

@@ -36,7 +36,7 @@ impl Committed {
         self.is_uncommitted_revision(revision)
     }
 
-    fn is_uncommitted_revision(&self, revision: i64) -> bool {
+    pub(crate) fn is_uncommitted_revision(&self, revision: i64) -> bool {
         self.entries_uncommitted > 0
             && self.revision_committed.is_some_and(|last_committed| revision > last_committed)
     }
@@ -57,7 +57,7 @@ impl Opened {
         }
 
         let revision = self.known_current_revision();
-        if let Some(before_rewind) = self.input_before_rewind() {
+        if let Some(before_rewind) = self.original_with_later_revisions() {
             let commit_state_before_rewind = before_rewind.committed();
             let includes_uncommitted = revision.is_some_and(|revision| {
                 commit_state_before_rewind.is_uncommitted_revision(revision)

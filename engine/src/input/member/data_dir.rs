@@ -40,7 +40,7 @@ pub(super) fn open_member(
         db_file,
         still_compressed_db: None,
         member_files,
-        must_verify_wal_continues_db: false,
+        may_db_be_unrelated_to_wal: false,
     };
     apply_wal(input, options, progress)
 }

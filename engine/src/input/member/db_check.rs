@@ -55,6 +55,11 @@ impl DbCheck {
             open_error: None,
         }
     }
+
+    /// Whoever reads an unmodified db meets its damage, so the check need not report that too.
+    pub fn drop_findings_that_readers_will_rediscover(&mut self) {
+        self.findings_hidden_by_replay.clear();
+    }
 }
 
 pub(super) fn parse_member_db(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
@@ -151,30 +156,30 @@ impl Opened {
     /// The findings in the pages of the resulting state, if they were checked on opening and are
     /// sound.
     pub fn known_pages(&self) -> Option<&[Finding]> {
-        self.page_findings_if_already_checked()
+        self.known_page_findings_after_replay()
     }
 
-    fn page_findings_if_already_checked(&self) -> Option<&[Finding]> {
+    fn known_page_findings_after_replay(&self) -> Option<&[Finding]> {
         let wal = self.wal_state.as_ref()?;
         let is_db_intact = wal.db_check.state == DbState::Sound;
         let harmless_findings_in_file =
             if is_db_intact { wal.db_check.page_findings.as_deref() } else { None };
+        let is_reading_own_db = self.db_before_rebuild().is_none();
 
+        // The findings describe the file, not its patched copy. `file_findings` reports them.
         let no_findings: &[Finding] = &[];
         match &wal.replay_outcome {
             ReplayOutcome::Replayed(replay) => {
-                let are_findings_outdated_by_replay =
+                let is_intact_file_patched_by_replay =
                     replay.applied > 0 && harmless_findings_in_file.is_some();
                 match replay.base {
-                    Base::Db if are_findings_outdated_by_replay => Some(no_findings),
+                    Base::Db if is_intact_file_patched_by_replay => Some(no_findings),
                     Base::Db => harmless_findings_in_file,
                     Base::Empty => Some(no_findings),
                     Base::Received(_unchecked_leader_db_index) => None,
                 }
             }
-            ReplayOutcome::Failed(_) if self.db_before_rebuild().is_none() => {
-                harmless_findings_in_file
-            }
+            ReplayOutcome::Failed(_) if is_reading_own_db => harmless_findings_in_file,
             ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
         }
     }

@@ -29,27 +29,33 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let target_revision = requested_revision_or_max(options);
-    let timeline = directory.chains.last().map(|chain| chain.timeline);
-    let timeline_chains = directory.chains.iter().filter(|chain| Some(chain.timeline) == timeline);
+    let target_revision = requested_delta_revision_or_max(options);
+    let current_chains = chains_since_last_revision_drop(&directory.chains);
     let begins_by_target = |chain: &&DeltaChain| *chain.revisions().start() <= target_revision;
-    let Some(chain) = timeline_chains.clone().rfind(begins_by_target) else {
+    let Some(chain) = current_chains.clone().rfind(begins_by_target) else {
         let why = format!("all full snapshots are newer than revision {target_revision}");
         return Err(Error::point_in_time_unavailable(path, why));
     };
 
     let mut opened = open_chain(path, chain, options, progress)?;
     opened.revision_times_from_file_names =
-        timeline_chains.flat_map(revision_times_from_file_names).collect();
+        current_chains.flat_map(revision_times_from_file_names).collect();
 
-    let ignores_later_revisions = options.requested_delta_revision().is_some();
-    let warn_above_revision = if ignores_later_revisions {
+    let omits_later_revisions_on_request = options.requested_delta_revision().is_some();
+    let warn_above_revision = if omits_later_revisions_on_request {
         i64::MAX
     } else {
         opened.known_current_revision().unwrap_or(*chain.revisions().start())
     };
     opened.warn_of_ignored_data_files(directory.ignored_data_files(chain, warn_above_revision));
     Ok(opened)
+}
+
+fn chains_since_last_revision_drop(
+    chains: &[DeltaChain],
+) -> impl DoubleEndedIterator<Item = &DeltaChain> + Clone {
+    let newest_timeline = chains.last().map(|chain| chain.timeline);
+    chains.iter().filter(move |chain| Some(chain.timeline) == newest_timeline)
 }
 
 /// Opens `chain`, which the caller named by `path`. [`Options::to`] is the last revision to apply.
@@ -73,12 +79,14 @@ pub(super) fn open_chain(
     opened.revision_times_from_file_names = revision_times_from_file_names(chain).collect();
     opened.remarks.extend(warn_that_exclude_tags_are_ignored(path, chain, &options.unpacking));
     report_if_target_revision_missed(&mut opened, chain, options);
-    opened
-        .warn_of_ignored_data_files(overlapping_deltas(chain, requested_revision_or_max(options)));
+    opened.warn_of_ignored_data_files(overlapping_deltas(
+        chain,
+        requested_delta_revision_or_max(options),
+    ));
     Ok(opened)
 }
 
-fn requested_revision_or_max(options: &Options) -> i64 {
+fn requested_delta_revision_or_max(options: &Options) -> i64 {
     const NO_LIMIT: i64 = i64::MAX;
     options
         .requested_delta_revision()
@@ -175,7 +183,7 @@ fn replay_until_target_or_damage(
     progress: &dyn Progress,
 ) -> Result<AppliedDeltas, Error> {
     let snapshot_revision = replay.revision;
-    let target_revision = requested_revision_or_max(options);
+    let target_revision = requested_delta_revision_or_max(options);
     let mut paths = Vec::new();
     let mut damage = None;
 
@@ -244,7 +252,7 @@ fn warn_that_exclude_tags_are_ignored(
 
 fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
     let reached_revision = opened.known_current_revision();
-    let target_revision = requested_revision_or_max(options);
+    let target_revision = requested_delta_revision_or_max(options);
 
     if reached_revision < Some(target_revision) {
         // The damage that has stopped them has its own finding.

@@ -33,17 +33,21 @@ pub(crate) fn was_wal_recreated_for_existing_db(
     wal: &Log<'_>,
     db: &Db<'_>,
 ) -> bool {
-    let would_file_times_reveal_replaced_db = || parent(&files.wal_dir) == files.member;
+    let may_db_have_been_swapped_in_later = || {
+        let would_swapping_data_dir_keep_wal = parent(&files.wal_dir) != files.member;
+        would_swapping_data_dir_keep_wal && !has_db_been_in_use_since_first_wal_write(wal, db)
+    };
+
     begins_with_single_member_bootstrap(wal)
         && do_file_times_show_wal_was_recreated(files) == Some(true)
         && has_record_predating_wal(db, wal)
-        && (would_file_times_reveal_replaced_db() || has_wal_always_run_with_this_db(wal, db))
+        && !may_db_have_been_swapped_in_later()
 }
 
 /// No file time shows that another data dir was put beside a separate WAL dir. But etcd must
 /// restart for that, which begins a new term, and the other db then lacks the writes of the earlier
 /// terms.
-fn has_wal_always_run_with_this_db(wal: &Log<'_>, db: &Db<'_>) -> bool {
+fn has_db_been_in_use_since_first_wal_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let mut writes = wal
         .entries
         .iter()

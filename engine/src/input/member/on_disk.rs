@@ -103,16 +103,16 @@ impl Opened {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => {
-                let db_from_leader = self.paths.db.clone();
-                vec![db_from_leader, files.wal_dir.clone()]
+                let opened_db_from_leader = self.paths.db.clone();
+                vec![opened_db_from_leader, files.wal_dir.clone()]
             }
         };
-        self.rebuilt_from(substitutes_for_own_db, self.applied_index_range())
+        self.describe_rebuild_from(substitutes_for_own_db, self.applied_index_range())
     }
 
     /// Says that this member's data was rebuilt from other files, or returns `None` if its db file
     /// is usable.
-    pub(crate) fn rebuilt_from(
+    pub(crate) fn describe_rebuild_from(
         &self,
         substitutes_for_own_db: Vec<PathBuf>,
         first_and_last_applied_index: Option<(u64, u64)>,

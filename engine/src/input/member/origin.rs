@@ -147,7 +147,7 @@ impl Opened {
     }
 
     /// The input that this one was copied from, if the copy leaves out its later revisions.
-    pub(crate) fn input_before_rewind(&self) -> Option<&Arc<Self>> {
+    pub(crate) fn original_with_later_revisions(&self) -> Option<&Arc<Self>> {
         match &self.origin {
             EarlierRevision { original } => Some(original),
             File | Deltas(_) | ContinuousArchive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
@@ -156,7 +156,7 @@ impl Opened {
 
     /// This input as it was opened, before an earlier revision was selected.
     pub(crate) fn as_originally_opened(&self) -> &Self {
-        self.input_before_rewind().map_or(self, Arc::as_ref)
+        self.original_with_later_revisions().map_or(self, Arc::as_ref)
     }
 
     /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage)

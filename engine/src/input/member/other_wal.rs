@@ -32,7 +32,7 @@ pub(super) fn apply_wal_from_other_dir(
         db_file: Some(db_file),
         still_compressed_db: None,
         member_files,
-        must_verify_wal_continues_db: true,
+        may_db_be_unrelated_to_wal: true,
     };
     apply_wal(input, options, progress)
 }
@@ -123,7 +123,7 @@ impl Opened {
             located: as_standalone_db(self.paths.clone()),
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
-            must_verify_wal_continues_db: true,
+            may_db_be_unrelated_to_wal: true,
         };
 
         let replayed = apply_wal(input, options, progress)?;
@@ -155,7 +155,7 @@ impl Opened {
             db_file: Some(self.patched_copy(&restore_patch)?),
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,
-            must_verify_wal_continues_db: false,
+            may_db_be_unrelated_to_wal: false,
         };
         let replayed = apply_wal(input, options, progress)?;
         Ok(Some(Self { meta_before_replay: self.meta_before_replay(), ..replayed }))

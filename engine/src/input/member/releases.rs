@@ -31,14 +31,15 @@ impl Opened {
             return if reads_versions_from_db { server.starts_on_db(meta).err() } else { None };
         }
 
-        let WalScan { startup_requirements, membership_obstacles, .. } = self.cached_wal_scan(wal);
-        let startup_raft_snapshot_index = startup_requirements.startup_snapshot_index(server);
+        let WalScan { potential_startup_blockers, membership_obstacles, .. } =
+            self.cached_wal_scan(wal);
+        let startup_raft_snapshot_index = potential_startup_blockers.startup_snapshot_index(server);
         if let Some((first_segment, _)) = wal.member_files.segments.first()
             && first_segment.index > startup_raft_snapshot_index
         {
             return Some(Obstacle::NoSegment(startup_raft_snapshot_index));
         }
-        if let Err(obstacle) = startup_requirements.starts(server, meta) {
+        if let Err(obstacle) = potential_startup_blockers.starts(server, meta) {
             return Some(obstacle);
         }
 
@@ -50,7 +51,7 @@ impl Opened {
     pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
         self.wal_state.as_ref().map_or(NO_RAFT_SNAPSHOT, |wal| {
-            self.cached_wal_scan(wal).startup_requirements.startup_snapshot_index(server)
+            self.cached_wal_scan(wal).potential_startup_blockers.startup_snapshot_index(server)
         })
     }
 

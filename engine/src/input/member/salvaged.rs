@@ -51,19 +51,19 @@ pub struct Losses {
     #[serde(skip)]
     pub(crate) committed: Option<Committed>,
     #[serde(skip)]
-    pub(crate) guessed_versions: GuessedVersions,
+    pub(crate) guessed_version_numbers: GuessedVersionNumbers,
 }
 
 /// The records from the WAL whose versions were counted without all earlier records of their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GuessedVersions {
+pub(crate) struct GuessedVersionNumbers {
     pub records: BTreeSet<Revision>,
     /// Their replayed records continue a guess.
     pub keys: BTreeSet<Vec<u8>>,
     pub replay_start_revision: i64,
 }
 
-impl GuessedVersions {
+impl GuessedVersionNumbers {
     fn includes(&self, key: &[u8], revision: Revision) -> bool {
         let was_replayed = revision.main > self.replay_start_revision;
         let counts_on_from_guessed_version = || was_replayed && self.keys.contains(key);
@@ -134,7 +134,8 @@ impl Opened {
         let was_replayed_on_incomplete_db = losses
             .replayed_after
             .is_some_and(|revision_of_incomplete_db| revision.main > revision_of_incomplete_db);
-        losses.guessed_versions.includes(record.kv.key, revision) || was_replayed_on_incomplete_db
+        losses.guessed_version_numbers.includes(record.kv.key, revision)
+            || was_replayed_on_incomplete_db
     }
 
     /// See [`Losses::wal_only`].

@@ -165,11 +165,11 @@ pub(crate) fn db_lacks_writes_of_wal(
         return Ok(false);
     }
 
-    let are_leases_exact_at_db_index = false;
+    let can_rule_out_leases_granted_after_db_index = false;
     let missing_write_findings = find_wal_writes_missing_from_db(
         &Store::new(db),
         set_aside_wal,
-        (db_index, are_leases_exact_at_db_index),
+        (db_index, can_rule_out_leases_granted_after_db_index),
     )?;
     Ok(missing_write_findings.iter().any(|finding| finding.severity == Severity::Damage))
 }

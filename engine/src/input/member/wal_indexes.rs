@@ -17,7 +17,7 @@ impl Opened {
     }
 
     /// The index with which the WAL begins according to the name of its first segment.
-    pub(crate) fn first_index_by_name(&self) -> Option<u64> {
+    pub(crate) fn raft_index_in_first_segment_name(&self) -> Option<u64> {
         const FIRST_RAFT_INDEX: u64 = 1;
         self.member_files()?.segments.first().map(|(name, _path)| name.index.max(FIRST_RAFT_INDEX))
     }

@@ -9,7 +9,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct WalScan {
-    pub startup_requirements: Requests,
+    pub potential_startup_blockers: Requests,
     /// The releases that do not start with the members in the db.
     pub membership_obstacles: Vec<(Server, Obstacle)>,
     /// `None` if there cannot be a v2 store.
@@ -37,7 +37,7 @@ impl Opened {
             _ => Vec::new(),
         };
         WalScan {
-            startup_requirements: Requests::of(log, &raft_snapshots),
+            potential_startup_blockers: Requests::of(log, &raft_snapshots),
             membership_obstacles,
             v2_summary,
         }

@@ -59,7 +59,7 @@ pub struct HistoryGap {
 }
 
 impl HistoryGap {
-    pub(crate) fn unlimited(cause: GapCause) -> Self {
+    pub(crate) fn with_unknown_bounds(cause: GapCause) -> Self {
         Self {
             cause,
             first_entry: None,
@@ -99,7 +99,8 @@ impl WalExtent {
 
         let mut gaps = Vec::new();
         let is_damaged = opened.raft_files().is_some_and(|files| files.as_log().behind.is_some());
-        let first_lost = opened.first_index_by_name().filter(|named| is_damaged && *named < first);
+        let first_lost =
+            opened.raft_index_in_first_segment_name().filter(|named| is_damaged && *named < first);
         gaps.extend(first_lost.map(|lost| revisions.gap(GapCause::LostEntries, lost, first - 1)));
         if !wal.begins_with_empty_store() {
             let first = first_lost.unwrap_or(first);

@@ -65,7 +65,7 @@ pub fn convert(
             return no_file();
         }
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        order.set_aside_newer_backup_and_write(input, None, || {
+        order.write_keeping_old_backup_if_revision_dropped(input, None, || {
             if let Some((written, verification)) =
                 compress_if_plain_snapshot_to_file(&order, input, &origin)?
             {

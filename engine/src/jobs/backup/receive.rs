@@ -373,9 +373,11 @@ impl Transfer<'_> {
         };
         let mut saved = match order.is_output_a_directory {
             true => publish()?,
-            false => {
-                order.set_aside_newer_backup_and_write(&input, Some(sender.member_id), publish)?
-            }
+            false => order.write_keeping_old_backup_if_revision_dropped(
+                &input,
+                Some(sender.member_id),
+                publish,
+            )?,
         };
         saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));
         saved.findings.extend(sender.doubts(saved.revision, &peers));

@@ -53,7 +53,7 @@ pub(super) fn refuse_replacing_kept_backup(output: &Output) -> Result<(), Error>
 impl SaveJob<'_> {
     /// Calls `write`, which saves `input` of `member`. If the revision has dropped, the old file
     /// gets a second name first, so no crash can leave either name without a backup.
-    pub(super) fn set_aside_newer_backup_and_write(
+    pub(super) fn write_keeping_old_backup_if_revision_dropped(
         &self,
         input: &Input,
         member: Option<MemberId>,

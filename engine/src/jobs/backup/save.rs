@@ -164,7 +164,7 @@ fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error>
     let read_provenance =
         || SnapshotProvenance::of(input, &options.reading, creation_time, progress);
 
-    job.set_aside_newer_backup_and_write(input, member_id, || {
+    job.write_keeping_old_backup_if_revision_dropped(input, member_id, || {
         job.verify_and_write(input, &read_provenance)
     })
 }

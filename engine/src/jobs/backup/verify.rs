@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-pub(super) use self::checks::check_node_files;
+pub(super) use self::checks::check_kubernetes_certs_and_config_bundle;
 use self::checks::{InputVerifier, UnusedFilesCheck, add_findings_from_opening};
 use super::moments::verify as verify_continuous_archive;
 #[cfg(feature = "kube")]

@@ -254,7 +254,8 @@ impl Reader<'_> {
         let written = change.written(&self.clock);
         let latest = written.not_after.map(|bound| bound.time);
         let Some(earliest) = written.not_before else { return latest };
-        let time = earliest.time.plus(Duration::from_micros(logged.earlier_entries_with_same_time));
+        let time =
+            earliest.time.plus(Duration::from_micros(logged.position_among_same_time_entries));
         Some(latest.map_or(time, |latest| time.min(latest)))
     }
 

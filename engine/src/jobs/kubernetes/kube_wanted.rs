@@ -38,7 +38,7 @@ impl Wanted {
             first_revision: 0,
             since,
             key_filter: Some(Arc::new(choose)),
-            dates_revisions_by_values_of_all_keys: true,
+            needs_timestamps_in_other_keys: true,
         })
     }
 

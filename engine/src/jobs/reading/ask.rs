@@ -90,11 +90,11 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(input_before_rewind) = input.input_before_rewind() {
+        if let Some(original) = input.original_with_later_revisions() {
             // Only the original knows the files that were read.
             return Self {
                 remarks: input.remarks().to_vec(),
-                ..Self::of(&Input(input_before_rewind.clone()))
+                ..Self::of(&Input(original.clone()))
             };
         }
 

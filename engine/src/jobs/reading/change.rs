@@ -201,18 +201,18 @@ impl Change {
         let is_deletion = record.key.tombstone;
         let revision = record.key.revision.main;
         let raft_entry = revision_timeline.entry_that_created_revision(revision);
+        let write_time_bounds = revision_timeline.written(revision);
 
-        let may_be_uncommitted = commit_status.lacks(revision);
         Self {
             r#type: if is_deletion { ChangeType::Delete } else { ChangeType::Put },
             revision,
             sub: record.key.revision.sub,
             key: included.key.then(|| record.kv.key.into()),
             record: (!is_deletion).then(|| Record::from_db_record(record, included.value)),
-            written: revision_timeline.written(revision),
+            written: write_time_bounds,
             raft_index: raft_entry.map(|entry| entry.index),
             proposer: raft_entry.and_then(|entry| entry.proposer),
-            uncommitted: may_be_uncommitted,
+            uncommitted: commit_status.is_uncommitted_revision(revision),
             missing_versions: 0,
             version_guessed: false,
             lease_ended: false,
@@ -301,8 +301,8 @@ fn add_details_of_wal_only_change(
     if wal_details.is_value_unknown {
         change.record = None;
     }
-    if wal_details.is_range_deletion() {
-        // The start of the range is shown even if the answer otherwise omits keys.
+    let shows_key_even_if_answer_omits_keys = wal_details.is_range_deletion();
+    if shows_key_even_if_answer_omits_keys {
         change.key = Some(key_or_range_start.into());
     }
 }

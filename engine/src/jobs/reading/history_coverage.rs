@@ -66,7 +66,7 @@ impl HistoryCoverage {
     }
 
     fn from_db(opened: &Opened) -> Self {
-        let records_lost_anywhere = HistoryGap::unlimited(GapCause::LostRecords);
+        let records_lost_anywhere = HistoryGap::with_unknown_bounds(GapCause::LostRecords);
         let Some(revisions) = uncompacted_revisions(opened) else {
             let mut gaps = vec![records_lost_anywhere];
             gaps.extend(gap_from_truncated_wal(opened));
@@ -76,7 +76,7 @@ impl HistoryCoverage {
         let compact_revision = revisions.first - 1;
         let mut gaps = vec![HistoryGap {
             last_revision: Some(compact_revision),
-            ..HistoryGap::unlimited(GapCause::Compacted)
+            ..HistoryGap::with_unknown_bounds(GapCause::Compacted)
         }];
 
         let missing = opened.losses().and_then(|losses| losses.missing_revisions.as_ref());
@@ -190,9 +190,9 @@ fn gap_from_truncated_wal(opened: &Opened) -> Option<HistoryGap> {
 
     let first_entry = match last_known_index {
         Some(index) => Some(index.saturating_add(1)),
-        None => opened.first_index_by_name(),
+        None => opened.raft_index_in_first_segment_name(),
     };
-    Some(HistoryGap { first_entry, ..HistoryGap::unlimited(GapCause::LostEntries) })
+    Some(HistoryGap { first_entry, ..HistoryGap::with_unknown_bounds(GapCause::LostEntries) })
 }
 
 fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> {

@@ -427,7 +427,7 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the
     /// options that the member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
-        if let Some(original) = self.input_before_rewind() {
+        if let Some(original) = self.original_with_later_revisions() {
             return Self(Arc::clone(original)).raft_identity(reading);
         }
         if let Some(continuous_archive) = self.position_in_wal_archive() {

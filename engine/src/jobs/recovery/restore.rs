@@ -196,18 +196,18 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
     let filters_keys_or_revisions = plan.filters_keys_or_revisions();
-    let can_unpacked_file_become_output_db =
+    let may_unpack_on_output_disk =
         !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
-    let unpack_dir = match plan.output_db_path_of_first_member() {
-        Some(output_db_path) if can_unpacked_file_become_output_db => {
+    let temp_dir_override = match plan.output_db_path_of_first_member() {
+        Some(output_db_path) if may_unpack_on_output_disk => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())
         }
         _ => None,
     };
 
-    let copies_whole_db = plan.is_copy();
-    let needed_content = if copies_whole_db {
-        NeededContent::UnpackedDbFile(unpack_dir)
+    let copies_pages_with_all_history = plan.is_copy();
+    let needed_content = if copies_pages_with_all_history {
+        NeededContent::UnpackedDbFile(temp_dir_override)
     } else {
         let verify_without_sha256 = IntegrityLevel::PageTree;
         let verify_with_sha256 = IntegrityLevel::TreeAndDigest;
@@ -216,7 +216,7 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
         let reads_values = !options.dry_run;
         let scan_without_unpacking =
             StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
-        NeededContent::ScanOrElseUnpack(scan_without_unpacking, unpack_dir)
+        NeededContent::ScanOrElseUnpack(scan_without_unpacking, temp_dir_override)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();

@@ -128,6 +128,7 @@ impl ReplayStart {
             index,
             self.archiver_run.started,
         );
+        let earliest_time_snapshot_was_taken = archiver_start_time.min(self.snapshot_received_at());
 
         ArchivePosition {
             requested_point_in_time: goal.point_in_time,
@@ -141,11 +142,11 @@ impl ReplayStart {
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
-            complete_until_time: archiver_start_time.min(self.snapshot_received_at()),
+            includes_all_commits_before: earliest_time_snapshot_was_taken,
             damage: None,
             backwards_clock_warning: None,
             archiver_runs: Arc::from([self.archiver_run.clone()]),
-            may_wal_overshoot_requested_time: false,
+            may_member_wal_overshoot_requested_time: false,
         }
     }
 
@@ -305,7 +306,7 @@ impl EntryReplayer<'_> {
                 earliest: clocks.corrected_lower_bound(run, entry.index, earliest),
                 latest: clocks.corrected_upper_bound(run, entry.index, latest),
             };
-            self.position.complete_until_time = clock_corrected_time.earliest;
+            self.position.includes_all_commits_before = clock_corrected_time.earliest;
             self.position.next_entry_time = Some(clock_corrected_time);
             if self.goal.is_reached(&self.position) {
                 return Ok(ControlFlow::Break(()));
@@ -317,7 +318,7 @@ impl EntryReplayer<'_> {
         let block_complete_until = entry_batch.earliest_time_of_next_commit;
         self.last_archiver_clock_reading =
             self.last_archiver_clock_reading.max(block_complete_until);
-        self.position.complete_until_time =
+        self.position.includes_all_commits_before =
             clocks.corrected_lower_bound(run, self.position.index, block_complete_until);
         Ok(ControlFlow::Continue(()))
     }

@@ -26,7 +26,7 @@ pub(crate) struct WantedChanges {
     pub key_filter: Option<Arc<KeyFilterFactory>>,
     /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no
     /// measured times, and other keys may show them.
-    pub dates_revisions_by_values_of_all_keys: bool,
+    pub needs_timestamps_in_other_keys: bool,
 }
 
 impl fmt::Debug for WantedChanges {
@@ -104,7 +104,7 @@ impl ArchivePosition {
     /// The time at which the archive ends, if that is before `time`.
     pub fn end_before(&self, time: Time) -> Option<Time> {
         let is_at_end_of_archive = self.next_entry_time.is_none();
-        (is_at_end_of_archive && self.complete_until_time < time)
-            .then_some(self.complete_until_time)
+        (is_at_end_of_archive && self.includes_all_commits_before < time)
+            .then_some(self.includes_all_commits_before)
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct ReplayedSnapshot {
     pub position: ArchivePosition,
 }
 
-pub(super) struct BaseChooser<'c> {
+pub(super) struct BaseSnapshotChooser<'c> {
     pub path: &'c Path,
     pub archiver_runs: &'c [WalArchiverRun],
     pub archiver_clock_jumps: Arc<ArchiverClockJumps>,
@@ -29,7 +29,7 @@ pub(super) struct BaseChooser<'c> {
     pub progress: &'c dyn Progress,
 }
 
-impl BaseChooser<'_> {
+impl BaseSnapshotChooser<'_> {
     pub fn replay_from_nearest_base(
         &self,
         remarks: &mut Vec<Finding>,
@@ -50,8 +50,7 @@ impl BaseChooser<'_> {
 
                 // The entries from an earlier base lead here too, unless they gave other keys than
                 // the member has.
-                let can_use_earlier_base =
-                    !did_replay_diverge_from_member_before(&start.base_snapshot);
+                let can_use_earlier_base = !was_fetched_after_hashkv_mismatch(&start.base_snapshot);
                 match self.replay_from(start) {
                     Ok(replayed) => {
                         return self.use_later_base_if_goal_missed(
@@ -114,7 +113,7 @@ impl BaseChooser<'_> {
         let relies_on_replayed_entries = position.applied_entries > 0;
         if relies_on_replayed_entries
             && let Some(next) = first_base_after_goal
-            && did_replay_diverge_from_member_before(&next.base_snapshot)
+            && was_fetched_after_hashkv_mismatch(&next.base_snapshot)
         {
             remarks.push(mismatch_warning(next.base_snapshot.time));
         }
@@ -193,6 +192,6 @@ impl BaseChooser<'_> {
     }
 }
 
-fn did_replay_diverge_from_member_before(snapshot: &BaseSnapshot) -> bool {
+fn was_fetched_after_hashkv_mismatch(snapshot: &BaseSnapshot) -> bool {
     snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
 }

@@ -53,7 +53,7 @@ impl<'o> WalDecision<'o> {
         // A replay may go on behind damage.
         let may_wal_extend_past_archive =
             wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
-        position.may_wal_overshoot_requested_time = may_wal_extend_past_archive;
+        position.may_member_wal_overshoot_requested_time = may_wal_extend_past_archive;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
         if goal.excludes_writes_of_uncertain_time() && may_wal_extend_past_archive {
@@ -99,7 +99,7 @@ fn continue_with_wal(
 
     if opened
         .position_in_wal_archive()
-        .is_some_and(|archived| archived.may_wal_overshoot_requested_time)
+        .is_some_and(|archived| archived.may_member_wal_overshoot_requested_time)
     {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";

@@ -112,7 +112,7 @@ fn compare_end_of_timeline(
         if is_damaged { "is damaged after" } else { "ends at" },
         position.revision,
         counted(keys.total, "key", "keys"),
-        position.complete_until_time,
+        position.includes_all_commits_before,
         keys.missing
     );
     Ok(TimelineComparison {

@@ -23,7 +23,7 @@ pub(super) fn describe_replay(
     if let Some(damage) = &position.damage {
         let message = format!(
             "{damage}; the data ends at entry {} and includes every write before {}",
-            position.index, position.complete_until_time
+            position.index, position.includes_all_commits_before
         );
         findings.push(Finding::damage(Code::ArchiveLost, Place::File, message));
     } else if let Some(message) = &position.backwards_clock_warning
@@ -58,11 +58,11 @@ fn describe_gap_to_goal(
     goal: ReplayGoal,
     is_newest_run: bool,
 ) -> Option<String> {
-    let complete_until_time = position.complete_until_time;
+    let includes_all_commits_before = position.includes_all_commits_before;
     let wants_newest_data = goal.point_in_time.is_none();
     if wants_newest_data && !is_newest_run {
         return Some(format!(
-            "the newest archiver run has no base snapshot, so changes made after {complete_until_time} may be missing"
+            "the newest archiver run has no base snapshot, so changes made after {includes_all_commits_before} may be missing"
         ));
     }
 
@@ -77,7 +77,7 @@ fn describe_gap_to_goal(
         ));
     }
 
-    if requested_time.since(complete_until_time) <= TIME_TOLERANCE {
+    if requested_time.since(includes_all_commits_before) <= TIME_TOLERANCE {
         return None;
     }
     Some(match position.next_entry_time {
@@ -86,11 +86,16 @@ fn describe_gap_to_goal(
             describe_window(next_entry)
         ),
         None if is_newest_run => {
-            format!("the continuous archive ends at {complete_until_time}, before {requested_time}")
+            format!(
+                "the continuous archive ends at {includes_all_commits_before}, before {requested_time}"
+            )
         }
         None => format!(
             "the continuous archive is missing any changes that were written {}",
-            describe_window(TimeWindow { earliest: complete_until_time, latest: requested_time })
+            describe_window(TimeWindow {
+                earliest: includes_all_commits_before,
+                latest: requested_time
+            })
         ),
     })
 }

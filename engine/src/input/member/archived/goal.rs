@@ -69,13 +69,13 @@ impl ReplayGoal {
         match self.point_in_time {
             Some(Moment::Revision(revision)) => position.revision >= revision,
             Some(Moment::At(include_all_writes_until)) => {
-                position.complete_until_time > include_all_writes_until
+                position.includes_all_commits_before > include_all_writes_until
             }
             Some(Moment::Before(exclude_all_writes_after)) => {
                 let may_next_entry_be_too_late = position
                     .next_entry_time
                     .is_some_and(|next| next.latest > exclude_all_writes_after);
-                position.complete_until_time >= exclude_all_writes_after
+                position.includes_all_commits_before >= exclude_all_writes_after
                     || may_next_entry_be_too_late
             }
             None => false,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     ReplayGoal,
-    choose::{BaseChooser, ReplayedSnapshot},
+    choose::{BaseSnapshotChooser, ReplayedSnapshot},
     continued::WalDecision,
     earlier::describe_earlier_timelines,
     findings::{describe_replay, warning},
@@ -39,7 +39,7 @@ pub(in crate::input::member) fn open_point_in_time(
         return Err(Error::point_in_time_unavailable(path, why.to_owned()));
     }
 
-    let chooser = BaseChooser {
+    let chooser = BaseSnapshotChooser {
         path,
         archiver_runs: &archiver_runs,
         archiver_clock_jumps: clock_corrections.into(),

@@ -43,7 +43,7 @@ pub(crate) struct ArchivePosition {
     /// When the next entry was written, if that was read.
     pub(super) next_entry_time: Option<TimeWindow>,
     /// No later entry was committed before this time.
-    pub(super) complete_until_time: Time,
+    pub(super) includes_all_commits_before: Time,
     /// The damage that ended the replay before its goal.
     pub damage: Option<String>,
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
@@ -52,7 +52,7 @@ pub(crate) struct ArchivePosition {
     pub archiver_runs: Arc<[WalArchiverRun]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
     /// measured times.
-    pub may_wal_overshoot_requested_time: bool,
+    pub may_member_wal_overshoot_requested_time: bool,
 }
 
 impl ArchivePosition {

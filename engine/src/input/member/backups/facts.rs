@@ -187,14 +187,14 @@ impl BackupFacts {
     ) -> Option<bool> {
         let has_proven_affordable_to_open = self.is_db_read;
         if has_proven_affordable_to_open {
-            return self.are_keys_live_in_db_at(writes, options, progress);
+            return self.are_current_versions_in_db(writes, options, progress);
         }
 
         let snapshot_with_key_index = self.open_compressed_snapshot(options)?;
         snapshot_with_key_index.are_keys_live_at(writes)
     }
 
-    fn are_keys_live_in_db_at(
+    fn are_current_versions_in_db(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,

@@ -119,14 +119,15 @@ impl BackupFacts {
         let Some(earlier_start_revision) = closest.min_revision_at_raft_log_start() else {
             return false;
         };
-        let Some(earlier_index) = closest.index else { return false };
+        let Some(earlier_entry_count) = closest.index else { return false };
 
         // A restore keeps the revision and sets the index back to 1, so it raises the start by
         // about the old index. Without a restore, the start moves only by the entries that made no
         // revision, which are taken to be fewer than half of all.
-        let expected_rise_by_restore = earlier_index;
-        let max_drift_without_restore = expected_rise_by_restore / 2;
-        start_revision > earlier_start_revision.saturating_add_unsigned(max_drift_without_restore)
+        let assumed_max_entries_without_revision = earlier_entry_count / 2;
+        let max_start_revision_of_earlier_log =
+            earlier_start_revision.saturating_add_unsigned(assumed_max_entries_without_revision);
+        start_revision > max_start_revision_of_earlier_log
     }
 }
 

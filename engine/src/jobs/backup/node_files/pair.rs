@@ -101,7 +101,10 @@ pub(in crate::jobs) fn keep(
 }
 
 /// Whether `backup` has node files.
-pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result<bool, Error> {
+pub(in crate::jobs) fn has_certs_and_config_bundle(
+    backup: &Path,
+    unpacking: &Unpacking,
+) -> Result<bool, Error> {
     let path = certs_and_config_bundle_of(backup);
     if !is_url(backup) {
         return Ok(path.symlink_metadata().is_ok());
@@ -169,7 +172,7 @@ impl NodeFiles {
         progress: &dyn Progress,
     ) -> Result<(Self, Digest), Error> {
         let path = &certs_and_config_bundle_of(backup);
-        if !is_beside(backup, unpacking)? {
+        if !has_certs_and_config_bundle(backup, unpacking)? {
             return Err(refused(
                 path,
                 "the certificate and configuration bundle is missing or not accessible: specify a backup file that was saved with a bundle, \

@@ -165,7 +165,7 @@ impl<'o> SaveJob<'o> {
             input.require_unchanged_since_opening()?;
         }
 
-        let state = StateRead::of(input);
+        let input_description = StateRead::of(input);
         let packing = &self.options.packing;
         let mut saved = Saved {
             output: self.destination.output.clone(),
@@ -177,13 +177,13 @@ impl<'o> SaveJob<'o> {
             suspect: self.reason_to_distrust_backup,
             kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
-            wal_applied: state.is_wal_applied(),
-            entries_replayed: state.entries_applied().unwrap_or_default(),
+            wal_applied: input_description.is_wal_applied(),
+            entries_replayed: input_description.entries_applied().unwrap_or_default(),
             committed: input.committed(),
             v2: input.read_v2_summary(),
             planned: required_space,
             findings: findings(input, verification),
-            state,
+            state: input_description,
             #[cfg(feature = "kube")]
             node_files: None,
         };

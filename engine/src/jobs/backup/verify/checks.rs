@@ -75,7 +75,14 @@ impl InputVerifier<'_> {
 
         let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);
         let usable_input = is_db_usable.then_some(input);
-        check_node_files(path, file_kind, usable_input, reading, &mut verification, progress)?;
+        check_kubernetes_certs_and_config_bundle(
+            path,
+            file_kind,
+            usable_input,
+            reading,
+            &mut verification,
+            progress,
+        )?;
 
         Ok(verification)
     }
@@ -153,8 +160,9 @@ impl InputVerifier<'_> {
         }
 
         // Saved SHA-256 states only let a reader hash in parallel, so wrong ones lose no data.
-        let only_slows_down_hashing = |finding: &Finding| finding.code == Code::DigestStates;
-        let is_file_intact = findings.iter().all(only_slows_down_hashing);
+        let concerns_only_parallel_hashing_hints =
+            |finding: &Finding| finding.code == Code::DigestStates;
+        let is_file_intact = findings.iter().all(concerns_only_parallel_hashing_hints);
         let detail = if unpack_result.has_loss {
             "part of the snapshot is lost"
         } else if is_file_intact {
@@ -216,7 +224,7 @@ fn add_skipped_check_unless_compared_with_wal(verification: &mut Verification) {
 /// Checks the node files beside a backup, also against the store of `usable_input`. Without them,
 /// names the keys that the backup lacks.
 #[cfg(feature = "kube")]
-pub(in crate::jobs::backup) fn check_node_files(
+pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
     backup_path: &Path,
     file_kind: Option<Kind>,
     usable_input: Option<&Input>,
@@ -225,16 +233,16 @@ pub(in crate::jobs::backup) fn check_node_files(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     // Only an encrypted backup gets node files, so no other is worth a request.
-    let is_tar_expected = file_kind == Some(Kind::Encrypted);
+    let does_format_support_bundle = file_kind == Some(Kind::Encrypted);
     let is_lookup_cheap = !is_url(backup_path);
 
-    if (is_tar_expected || is_lookup_cheap)
-        && node_files::is_beside(backup_path, &reading.unpacking)?
+    if (does_format_support_bundle || is_lookup_cheap)
+        && node_files::has_certs_and_config_bundle(backup_path, &reading.unpacking)?
     {
-        let tar_path = shelf::certs_and_config_bundle_of(backup_path);
-        let tar_verification =
-            node_files::check(&tar_path, usable_input, &reading.unpacking, progress)?;
-        verification.append(tar_verification);
+        let bundle_path = shelf::certs_and_config_bundle_of(backup_path);
+        let bundle_verification =
+            node_files::check(&bundle_path, usable_input, &reading.unpacking, progress)?;
+        verification.append(bundle_verification);
     } else if let Some(backup) = usable_input
         && !backup.is_from_member_dir()
     {
@@ -247,7 +255,7 @@ pub(in crate::jobs::backup) fn check_node_files(
 
 /// A build without Kubernetes support does not look for these files.
 #[cfg(not(feature = "kube"))]
-pub(in crate::jobs::backup) fn check_node_files(
+pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
     _backup_path: &Path,
     _file_kind: Option<Kind>,
     _usable_input: Option<&Input>,

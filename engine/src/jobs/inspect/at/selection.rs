@@ -162,7 +162,7 @@ fn by_evidence(
     };
     match (
         archived
-            .may_wal_overshoot_requested_time
+            .may_member_wal_overshoot_requested_time
             .then(|| choose(input, time, wanted, progress))
             .transpose(),
         wanted,

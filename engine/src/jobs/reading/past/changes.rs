@@ -23,7 +23,7 @@ pub(crate) struct WalChangeDetails<'a> {
         not(feature = "kube"),
         expect(dead_code, reason = "only audit events need one time")
     )]
-    pub earlier_entries_with_same_time: u64,
+    pub position_among_same_time_entries: u64,
     /// [`Outcome::Unknown`] if the change may not have happened; otherwise the outcome of its
     /// request.
     pub request_outcome: Outcome,
@@ -73,17 +73,17 @@ pub(super) struct PastChange<'a> {
     pub record: Record<'a>,
     pub wal_details: WalChangeDetails<'a>,
     /// Orders the change among the db's records if its revision has no upper bound.
-    estimated_next_revision: Option<i64>,
+    estimated_upper_bound: Option<i64>,
 }
 
 impl<'a> PastChange<'a> {
     pub fn new(record: Record<'a>, wal_details: WalChangeDetails<'a>) -> Self {
-        Self { record, wal_details, estimated_next_revision: None }
+        Self { record, wal_details, estimated_upper_bound: None }
     }
 
     pub fn sorts_before(&self, revision: i64) -> bool {
         let next_revision =
-            self.estimated_next_revision.unwrap_or(self.wal_details.exclusive_max_revision);
+            self.estimated_upper_bound.unwrap_or(self.wal_details.exclusive_max_revision);
         next_revision <= revision
     }
 }
@@ -151,7 +151,7 @@ impl<'a> WalHistory<'a> {
             history.drop_changes_stored_in_db(key_space.compact_revision(), applied_index);
         }
         if wal.ends_before_db() {
-            history.estimate_revisions_of_last_changes(key_space.current_revision());
+            history.estimate_missing_revision_upper_bounds(key_space.current_revision());
         }
 
         // Without its revision, a change cannot be matched reliably with its record in the db.
@@ -195,7 +195,7 @@ impl<'a> WalHistory<'a> {
     /// Places the changes that no proven revision follows, for a db that has applied all of them
     /// and ends at `db_revision`. Each comes directly after the newest revision that a client had
     /// seen by then. That only decides the order of the rows.
-    fn estimate_revisions_of_last_changes(&mut self, db_revision: i64) {
+    fn estimate_missing_revision_upper_bounds(&mut self, db_revision: i64) {
         let mut highest_earlier_revision = 0;
 
         for change in &mut self.changes {
@@ -212,7 +212,7 @@ impl<'a> WalHistory<'a> {
 
             let lacks_upper_bound = details.exclusive_max_revision == i64::MAX;
             if lacks_upper_bound {
-                change.estimated_next_revision = Some(highest_earlier_revision.saturating_add(1));
+                change.estimated_upper_bound = Some(highest_earlier_revision.saturating_add(1));
             }
         }
     }

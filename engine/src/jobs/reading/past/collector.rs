@@ -87,7 +87,7 @@ struct ChangeCollector<'a> {
     last_index: Option<u64>,
     /// The earliest time at which the last entry can have been written.
     last_entry_time: Option<Time>,
-    earlier_entries_with_same_time: u64,
+    position_among_same_time_entries: u64,
     last_known_revision: i64,
     /// An index into the changes. No request with a known revision follows those from here on yet.
     first_change_without_max_revision: usize,
@@ -106,10 +106,10 @@ impl<'a> ChangeCollector<'a> {
         }
 
         let is_branch_unknown = request.branch.is_none();
-        let may_txn_write_in_failure_branch = is_branch_unknown
+        let is_undecided_txn_with_failure_writes = is_branch_unknown
             && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
         for write in &request.writes {
-            let details = self.describe_write(request, write, may_txn_write_in_failure_branch);
+            let details = self.describe_write(request, write, is_undecided_txn_with_failure_writes);
             self.add_write(write, request.revision.unwrap_or(UNKNOWN_REVISION), details);
         }
 
@@ -129,9 +129,9 @@ impl<'a> ChangeCollector<'a> {
 
         let time = request.write_time_bounds.not_before.map(|bound| bound.time);
         if time == self.last_entry_time {
-            self.earlier_entries_with_same_time += 1;
+            self.position_among_same_time_entries += 1;
         } else {
-            self.earlier_entries_with_same_time = 0;
+            self.position_among_same_time_entries = 0;
         }
         self.last_entry_time = time;
     }
@@ -167,7 +167,7 @@ impl<'a> ChangeCollector<'a> {
         &self,
         request: &Request<'a>,
         write: &Write<'a>,
-        may_txn_write_in_failure_branch: bool,
+        is_undecided_txn_with_failure_writes: bool,
     ) -> WalChangeDetails<'a> {
         let has_certainly_changed_store = write.effect == EffectOnKeys::Changed;
         let outcome = if has_certainly_changed_store { request.outcome } else { Outcome::Unknown };
@@ -176,14 +176,14 @@ impl<'a> ChangeCollector<'a> {
             if write.effect == EffectOnKeys::Unknown { write.nested } else { None };
         let branch_if_undecided = match undecided_nested_txn {
             Some(nested) => Some(nested.branch),
-            None if may_txn_write_in_failure_branch => write.branch,
+            None if is_undecided_txn_with_failure_writes => write.branch,
             None => None,
         };
 
         WalChangeDetails {
             index: request.index,
             write_time: request.write_time_bounds,
-            earlier_entries_with_same_time: self.earlier_entries_with_same_time,
+            position_among_same_time_entries: self.position_among_same_time_entries,
             request_outcome: outcome,
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,

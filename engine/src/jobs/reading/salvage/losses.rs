@@ -28,7 +28,7 @@ pub(super) struct LossTracker {
     /// Each of these means that the data is not proven to be complete.
     warnings: Vec<Finding>,
     /// Whether nothing is missing beyond what `warnings` lists.
-    are_all_records_accounted_for: bool,
+    do_warnings_cover_all_losses: bool,
     may_compact_revision_be_stale: bool,
 }
 
@@ -40,7 +40,7 @@ impl LossTracker {
             losses,
             data_source_description: None,
             warnings: Vec::new(),
-            are_all_records_accounted_for: false,
+            do_warnings_cover_all_losses: false,
             may_compact_revision_be_stale: false,
         }
     }
@@ -100,7 +100,7 @@ impl LossTracker {
         self.warn_of_unverified_records(salvage_report);
 
         let may_lack_records = keys.hole_count > 0 || salvage_report.records.lost > 0;
-        self.are_all_records_accounted_for = !may_lack_records;
+        self.do_warnings_cover_all_losses = !may_lack_records;
     }
 
     /// [`Self::finish`] names the revisions that have no record at all.
@@ -147,7 +147,7 @@ impl LossTracker {
 
     pub fn note_rebuilt_from_wal(&mut self) {
         self.data_source_description = Some("the WAL, which has every entry".to_owned());
-        self.are_all_records_accounted_for = true;
+        self.do_warnings_cover_all_losses = true;
         self.may_compact_revision_be_stale = false;
         self.damage.reason_to_distrust_records = None;
     }
@@ -160,13 +160,13 @@ impl LossTracker {
     ) {
         let merge_report = &filled.merge_report;
         self.note_records_from_wal(merge_report.records_only_in_wal);
-        self.are_all_records_accounted_for = true;
+        self.do_warnings_cover_all_losses = true;
 
-        let guessed_versions = &mut self.losses.guessed_versions;
-        guessed_versions.records.clone_from(&merge_report.unverified_wal_records);
-        guessed_versions.keys =
+        let guessed_version_numbers = &mut self.losses.guessed_version_numbers;
+        guessed_version_numbers.records.clone_from(&merge_report.unverified_wal_records);
+        guessed_version_numbers.keys =
             set_of(merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()));
-        guessed_versions.replay_start_revision = merge_report.replay_start_revision;
+        guessed_version_numbers.replay_start_revision = merge_report.replay_start_revision;
 
         for unresolved in merge_report.missing_data.iter().chain(&merge_report.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
@@ -221,7 +221,7 @@ impl LossTracker {
     }
 
     fn is_data_complete_so_far(&self) -> bool {
-        self.are_all_records_accounted_for && self.warnings.is_empty()
+        self.do_warnings_cover_all_losses && self.warnings.is_empty()
     }
 
     /// The state to which WAL entries were applied, if that may lack records.

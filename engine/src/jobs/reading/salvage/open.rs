@@ -231,8 +231,8 @@ fn add_data_from_wal(
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
-        Some(WalRepair::GapsFilledFromWal(filled)) => {
-            restore_versions_compacted_by_wal_merge(salvage, &filled, &salvaged_db_file, losses)
+        Some(WalRepair::GapsFilledFromWal(filled_and_compacted)) => {
+            add_back_salvaged_key_history(salvage, &filled_and_compacted, &salvaged_db_file, losses)
         }
         None => {
             losses.note_lost_records(report);
@@ -271,7 +271,8 @@ fn apply_newer_wal_entries(
     Ok(RecoveredData { db_file, replay: result.ok() })
 }
 
-fn restore_versions_compacted_by_wal_merge(
+/// Filling the gaps compacts an incomplete history, but a reader wants every readable record.
+fn add_back_salvaged_key_history(
     salvage: &SalvageContext<'_>,
     filled: &DbFilledFromWal,
     salvaged_db_file: &Source,
@@ -283,8 +284,8 @@ fn restore_versions_compacted_by_wal_merge(
     let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
     let history =
         MergedHistory::merge(compacted_db_with_wal_records, db_with_old_versions, progress)?;
-    let up_to_end_of_wal = None;
-    let recovered = write_history_as_db(salvage, &history, up_to_end_of_wal)?;
+    let db_file = write_history_as_db(salvage, &history)?;
+    let recovered = attach_report_of_already_applied_wal(salvage, db_file, salvage.wal)?;
 
     filled.db.require_readable_and_unchanged()?;
     salvaged_db_file.require_readable_and_unchanged()?;
@@ -323,7 +324,9 @@ fn drop_unreliable_revisions(
     let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
     let mut history = MergedHistory::merge(db, db_with_old_versions, progress)?;
     history.truncate_after(last_reliable);
-    let truncated = write_history_as_db(salvage, &history, Some(last_reliable.index))?;
+    let db_file = write_history_as_db(salvage, &history)?;
+    let reliable_wal = MemberWal { last_index_to_apply: Some(last_reliable.index), ..wal };
+    let truncated = attach_report_of_already_applied_wal(salvage, db_file, Some(reliable_wal))?;
 
     recovered.db_file.require_readable_and_unchanged()?;
     salvaged_db_file.require_readable_and_unchanged()?;
@@ -332,34 +335,30 @@ fn drop_unreliable_revisions(
     Ok(truncated)
 }
 
-/// `history` has all entries of the WAL, or those up to `last_applied_index`.
 fn write_history_as_db(
     salvage: &SalvageContext<'_>,
     history: &MergedHistory<'_>,
-    last_applied_index: Option<u64>,
-) -> Result<RecoveredData, Error> {
+) -> Result<Source, Error> {
     let (db_file, ()) = write_temporary_file(salvage, |file| history.write_db(file))?;
-
-    attach_empty_replay_report(salvage, db_file, last_applied_index)
+    Ok(db_file)
 }
 
 /// No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
-fn attach_empty_replay_report(
+fn attach_report_of_already_applied_wal(
     salvage: &SalvageContext<'_>,
     db_file: Source,
-    last_applied_index: Option<u64>,
+    wal_already_in_db: Option<MemberWal<'_>>,
 ) -> Result<RecoveredData, Error> {
     let page_scan = Survey::read(db_file.bytes(), salvage.progress)
         .map_err(|error| salvage.explain_error(error))?;
-    let wal = match salvage.wal {
-        Some(wal) => MemberWal { last_index_to_apply: last_applied_index, ..wal }
-            .find_replay_start(&page_scan, salvage.limits)?,
+    let wal = match wal_already_in_db {
+        Some(wal) => wal.find_replay_start(&page_scan, salvage.limits)?,
         None => Err(WalMismatch::NoWal),
     };
     drop(page_scan);
 
-    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file, wal)?;
-    let mut replay = result.ok();
+    let ReplayAttempt { db_file, result: no_op_replay } = try_to_apply_wal(salvage, db_file, wal)?;
+    let mut replay = no_op_replay.ok();
     if let Some(replay) = &mut replay {
         // The salvage chose this end, so the report must not present it as the user's.
         let end_index_requested_by_user = None;

@@ -62,7 +62,9 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
     let from: Vec<PathBuf> = inputs.iter().map(source).collect();
     let last_wal = recovered.built_state.as_ref().filter(|_| recovery.logs.len() == 1);
     let entries = last_wal.and_then(Opened::applied_index_range);
-    inputs.iter().find_map(|input| input.opened.as_ref()?.rebuilt_from(from.clone(), entries))
+    inputs
+        .iter()
+        .find_map(|input| input.opened.as_ref()?.describe_rebuild_from(from.clone(), entries))
 }
 
 /// The recovered data, if a WAL has produced it without any db.

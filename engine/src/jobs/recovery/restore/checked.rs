@@ -51,9 +51,9 @@ pub(crate) struct InputChecks {
 enum RestoredDataSource {
     /// One db or snapshot, with any entries after it.
     #[default]
-    File,
+    SingleDb,
     /// The same, but the caller has waived the check of a SHA-256 checksum.
-    UncheckedFile,
+    SingleDbWithSha256Skipped,
     /// The WAL alone.
     Wal,
     /// The intact parts of several damaged files.
@@ -76,24 +76,28 @@ impl InputChecks {
 
     fn record_source_and_sha256(&mut self, input: &Opened, skips_sha256: bool) {
         let is_from_wal_alone = input.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
-        match input.db_on_disk() {
-            DbOnDisk::BypassedByRebuildOrSalvage(_) if is_from_wal_alone => {
-                self.source = RestoredDataSource::Wal
-            }
-            DbOnDisk::BypassedByRebuildOrSalvage(_) => self.source = RestoredDataSource::File,
-            DbOnDisk::BaseOfReplay(file_before_replay) => self.sha256 = file_before_replay.sha256,
-            DbOnDisk::Unchanged if skips_sha256 => self.source = RestoredDataSource::UncheckedFile,
-            DbOnDisk::Unchanged => {
-                if let Trailer::Present(sha256) = input.image().trailer() {
-                    self.sha256 = Some(sha256);
-                }
-            }
-        }
+        let db_on_disk = input.db_on_disk();
+        self.source = match db_on_disk {
+            DbOnDisk::BypassedByRebuildOrSalvage(_) if is_from_wal_alone => RestoredDataSource::Wal,
+            DbOnDisk::Unchanged if skips_sha256 => RestoredDataSource::SingleDbWithSha256Skipped,
+            DbOnDisk::Unchanged
+            | DbOnDisk::BaseOfReplay(_)
+            | DbOnDisk::BypassedByRebuildOrSalvage(_) => RestoredDataSource::SingleDb,
+        };
+
+        self.sha256 = match db_on_disk {
+            DbOnDisk::BaseOfReplay(file_before_replay) => file_before_replay.sha256,
+            DbOnDisk::Unchanged if !skips_sha256 => match input.image().trailer() {
+                Trailer::Present(sha256) => Some(sha256),
+                _ => None,
+            },
+            DbOnDisk::Unchanged | DbOnDisk::BypassedByRebuildOrSalvage(_) => None,
+        };
 
         if let Some(compressed_snapshot) = input.still_compressed_db() {
-            let db_with_value_locators = input.bytes();
+            let pages_without_values = input.bytes();
             let uncompressed_snapshot =
-                compressed_snapshot.full_snapshot_facts(db_with_value_locators);
+                compressed_snapshot.full_snapshot_facts(pages_without_values);
             self.sha256 = uncompressed_snapshot.digest.or(self.sha256);
         }
     }
@@ -207,7 +211,7 @@ impl InputChecks {
             "A changed value may go undetected unless the WAL contains an intact copy"
         } else if self.performed.contains(&InputCheck::ChunkChecksums) {
             "A value that changed before the file was compressed would go unnoticed"
-        } else if self.source == RestoredDataSource::UncheckedFile {
+        } else if self.source == RestoredDataSource::SingleDbWithSha256Skipped {
             "The SHA-256 checksum was not verified, so a changed value can go unnoticed"
         } else {
             "The db has no SHA-256 checksum, so a changed value can go unnoticed"

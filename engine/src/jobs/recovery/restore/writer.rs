@@ -197,7 +197,8 @@ impl<'r> DataDirWriter<'r> {
 
         let store = Store::new(self.input.db().ok()?);
         let key_space = KeySpace::open(&store).ok()?;
-        Cut::from_verification(&key_space, obsolete, verification.live_keys?)
+        let live_key_count = verification.live_keys?;
+        Cut::from_verification(&key_space, obsolete, live_key_count)
     }
 
     fn verify(
