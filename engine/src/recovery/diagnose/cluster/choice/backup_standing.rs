@@ -1,6 +1,6 @@
 //! Describes how each backup differs from a state. The ledger has decided what that means.
 
-use super::proposal::{RecoveryProposal, reports_loss_or_damage};
+use super::proposal::{RecoveryProposal, is_about_main_db_of_input, reports_loss_or_damage};
 use crate::{
     keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
@@ -9,7 +9,6 @@ use crate::{
     },
     recovery::diagnose::compare,
     recovery::input_index::InputIndex,
-    recovery::ledger::{ReportedFileKind, ReportedFileOrigin},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -113,10 +112,8 @@ fn compare_backup(
 
     // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
     // damage in this backup's db.
-    let db_loss_check = proposal.loss_checks_of(backup).find(|loss_check| {
-        loss_check.origin == ReportedFileOrigin::InputItself
-            && loss_check.kind != ReportedFileKind::Wal
-    });
+    let db_loss_check =
+        proposal.loss_checks_of(backup).find(|loss_check| is_about_main_db_of_input(loss_check));
     let mut difference_at_shared_revisions = None;
     let mut may_have_other_history = false;
     if let Some(loss_check) = db_loss_check

@@ -37,8 +37,8 @@ pub(crate) struct RecoveryCandidate {
     pub db_input: InputIndex,
     /// The WALs that were applied to another db than their own, in order.
     pub wals_of_other_inputs: Vec<AppliedWal>,
-    /// Whether the first of them continues the end of the db's own WAL, rather than the db file.
-    pub other_wals_continue_own_wal: bool,
+    /// Whether they continue the WAL of `db_input`, rather than its db file.
+    pub replays_wal_of_db_input_first: bool,
     /// `None` if the state is that of `db_input` as it was examined.
     pub rebuilt_state: Option<RebuiltState>,
     pub applied_entry_count: u64,
@@ -72,7 +72,7 @@ impl RecoveryCandidate {
         Self {
             db_input: input,
             wals_of_other_inputs: Vec::new(),
-            other_wals_continue_own_wal: false,
+            replays_wal_of_db_input_first: false,
             rebuilt_state: None,
             applied_entry_count: inputs
                 .opened(input)
@@ -121,7 +121,7 @@ impl RecoveryCandidate {
         Some(Pair {
             log: last_wal_input.as_usize(),
             db: self.db_input.as_usize(),
-            after_own: self.other_wals_continue_own_wal,
+            after_own: self.replays_wal_of_db_input_first,
         })
     }
 
@@ -292,7 +292,7 @@ impl RecoveryCandidate {
 
         let ends_with_own_wal = self.wals_of_other_inputs.is_empty() && facts.is_data_dir();
         let mut extended = self.clone_without_rebuilt_db();
-        extended.other_wals_continue_own_wal |= ends_with_own_wal;
+        extended.replays_wal_of_db_input_first |= ends_with_own_wal;
 
         match wal_dir_of(inputs, input) {
             Some(wal_dir) => {
@@ -355,7 +355,7 @@ impl RecoveryCandidate {
 
         let diagnosis = diagnosis_of_rebuilt_db(Verdict::Recoverable, Vec::new());
         let facts =
-            Facts { state: Some(state_after), judged: Ok(diagnosis), ..archive_facts.clone() };
+            Facts { state: Some(state_after), ..archive_facts.clone_with_diagnosis(diagnosis) };
         self.rebuilt_state = Some(RebuiltState { opened: replayed, facts });
 
         Ok(Some(self))
@@ -382,8 +382,8 @@ impl RecoveryCandidate {
         let last_wal_index = wal_facts.log.as_ref().map_or(u64::MAX, |log| log.last().index);
         let was_member_removed = replay.removed_self.is_some();
         let stopped_early = replay.applied_to() < last_wal_index && !was_member_removed;
-        let continued_db = replay.base == Base::Db && replay.applied > 0;
-        if !continued_db || stopped_early {
+        let started_from_db_file = replay.base == Base::Db;
+        if !started_from_db_file || replay.applied == 0 || stopped_early {
             return Ok(None);
         }
 
@@ -395,22 +395,23 @@ impl RecoveryCandidate {
         } else {
             Verdict::Recoverable
         };
-        let recovery_method = Way::LogOf {
+        let replay_borrowed_wal = Way::LogOf {
             wal_dir: wal_dir.to_owned(),
-            after_own: self.other_wals_continue_own_wal,
+            after_own: self.replays_wal_of_db_input_first,
             to: last_intact_index,
         };
+        let diagnosis = Diagnosis {
+            verdict,
+            findings: wal_facts.findings().to_vec(),
+            ways: vec![replay_borrowed_wal],
+        };
+
         // The result is the state of the WAL's member, but commands reach it by the db's path.
         let wal_member_with_borrowed_db = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
             state: Some(summarize_rebuilt_db(&replayed, inputs)?),
-            judged: Ok(Diagnosis {
-                verdict,
-                findings: wal_facts.findings().to_vec(),
-                ways: vec![recovery_method],
-            }),
-            ..wal_facts.clone()
+            ..wal_facts.clone_with_diagnosis(diagnosis)
         };
 
         self.applied_entry_count += replay.applied;

@@ -33,7 +33,7 @@ pub(crate) struct RecoveryDecision {
     /// A newer state with missing data, unless the caller has asked for that.
     pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// Without a chosen state: those among which the user must choose.
-    pub choices: Vec<Choice>,
+    pub recoveries_to_choose_from: Vec<Choice>,
     /// The comparison of the WALs with the state.
     pub log_comparison: Survey,
     /// The comparison of the members' dbs before any repair.
@@ -91,7 +91,7 @@ pub(crate) fn choose_best_state(
     let mut decision = RecoveryDecision {
         chosen: None,
         newer_state_with_missing_data,
-        choices: Vec::new(),
+        recoveries_to_choose_from: Vec::new(),
         log_comparison,
         dirs_grouped_by_data: data_groups,
         divergence,
@@ -105,10 +105,10 @@ pub(crate) fn choose_best_state(
         shortlist.iter().find(|entry| decision.can_choose(inputs, entry.proposal, &shortlist));
     let can_compare_backups = winner.is_some() || !decision.log_comparison.is_contradictory();
     if can_compare_backups
-        && let Some(reference) =
-            state_to_compare_backups_with(inputs, &proposals, &shortlist, winner)
+        && let Some(baseline) =
+            baseline_for_reporting_backup_differences(inputs, &proposals, &shortlist, winner)
     {
-        decision.backup_comparisons = compare_backups_with(inputs, reference)?;
+        decision.backup_comparisons = compare_backups_with(inputs, baseline)?;
     }
 
     match winner.map(|winner| winner.position) {
@@ -130,25 +130,30 @@ fn compare_members_after_repair_from_wals(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
     dirs_grouped_before_repair: &Contents,
-    divergence: Option<DataDivergence>,
+    divergence_before_repair: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
     let comparison_of_wals_only = Survey::new(&inputs.facts);
-    let data_groups = if repaired_members.is_empty() {
+    let dirs_grouped_after_repair = if repaired_members.is_empty() {
         dirs_grouped_before_repair
     } else {
         &group_dirs_by_data(inputs, repaired_members, &comparison_of_wals_only)?
     };
-    let mut log_comparison =
-        comparison_of_wals_only.with_histories_split_by_data(&inputs.facts, data_groups);
-    log_comparison.restrict_recovery_source_to_correct_data(&inputs.facts, data_groups);
+    let mut log_comparison = comparison_of_wals_only
+        .split_histories_if_data_differs_without_shared_entries(
+            &inputs.facts,
+            dirs_grouped_after_repair,
+        );
+    log_comparison
+        .restrict_recovery_source_to_correct_data(&inputs.facts, dirs_grouped_after_repair);
 
-    let should_members_hold_equal_data = log_comparison.has_single_history();
-    let divergence = if should_members_hold_equal_data { divergence } else { None };
+    let do_separate_histories_explain_differences = !log_comparison.has_single_history();
+    let divergence =
+        if do_separate_histories_explain_differences { None } else { divergence_before_repair };
     let mut inputs_with_wrong_data = match &divergence {
         Some(divergence) => divergence.inputs_excluded_from_recovery(&inputs.facts),
         None => Vec::new(),
     };
-    let all_agree_after_repair = !data_groups.do_inputs_hold_different_data();
+    let all_agree_after_repair = !dirs_grouped_after_repair.do_inputs_hold_different_data();
     if all_agree_after_repair {
         inputs_with_wrong_data.retain(|&input| !repaired_members.contains(input));
     }
@@ -208,21 +213,23 @@ fn shortlist_newest_first<'p>(
 
 /// The report compares each backup with one state. That is the members' state if no state wins, or
 /// if a backup that continues it does, so that the report shows what the backup adds.
-fn state_to_compare_backups_with<'p>(
+fn baseline_for_reporting_backup_differences<'p>(
     inputs: &RecoveryInputs<'_>,
-    proposals: &'p [RecoveryProposal],
+    proposals_likeliest_first: &'p [RecoveryProposal],
     shortlist: &[ShortlistEntry<'p>],
     winner: Option<&ShortlistEntry<'p>>,
 ) -> Option<&'p RecoveryProposal> {
-    let first_proposal = proposals.first()?;
-    if first_proposal.candidate.facts(inputs).is_some_and(Facts::is_data_dir) {
-        let member_state = first_proposal;
+    let likeliest = proposals_likeliest_first.first()?;
+    if likeliest.candidate.facts(inputs).is_some_and(Facts::is_data_dir) {
+        let member_state = likeliest;
         let Some(winner) = winner else { return Some(member_state) };
 
         let has_backup_won = !winner.proposal.candidate.is_member_with_data(inputs);
         let has_any_input_diverged_from_member =
             member_state.possible_losses().any(LedgerLine::has_diverged);
-        if has_backup_won && !has_any_input_diverged_from_member {
+        let should_show_what_backup_adds_to_member =
+            has_backup_won && !has_any_input_diverged_from_member;
+        if should_show_what_backup_adds_to_member {
             return Some(member_state);
         }
     }
@@ -231,9 +238,14 @@ fn state_to_compare_backups_with<'p>(
 }
 
 /// Having the writes of all others is not enough, because a member that has applied entries twice
-/// has them too.
-fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDivergence) -> bool {
-    let are_wrong_members_known = divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
+/// has them too. If a quorum or the WAL shows who is wrong, the search has already skipped
+/// [`DataDivergence::inputs_excluded_from_recovery`].
+fn can_choose_automatically_despite_divergence(
+    proposal: &RecoveryProposal,
+    divergence: &DataDivergence,
+) -> bool {
+    let does_quorum_or_wal_settle_divergence =
+        divergence.evidence() != DivergenceEvidence::CorrectDataUnknown;
     let is_repaired = proposal.candidate.merged_copies_report.is_some()
         || !proposal.candidate.repaired_damage.is_empty();
     // Disk damage does not hit two members in the same way.
@@ -242,7 +254,7 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
 
     let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
     let looks_like_random_damage = || divergence.may_be_damage() && does_every_member_differ;
-    are_wrong_members_known || is_fully_repaired() || looks_like_random_damage()
+    does_quorum_or_wal_settle_divergence || is_fully_repaired() || looks_like_random_damage()
 }
 
 impl RecoveryDecision {
@@ -262,10 +274,9 @@ impl RecoveryDecision {
             || dirs_of_other_histories(inputs, &self.log_comparison, proposal)
                 .into_iter()
                 .all(|dir| proposal.has_all_writes_of(dir));
-        let is_data_trusted = self
-            .divergence
-            .as_ref()
-            .is_none_or(|divergence| is_safe_despite_divergence(proposal, divergence));
+        let is_data_trusted = self.divergence.as_ref().is_none_or(|divergence| {
+            can_choose_automatically_despite_divergence(proposal, divergence)
+        });
 
         self.blocking_ambiguous_restore.is_none()
             && keeps_writes_of_other_raft_logs
@@ -295,28 +306,31 @@ impl RecoveryDecision {
         shortlist: &[ShortlistEntry<'_>],
     ) {
         self.log_comparison.clear_recovery_source();
-        if self.blocking_ambiguous_restore.is_some() {
+        let must_user_first_identify_restored_backup_or_bump =
+            self.blocking_ambiguous_restore.is_some();
+        if must_user_first_identify_restored_backup_or_bump {
             return;
         }
 
-        self.choices = shortlist
+        self.recoveries_to_choose_from = shortlist
             .iter()
             .filter_map(|entry| describe_choice(inputs, entry.proposal, shortlist))
             .collect();
-        self.choices.stable_sort_by_key(|choice| choice.input_with_last_entry);
+        self.recoveries_to_choose_from.stable_sort_by_key(|choice| choice.input_with_last_entry);
 
-        self.record_histories_that_only_choices_reveal(inputs);
+        self.split_histories_if_offered_recoveries_diverge(inputs);
     }
 
-    fn record_histories_that_only_choices_reveal(&mut self, inputs: &RecoveryInputs<'_>) {
-        let differs_within_one_log = self
+    fn split_histories_if_offered_recoveries_diverge(&mut self, inputs: &RecoveryInputs<'_>) {
+        let do_dbs_differ_despite_same_raft_log = self
             .divergence
             .as_ref()
             .is_some_and(|divergence| divergence.do_differing_dirs_share_wal_entries);
         let is_cause_of_conflict_known =
-            self.log_comparison.is_contradictory() || differs_within_one_log;
+            self.log_comparison.is_contradictory() || do_dbs_differ_despite_same_raft_log;
         if !is_cause_of_conflict_known
-            && let Some(histories) = find_diverged_histories(inputs, &self.choices)
+            && let Some(histories) =
+                find_diverged_histories(inputs, &self.recoveries_to_choose_from)
         {
             // Keep only the histories: a quorum or a most up-to-date WAL has no meaning across
             // them.

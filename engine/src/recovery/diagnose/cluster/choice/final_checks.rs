@@ -6,7 +6,7 @@
 use super::{
     best_state::{Choice, LeftOut, Recovery},
     choose::RecoveryDecision,
-    proposal::RecoveryProposal,
+    proposal::{RecoveryProposal, is_about_main_db_of_input},
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -135,7 +135,7 @@ pub(crate) fn assess_recovery_decision(
         if has_single_history { decision.divergence.clone() } else { None };
     let mut checked = CheckedRecoveryDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
-        recoveries_to_choose_from: decision.choices.clone(),
+        recoveries_to_choose_from: decision.recoveries_to_choose_from.clone(),
         dirs_of_other_histories: decision.dirs_of_other_histories.clone(),
         divergence: data_divergence_within_one_history,
         ..CheckedRecoveryDecision::default()
@@ -231,18 +231,17 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
         let Some((first_index, last_index)) = loss_check.unrecovered_entry_range() else {
             continue;
         };
-        let Some(key_count) = loss_check.keys_written else { continue };
+        let Some(total_key_count) = loss_check.keys_written else { continue };
 
         let entry_range = Alone::entries_missing_from(
             proposed_input,
             loss_check.input_index,
             first_index..=last_index,
         );
-        let missing_writes = Held {
-            entries: last_index.saturating_sub(first_index).saturating_add(1),
-            keys: loss_check.keys.iter().map(|KeyName(key)| key.clone()).collect(),
-            count: key_count,
-        };
+        let entry_count = last_index.saturating_sub(first_index).saturating_add(1);
+        let sample_of_keys = loss_check.keys.iter().map(|KeyName(key)| key.clone()).collect();
+        let missing_writes =
+            Held { entries: entry_count, keys: sample_of_keys, count: total_key_count };
         missing_ranges.push((entry_range, missing_writes));
     }
 
@@ -255,19 +254,19 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
 fn attribute_losses_to_divergence(
     divergence: &DataDivergence,
     recovered_db_input: InputIndex,
-    ledger_lines: &mut [LedgerLine],
+    loss_checks: &mut [LedgerLine],
 ) {
-    let possible_losses =
-        ledger_lines.iter_mut().filter(|loss_check| loss_check.is_possible_loss());
+    let possible_losses = loss_checks.iter_mut().filter(|loss_check| loss_check.is_possible_loss());
 
     for loss in possible_losses {
-        let is_in_db = loss.origin == ledger::ReportedFileOrigin::InputItself
-            && loss.kind != ledger::ReportedFileKind::Wal;
         let has_diverged = divergence
             .inputs_grouped_by_data
             .difference_between(recovered_db_input, loss.input_index)
             .is_some();
-        if is_in_db && has_diverged && !loss.cause.suggests_damage_in_recovered_data() {
+        if is_about_main_db_of_input(loss)
+            && has_diverged
+            && !loss.cause.suggests_damage_in_recovered_data()
+        {
             loss.blame_divergence();
         }
     }
@@ -290,9 +289,9 @@ fn entries_only_in_one_wal(
         };
 
         let live_keys_of_lacking_input = view_live_keys(inputs, lacking_input)?;
-        let writes_that_would_change_keys = Held::in_log(
+        let writes_that_would_change_keys = Held::summarize_wal_writes_unless_redundant(
             &raft_files.log(),
-            (range.from, range.to),
+            range.from..=range.to,
             live_keys_of_lacking_input.as_ref(),
         )?;
         if let Some(missing_writes) = writes_that_would_change_keys {

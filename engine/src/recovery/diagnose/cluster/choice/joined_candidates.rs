@@ -358,8 +358,7 @@ fn candidate_from_merged_copies(
     };
     let facts = Facts {
         state: Some(StateFacts { applied: Some(applied_index), ..state }),
-        judged: Ok(diagnosis_of_rebuilt_db(verdict, findings)),
-        ..input_facts.clone()
+        ..input_facts.clone_with_diagnosis(diagnosis_of_rebuilt_db(verdict, findings))
     };
 
     Ok(RecoveryCandidate {

@@ -16,7 +16,7 @@ pub(super) fn dirs_of_other_histories(
     log_comparison: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
-    let histories_shown_by_logs = log_comparison.kinship.inputs_by_history_if_several();
+    let histories_shown_by_logs = log_comparison.history_groups().inputs_by_history_if_several();
 
     if histories_shown_by_logs.is_empty() {
         dirs_separated_by_restore(inputs, proposal)

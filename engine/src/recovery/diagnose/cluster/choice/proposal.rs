@@ -72,7 +72,7 @@ impl RecoveryProposal {
                 mismatch.newer_input == candidate.db_input || is_merged_from_copies;
             // An older db that is not fully recovered is reported already, or has another history.
             let would_go_unreported =
-                || is_db_reported_as_fully_recovered_from_same_log(&ledger, mismatch.older_input);
+                || is_any_non_wal_file_fully_recovered_from_same_log(&ledger, mismatch.older_input);
             if affects_candidate
                 && would_go_unreported()
                 && !candidate.remaining_damage.contains(&mismatch.finding)
@@ -202,17 +202,24 @@ fn check_inputs_for_lost_writes(
     Ok(ledger)
 }
 
-fn is_db_reported_as_fully_recovered_from_same_log(
+fn is_any_non_wal_file_fully_recovered_from_same_log(
     ledger: &DataLossLedger,
     input: InputIndex,
 ) -> bool {
-    let mut db_lines = ledger.reports.iter().filter(|loss_check| {
-        loss_check.input_index == input && loss_check.kind != ReportedFileKind::Wal
-    });
+    let mut checks_of_input =
+        ledger.reports.iter().filter(|loss_check| loss_check.input_index == input);
 
-    db_lines.any(|loss_check| {
-        loss_check.shares_raft_log_with_recovered_data() && !reports_loss_or_damage(loss_check)
+    checks_of_input.any(|loss_check| {
+        loss_check.kind != ReportedFileKind::Wal
+            && loss_check.shares_raft_log_with_recovered_data()
+            && !reports_loss_or_damage(loss_check)
     })
+}
+
+/// False for the input's WAL, its deltas, and the unused files next to it.
+pub(super) fn is_about_main_db_of_input(loss_check: &LedgerLine) -> bool {
+    let is_about_extra_file = loss_check.origin != ReportedFileOrigin::InputItself;
+    !is_about_extra_file && loss_check.kind != ReportedFileKind::Wal
 }
 
 pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {

@@ -223,7 +223,7 @@ fn propose_newest_wal_of_each_history(
         return search.propose_newest_wal(log_comparison, &inputs.facts);
     }
 
-    for history in log_comparison.kinship.inputs_by_history_if_several() {
+    for history in log_comparison.history_groups().inputs_by_history_if_several() {
         if search.has_found_lossless_state() {
             break;
         }

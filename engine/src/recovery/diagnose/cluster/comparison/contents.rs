@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
 };
 
 use crate::recovery::diagnose::{Difference, compare, records};
@@ -130,13 +131,17 @@ impl<'a> Content<'a> {
         newer: &Content<'_>,
     ) -> Result<Difference, Error> {
         let older_revision = self.space.current_revision();
-        let newer_revision = newer.space.current_revision();
+        let last_compared_revision = newer.space.current_revision();
         let first_missing_revision = older_revision.saturating_add(1);
         let missing_writes = Held::writes_after_revision(&newer.space, older_revision)?;
 
         Ok(Difference {
             first_revision: Some(first_missing_revision),
-            ..difference_beyond_values(missing_writes.keys, missing_writes.count, newer_revision)
+            ..difference_in_key_metadata(
+                missing_writes.keys,
+                missing_writes.count,
+                last_compared_revision,
+            )
         })
     }
 }
@@ -341,22 +346,23 @@ pub(super) fn difference_in_keys(
 
     let key_count = differing_keys.len() as u64;
     let listed_keys = differing_keys.into_iter().take(MAX_LISTED_KEYS).collect();
-    Some(difference_beyond_values(listed_keys, key_count, revision))
+    Some(difference_in_key_metadata(listed_keys, key_count, revision))
 }
 
 /// A difference that changed values alone do not explain, such as a missing key.
-fn difference_beyond_values(
+fn difference_in_key_metadata(
     listed_keys: Vec<Vec<u8>>,
     key_count: u64,
-    compared_revision: i64,
+    last_compared_revision: i64,
 ) -> Difference {
+    let do_keys_differ_in_existence_or_metadata = true;
     Difference {
         first_revision: None,
-        compared_to: compared_revision,
-        keys_at: compared_revision,
+        compared_to: last_compared_revision,
+        keys_at: last_compared_revision,
         keys: listed_keys,
         count: key_count,
-        other_revisions: true,
+        other_revisions: do_keys_differ_in_existence_or_metadata,
     }
 }
 
@@ -395,12 +401,24 @@ impl Held {
         keys_of_member_lacking_range: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
         let (first_index, last_index) = index_range;
+        Self::summarize_wal_writes_unless_redundant(
+            log,
+            first_index..=last_index,
+            keys_of_member_lacking_range,
+        )
+    }
+
+    pub(crate) fn summarize_wal_writes_unless_redundant(
+        log: &Log<'_>,
+        raft_indexes: RangeInclusive<u64>,
+        keys_of_member_lacking_range: Option<&View<'_>>,
+    ) -> Result<Option<Self>, Error> {
         let mut final_values = BTreeMap::new();
         let mut entry_indexes = BTreeSet::new();
         let entries_not_overwritten = log.effective();
         for logged in entries_not_overwritten
             .iter()
-            .filter(|logged| (first_index..=last_index).contains(&logged.entry.index))
+            .filter(|logged| raft_indexes.contains(&logged.entry.index))
         {
             entry_indexes.insert(logged.entry.index);
             if let Some(request) = logged.request() {

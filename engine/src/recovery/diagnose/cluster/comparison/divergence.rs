@@ -194,27 +194,25 @@ impl DataDivergence {
         Ok(snapshots)
     }
 
-    /// Compares the data of two inputs, each a data dir or a snapshot file, to see whether their
-    /// members have diverged.
-    ///
-    /// A difference from a snapshot proves nothing, and gives `Unknown`, if both inputs come from
-    /// the same member, or if uncommitted entries of the data dir can explain it.
-    ///
     /// Data dirs must be passed before snapshots, and the newer of two data dirs first.
     fn compare_data(
         &self,
         inputs: &RecoveryInputs<'_>,
-        first: &Content<'_>,
-        second: &Content<'_>,
+        newer_dir_or_any_snapshot: &Content<'_>,
+        other: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
-        if self.is_snapshot(first.input()) || self.is_snapshot(second.input()) {
-            return self.compare_with_snapshot(inputs, first, second);
+        if self.is_snapshot(newer_dir_or_any_snapshot.input()) || self.is_snapshot(other.input()) {
+            self.compare_with_snapshot(inputs, newer_dir_or_any_snapshot, other)
+        } else {
+            other.compare_with_newer(newer_dir_or_any_snapshot, inputs.progress)
         }
-
-        let newer_dir = first;
-        second.compare_with_newer(newer_dir, inputs.progress)
     }
 
+    /// Compares a data dir or snapshot file with a snapshot file, to see whether their members have
+    /// diverged.
+    ///
+    /// A difference proves nothing, and gives `Unknown`, if both inputs come from the same member,
+    /// or if uncommitted entries of the data dir can explain it.
     fn compare_with_snapshot(
         &self,
         inputs: &RecoveryInputs<'_>,
@@ -396,18 +394,21 @@ impl DataDivergence {
     ///
     /// If a quorum agrees, these are all that differ from it. Otherwise they are only the wrong
     /// inputs that are further ahead of a correct one in revisions than their raft entries allow.
+    /// The other wrong inputs may still be proposed, and are then checked for lost writes.
     pub fn inputs_excluded_from_recovery(&self, facts: &[Facts]) -> Vec<InputIndex> {
         let mut wrong_inputs = self.wrong_inputs();
-
-        let is_wal_the_only_evidence = self.quorum_group().is_none();
-        if is_wal_the_only_evidence {
-            let correct_inputs = self.correct_inputs();
-            wrong_inputs.retain(|&wrong| {
-                correct_inputs
-                    .iter()
-                    .any(|&correct| seems_to_have_applied_entries_twice(facts, wrong, correct))
-            });
+        let are_outvoted_by_quorum = self.quorum_group().is_some();
+        if are_outvoted_by_quorum {
+            return wrong_inputs;
         }
+
+        let correct_inputs = self.correct_inputs();
+        let would_falsely_appear_to_have_more_writes = |&wrong: &InputIndex| {
+            correct_inputs
+                .iter()
+                .any(|&correct| seems_to_have_applied_entries_twice(facts, wrong, correct))
+        };
+        wrong_inputs.retain(would_falsely_appear_to_have_more_writes);
 
         wrong_inputs
     }
@@ -531,6 +532,6 @@ fn infer_position_in_raft_log(
             .current_revision()
             .saturating_sub_unsigned(max_writes)
             .max(EMPTY_STORE_REVISION),
-        has_no_free_page,
+        looks_rewritten_by_etcdsnap: has_no_free_page,
     }
 }

@@ -240,7 +240,7 @@ impl InputExaminer<'_> {
             modified: member_files.and_then(last_modified_seconds),
             ..Facts::with_only_diagnosis(path, Ok(diagnosis))
         };
-        if let Some(files) = files_to_move_before_start(opened, &facts) {
+        if let Some(files) = files_to_move_if_etcd_can_start_with_all_data(opened, &facts) {
             facts.mark_able_to_start_after_moving(files);
         }
 
@@ -343,12 +343,16 @@ impl InputExaminer<'_> {
                  contain later writes",
                 data_dir.display()
             );
-            diagnosis.verdict = diagnosis.verdict.max(Verdict::RecoverableWithLoss);
+            worsen_verdict_to_at_least(&mut diagnosis, Verdict::RecoverableWithLoss);
             diagnosis.findings.push(Finding::warning(Code::WalMissing, Place::File, message));
         }
 
         Ok(diagnosis)
     }
+}
+
+pub(super) fn worsen_verdict_to_at_least(diagnosis: &mut Diagnosis, verdict: Verdict) {
+    diagnosis.verdict = diagnosis.verdict.max(verdict);
 }
 
 fn salvage_only_diagnosis(findings: Vec<Finding>) -> Diagnosis {
@@ -378,22 +382,24 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
     let has_lost_delta_snapshots = opened.highest_revision_lost_from_backup.is_some();
     if has_lost_delta_snapshots {
-        diagnosis.verdict = diagnosis.verdict.max(Verdict::RecoverableWithLoss);
+        worsen_verdict_to_at_least(diagnosis, Verdict::RecoverableWithLoss);
     }
 }
 
 /// Returns `None` if no server can start on this input with all of its data.
-fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
+fn files_to_move_if_etcd_can_start_with_all_data(
+    opened: &Opened,
+    facts: &Facts,
+) -> Option<Vec<PathBuf>> {
     let has_all_data = facts.verdict()? <= Verdict::Recoverable;
     if !has_all_data || has_renamed_member_or_wal_dir(opened) {
         return None;
     }
 
-    let recovery_methods = facts.recovery_methods();
-    let is_rebuilt_from_wal = recovery_methods.first() == Some(&Way::FromWal);
-    // With several methods, the files do not show whether the db or the WAL is wrong.
-    let is_recovery_unambiguous = recovery_methods.len() == 1;
-    let is_db_proven_wrong = facts.db_contradicts_wal() && is_recovery_unambiguous;
+    let is_rebuilt_from_wal = facts.recovery_methods().first() == Some(&Way::FromWal);
+    let is_wal_known_to_be_right =
+        !facts.recovery_methods().is_empty() && !facts.has_unresolved_db_wal_conflict();
+    let is_db_proven_wrong = facts.db_contradicts_wal() && is_wal_known_to_be_right;
     if is_db_proven_wrong && !is_rebuilt_from_wal {
         return None;
     }

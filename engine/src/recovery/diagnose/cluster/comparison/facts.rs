@@ -122,6 +122,10 @@ impl Facts {
         }
     }
 
+    pub(crate) fn clone_with_diagnosis(&self, diagnosis: Diagnosis) -> Self {
+        Self { judged: Ok(diagnosis), ..self.clone() }
+    }
+
     /// The verdict on this path, or `None` if it could not be read.
     pub fn verdict(&self) -> Option<Verdict> {
         self.judged.as_ref().ok().map(|diagnosis| diagnosis.verdict)

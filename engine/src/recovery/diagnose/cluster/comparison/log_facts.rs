@@ -186,8 +186,9 @@ impl LogFacts {
     /// files. `last_db_entry` is zero if its db is unusable.
     pub fn of(log: &Log<'_>, snapfiles: &[ReadSnapfile], last_db_entry: Position) -> Self {
         let raft_snapshot = Start::of(log, snapfiles);
-        let start = Position { term: raft_snapshot.term, index: raft_snapshot.index };
-        let EffectiveEntries { first_index, entries } = effective_entries(&log.entries, start);
+        let snapshot_position = Position { term: raft_snapshot.term, index: raft_snapshot.index };
+        let EffectiveEntries { first_index, entries } =
+            effective_entries(&log.entries, snapshot_position);
         let membership = replay_membership_changes(log, &raft_snapshot, &entries);
         let (entry_terms_and_hashes, request_origins): (Vec<_>, Vec<_>) =
             parallel::map(&entries, |logged| (hash_entry(logged), request_origin_of(logged)))
@@ -198,9 +199,11 @@ impl LogFacts {
             matches!(log.end, LogEnd::Damaged(..)) || log.has_reattached_records_after_gap();
         let has_first_segment = log.segments.first().is_some_and(|segment| segment.sequence == 0);
         let has_records_after_gap = log.detached_records_after_gap().is_some();
-        let commit_index_in_wal = log.hard_state.commit().max(start.index);
+        let covers_whole_life_of_member =
+            has_first_segment && !has_records_after_gap && !is_damaged;
+        let commit_index_in_wal = log.hard_state.commit().max(snapshot_position.index);
         let mut facts = Self {
-            start,
+            start: snapshot_position,
             first: first_index,
             marks: entry_terms_and_hashes,
             db: last_db_entry,
@@ -208,11 +211,11 @@ impl LogFacts {
             change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
-            from_start: has_first_segment && !has_records_after_gap && !is_damaged,
+            from_start: covers_whole_life_of_member,
             proposers: collect_proposers(&entries, request_origins),
-            starts_at: commit_index_in_wal,
             ..Self::default()
         };
+        facts.advance_startup_membership_to(commit_index_in_wal);
 
         let commit_index = commit_index_in_wal.max(last_db_entry.index);
         facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
@@ -220,15 +223,30 @@ impl LogFacts {
 
         let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.proves_wal_is_truncated(log))
             || commit_index > facts.last().index;
-        facts.whole = !is_damaged && !facts.lacks_beginning() && !has_lost_end;
+        let is_intact_since_raft_snapshot =
+            !is_damaged && !facts.lacks_beginning() && !has_lost_end;
+        facts.whole = is_intact_since_raft_snapshot;
 
         facts
+    }
+
+    /// Records that a starting server knows the membership changes up to this entry.
+    pub(super) fn advance_startup_membership_to(&mut self, raft_index: u64) {
+        self.starts_at = self.starts_at.max(raft_index);
+    }
+
+    pub(super) fn mark_wal_as_not_intact(&mut self) {
+        self.whole = false;
     }
 
     /// Returns a warning to append to the advice to rebuild a restored member from its WAL alone.
     /// It counts the requests whose outcome depends on the restored data, which the WAL does not
     /// contain. The text is empty if there are none.
     pub fn lacks_dependent(&self) -> String {
+        self.warning_about_replay_without_restored_backup()
+    }
+
+    pub(crate) fn warning_about_replay_without_restored_backup(&self) -> String {
         let writes_depending_on_backup = self.dependent;
         if writes_depending_on_backup == 0 {
             return String::new();
@@ -250,6 +268,10 @@ impl LogFacts {
     /// the same members, the log takes precedence, because a db of 3.5 can list a promoted member
     /// as a learner.
     pub fn conf_by_db(&mut self, db_conf: &Conf) {
+        self.replace_conf_if_db_lists_other_members(db_conf);
+    }
+
+    pub(super) fn replace_conf_if_db_lists_other_members(&mut self, db_conf: &Conf) {
         let lists_other_members = db_conf.sorted_member_ids() != self.conf.sorted_member_ids();
         let db_knows_membership = !db_conf.voters.is_empty();
         if lists_other_members && db_knows_membership {

@@ -44,9 +44,10 @@ pub(super) fn read_raft_facts(
     };
     let last_replayed_index = opened.wal_replay().map_or(0, Report::applied_to);
     // Entries after a gap count if the db contains those that the gap has lost.
-    let wal = raft_files.log().bridged(last_replayed_index);
+    let wal_across_gaps = raft_files.log().bridged(last_replayed_index);
 
-    let is_wal_unusable = wal.metadata.is_none() && (wal.entries.is_empty() || db_state.is_none());
+    let is_wal_unusable = wal_across_gaps.metadata.is_none()
+        && (wal_across_gaps.entries.is_empty() || db_state.is_none());
     if is_wal_unusable {
         let log = db_state
             .filter(|db| db.last_entry.index > 0)
@@ -55,10 +56,10 @@ pub(super) fn read_raft_facts(
     }
 
     let last_db_entry = db_state.as_ref().map(|db| db.last_entry).unwrap_or_default();
-    let mut log = LogFacts::of(&wal, &raft_files.snapfiles(), last_db_entry);
+    let mut log = LogFacts::of(&wal_across_gaps, &raft_files.snapfiles(), last_db_entry);
     log.restored = opened.wal().and_then(|summary| summary.restored);
     let writes_depending_on_backup =
-        log.restored.map_or(0, |restore_index| wal.dependent_after(restore_index));
+        log.restored.map_or(0, |restore_index| wal_across_gaps.dependent_after(restore_index));
     log.dependent = writes_depending_on_backup;
 
     // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
@@ -66,21 +67,23 @@ pub(super) fn read_raft_facts(
         opened.wal_replay_failure().is_some() && opened.db_state() == Some(DbState::Sound);
     let lacks_next_segment =
         diagnosis.findings.iter().any(|finding| finding.code == Code::NextSegmentMissing);
-    log.whole &= !wal_contradicts_intact_db && !lacks_next_segment;
+    if wal_contradicts_intact_db || lacks_next_segment {
+        log.mark_wal_as_not_intact();
+    }
 
     let server_reads_membership_from_db =
         opened.wal_replay().is_some_and(|replay| replay.etcd_release_line() >= Line::V3_7);
     if server_reads_membership_from_db {
-        log.starts_at = log.starts_at.max(last_db_entry.index);
+        log.advance_startup_membership_to(last_db_entry.index);
     }
 
     let is_db_ahead_of_wal = log.last_entry_in_wal_or_db() > log.last();
     let lacks_entries = is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
     if lacks_entries && let Some(db) = &db_state {
-        log.conf_by_db(&db.conf);
+        log.replace_conf_if_db_lists_other_members(&db.conf);
     }
 
-    Ok(RaftFacts { wal_metadata: wal.metadata, log: Some(log) })
+    Ok(RaftFacts { wal_metadata: wal_across_gaps.metadata, log: Some(log) })
 }
 
 struct DbRaftState {
@@ -154,19 +157,21 @@ pub(crate) fn read_state_facts(
     let alarms = small::alarms(store)?.records;
     let committed = opened.committed();
 
-    let is_snapshot_file = opened.member_files().is_none();
-    let applied_index = match opened.wal_replay() {
+    let is_backup_without_member = opened.member_files().is_none();
+    let member_applied_index = match opened.wal_replay() {
+        _ if is_backup_without_member => None,
         Some(replay) => Some(replay.applied_to()),
         None => meta.consistent_index,
     };
+    let last_write_time = revision_times.written(key_space.current_revision());
 
     Ok(StateFacts {
-        applied: if is_snapshot_file { None } else { applied_index },
+        applied: member_applied_index,
         term: meta.term,
         bytes: opened.uncompressed_size(),
         contained: meta.consistent_index.unwrap_or_default(),
         revision: key_space.current_revision(),
-        written: revision_times.written(key_space.current_revision()),
+        written: last_write_time,
         revision_committed: committed.revision_committed,
         entries_uncommitted: committed.entries_uncommitted,
         compact_revision: key_space.compact_revision(),

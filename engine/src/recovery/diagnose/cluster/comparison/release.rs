@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::examined::Examined;
+use super::examined::{Examined, worsen_verdict_to_at_least};
 use crate::{
     base::finding::joined_with_and,
     base::finding::{self, Code, Finding, Place},
@@ -48,7 +48,7 @@ impl Examined {
 
         let Some(incompatibility) = self.find_incompatibility(requested_release) else { return };
         let Some(diagnosis) = self.facts.diagnosis_mut() else { return };
-        diagnosis.verdict = diagnosis.verdict.max(Verdict::Recoverable);
+        worsen_verdict_to_at_least(diagnosis, Verdict::Recoverable);
         self.add_finding(incompatibility);
 
         if !self.facts.running {

@@ -6,7 +6,7 @@ use super::{
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
     inputs::{RecoveryInputs, fail_if_files_changed},
-    survey::{Comparable, Survey},
+    survey::{DirWithReplayLimit, Survey},
 };
 use crate::{
     input::member::{self, Opened, Options},
@@ -67,11 +67,10 @@ impl RepairedMembers {
         log_comparison: &Survey,
     ) -> Result<Vec<DirToCompare>, AgainstError> {
         let mut dirs = Vec::new();
-        for Comparable { place: input_index, to: replay_limit } in
+        for DirWithReplayLimit { input, rewind_to_raft_index } in
             log_comparison.dirs_expected_to_hold_equal_data(&inputs.facts)
         {
-            let input = InputIndex::new(input_index);
-            let rewound_to_last_shared_entry = match replay_limit {
+            let rewound_to_last_shared_entry = match rewind_to_raft_index {
                 Some(last_index_shared_with_recovery_source) => {
                     self.reopen_up_to(inputs, input, last_index_shared_with_recovery_source)?
                 }

@@ -123,6 +123,10 @@ fn db_file_index_if_behind_wal(input: &Opened) -> Option<u64> {
     (is_data_dir && wal_continues_db).then_some(replay.consistent_index)
 }
 
+fn looks_like_user_chosen_bump(revision_bump: i64) -> bool {
+    revision_bump % TYPICAL_REVISION_BUMP_UNIT == 0
+}
+
 fn is_rebuilt_from_wal(input: &Opened) -> bool {
     input.wal_replay().is_some_and(|replay| replay.base == Base::Empty)
 }
@@ -185,25 +189,32 @@ impl ReplayCheck<'_> {
         let is_wal_replayed_on_newer = self.newer.wal_replay().is_some();
 
         Ok(wal_entries.can_lead_from_older_to_newer_db(older_db, newer_db)?
-            && self.has_values_written_by_wal(older_db, wal_entries.oldest_wal)?
+            && self.may_share_history_with_wal(older_db, wal_entries.oldest_wal)?
             && (is_wal_replayed_on_newer
-                || self.has_values_written_by_wal(newer_db, wal_entries.newest_wal)?))
+                || self.may_share_history_with_wal(newer_db, wal_entries.newest_wal)?))
     }
 
-    fn has_values_written_by_wal(
+    fn may_share_history_with_wal(
         &self,
         indexed: &DbAtRaftIndex<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
-        let same_history_check = require_kin(&indexed.db, wal, self.inputs.progress);
-        Ok(none_if_wal_unusable(same_history_check)?.is_some())
+        let check_for_conflicting_terms_or_values =
+            require_kin(&indexed.db, wal, self.inputs.progress);
+        let is_wal_rejected =
+            none_if_wal_unusable(check_for_conflicting_terms_or_values)?.is_none();
+        Ok(!is_wal_rejected)
     }
 
     fn identify_db_at_fault(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
         let older_db_shows_damage = has_emptied_leaf(&self.older_db.store)?;
         if older_db_shows_damage {
-            let is_older_at_fault =
-                self.can_loss_in_older_db_explain(mismatch) && !self.newer_db_shows_damage()?;
+            // A db that is at fault is no longer used for recovery.
+            let can_newer_db_replace_older_input =
+                !self.does_older_input_have_entries_beyond_newer_db();
+            let is_older_at_fault = self.can_loss_in_older_db_explain(mismatch)
+                && can_newer_db_replace_older_input
+                && !self.newer_db_shows_damage()?;
             return Ok(if is_older_at_fault { DbAtFault::Older } else { DbAtFault::Unknown });
         }
 
@@ -244,12 +255,15 @@ impl ReplayCheck<'_> {
         let shares_older_revisions =
             first_revision_only_in_newer_db.is_none_or(|revision| revision > older_revision);
 
-        let older_state =
-            self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
-        let is_older_input_ahead_after_own_replay =
-            older_state.is_some_and(|state| state.consistent_index() > self.newer_db.applied_index);
+        older_may_lack_records && shares_older_revisions
+    }
 
-        older_may_lack_records && shares_older_revisions && !is_older_input_ahead_after_own_replay
+    /// Its WAL can take the input with the older db file past the newer db.
+    fn does_older_input_have_entries_beyond_newer_db(&self) -> bool {
+        let older_after_wal_replay =
+            self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
+        older_after_wal_replay
+            .is_some_and(|state| state.consistent_index() > self.newer_db.applied_index)
     }
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
@@ -268,8 +282,8 @@ impl ReplayCheck<'_> {
         };
 
         // A restore can leave keys out, so the member must also show damage of its own.
-        let may_restore_have_filtered_keys = !self.newer_db_shows_damage()?;
-        if may_restore_have_filtered_keys {
+        let has_independent_evidence_of_loss = self.newer_db_shows_damage()?;
+        if !has_independent_evidence_of_loss {
             return Ok(None);
         }
 
@@ -284,12 +298,12 @@ impl ReplayCheck<'_> {
         let revision_in_member_db = member_replay.revision_before_replay;
         let has_written_since_restore = revision_in_member_db > start_revision;
         let backup_may_lack_records = mismatch.base_db_may_have_lost_records;
-        let is_bump_plausible =
-            || (start_revision - backup_revision) % TYPICAL_REVISION_BUMP_UNIT == 0;
+        let is_backup_likely_restore_source =
+            || looks_like_user_chosen_bump(start_revision - backup_revision);
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
             && !backup_may_lack_records
             && has_written_since_restore
-            && is_bump_plausible();
+            && is_backup_likely_restore_source();
 
         Ok(has_member_lost_writes.then_some(mismatch))
     }

@@ -96,11 +96,10 @@ impl<'a> ConsecutiveWalEntries<'a> {
         for input in inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input))
         {
             // Only a request has an id that no other history repeats.
-            let Some(first_globally_unique_entry) = wal_entries.first_globally_unique_entry()
-            else {
+            let Some(entry_identifying_log) = wal_entries.first_entry_with_request_id() else {
                 break;
             };
-            wal_entries.prepend_earlier_entries(input.opened, first_globally_unique_entry);
+            wal_entries.prepend_earlier_entries(input.opened, entry_identifying_log);
         }
 
         Some(wal_entries)
@@ -115,8 +114,10 @@ impl<'a> ConsecutiveWalEntries<'a> {
         let is_only_voter = input.wal_replay().is_some_and(|replay| replay.is_member_only_voter());
         // `--force-new-cluster` reused the indexes that it discarded, and a server may have skipped
         // the new entries there. So no replay can cross them.
-        let last_ambiguous_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
-        entries.retain(|entry| Some(entry.index) > last_ambiguous_index);
+        let last_reused_index = wal.last_index_discarded_by_force_new_cluster(is_only_voter);
+        if let Some(index_that_replay_cannot_cross) = last_reused_index {
+            entries.retain(|entry| entry.index > index_that_replay_cannot_cross);
+        }
         if entries.is_empty() {
             return None;
         }
@@ -125,11 +126,11 @@ impl<'a> ConsecutiveWalEntries<'a> {
             entries,
             oldest_wal: wal,
             newest_wal: wal,
-            begins_after_force_new_cluster: last_ambiguous_index.is_some(),
+            begins_after_force_new_cluster: last_reused_index.is_some(),
         })
     }
 
-    fn first_globally_unique_entry(&self) -> Option<EntryRef<'a>> {
+    fn first_entry_with_request_id(&self) -> Option<EntryRef<'a>> {
         self.entries
             .iter()
             .find(|entry| matches!(Decoded::from_entry(entry), Decoded::Request(_)))
@@ -143,22 +144,18 @@ impl<'a> ConsecutiveWalEntries<'a> {
     fn prepend_earlier_entries(
         &mut self,
         other_input: &'a Opened,
-        first_globally_unique_entry: EntryRef<'a>,
+        entry_identifying_log: EntryRef<'a>,
     ) {
-        let Some(mut earlier) =
-            Self::within_one_wal(other_input, first_globally_unique_entry.index)
+        let Some(mut earlier) = Self::within_one_wal(other_input, entry_identifying_log.index)
         else {
             return;
         };
         let has_same_request = earlier.entries.last().is_some_and(|entry| {
-            entry.term == first_globally_unique_entry.term
-                && entry.data == first_globally_unique_entry.data
+            entry.term == entry_identifying_log.term && entry.data == entry_identifying_log.data
         });
 
         if has_same_request && earlier.first_index() < self.first_index() {
-            earlier
-                .entries
-                .extend_from_slice(self.entries_after(first_globally_unique_entry.index));
+            earlier.entries.extend_from_slice(self.entries_after(entry_identifying_log.index));
             self.entries = earlier.entries;
             self.oldest_wal = earlier.oldest_wal;
         }

@@ -24,7 +24,7 @@ const MAX_SEARCHED_RECORDS: usize = 4096;
 const PREFIX_OF_ALL_KEYS: &[u8] = b"";
 
 /// A heuristic for the error in the estimated revision at which a log began.
-const LOG_START_REVISION_MARGIN: i64 = 4;
+const START_REVISION_ESTIMATION_ERROR: i64 = 4;
 
 /// Where in its raft log an input was taken.
 #[derive(Clone, Debug)]
@@ -37,11 +37,18 @@ pub(crate) struct PositionInRaftLog {
     pub members: BTreeSet<MemberId>,
     /// The revision at which the log began, or a lower one. It is above 1 only after a restore.
     pub min_revision_at_log_start: i64,
-    /// This is so after a rewrite by this library.
-    pub has_no_free_page: bool,
+    /// Whether the db has no free page. The db of a server always has some.
+    pub looks_rewritten_by_etcdsnap: bool,
 }
 
 impl PositionInRaftLog {
+    /// Either its log began with a restore, or it has applied entries twice.
+    fn has_more_revisions_than_entries_explain(&self) -> bool {
+        let revisions_not_explained_by_entries =
+            self.min_revision_at_log_start - EMPTY_STORE_REVISION;
+        revisions_not_explained_by_entries > 0
+    }
+
     /// etcd 3.5 began to store the term, and to store the index with every entry.
     fn is_from_release_that_stores_exact_index(&self) -> bool {
         self.term.is_some()
@@ -118,8 +125,8 @@ pub(super) fn compare_without_wal(
 /// and the bbolt transaction id.
 fn is_one_exported_from_other(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
     let bolt_txid = |db: ComparedDb<'_, '_>| db.content.store.db().meta().txid;
-    // The db of a server always has free pages.
-    let is_either_rewritten = a.raft.has_no_free_page || b.raft.has_no_free_page;
+    let is_either_rewritten =
+        a.raft.looks_rewritten_by_etcdsnap || b.raft.looks_rewritten_by_etcdsnap;
     is_either_rewritten && a.raft.index == b.raft.index && bolt_txid(a) == bolt_txid(b)
 }
 
@@ -226,7 +233,8 @@ fn shared_raft_log_before_difference(
         let share_a_write = shared_revision > EMPTY_STORE_REVISION;
         let may_compaction_hide_shared_writes = compact_revision > 0;
         return Ok(share_a_write
-            || (may_compaction_hide_shared_writes && has_same_last_write(earlier, later)?));
+            || (may_compaction_hide_shared_writes
+                && did_last_put_of_earlier_db_reach_later_db(earlier, later)?));
     }
 
     if shared_revision > estimate_max_revision_at_log_start(earlier.raft, later.raft) {
@@ -234,8 +242,8 @@ fn shared_raft_log_before_difference(
     }
 
     let may_share_writes_since_restore =
-        shared_revision > min_revision_at_log_start.saturating_add(LOG_START_REVISION_MARGIN);
-    Ok(may_share_writes_since_restore && has_same_last_write(earlier, later)?)
+        shared_revision > min_revision_at_log_start.saturating_add(START_REVISION_ESTIMATION_ERROR);
+    Ok(may_share_writes_since_restore && did_last_put_of_earlier_db_reach_later_db(earlier, later)?)
 }
 
 /// For two dbs of which at least one looks restored.
@@ -243,18 +251,18 @@ fn estimate_max_revision_at_log_start(
     earlier: &PositionInRaftLog,
     later: &PositionInRaftLog,
 ) -> i64 {
-    const HEURISTIC_SAFETY_FACTOR: i64 = 3;
+    const ASSUMED_MAX_RATIO_TO_LOWER_BOUND: i64 = 3;
     const ASSUMED_INITIAL_NON_WRITE_ENTRIES: u64 = 8;
     const ASSUMED_ENTRIES_PER_NON_WRITE: u64 = 8;
 
     let lower_bound = earlier.min_revision_at_log_start.max(later.min_revision_at_log_start);
-    let may_be_double_apply_rather_than_restore = earlier.min_revision_at_log_start
-        == EMPTY_STORE_REVISION
-        || later.min_revision_at_log_start == EMPTY_STORE_REVISION;
-    if may_be_double_apply_rather_than_restore {
+    let do_both_dbs_suggest_restore = earlier.has_more_revisions_than_entries_explain()
+        && later.has_more_revisions_than_entries_explain();
+    if !do_both_dbs_suggest_restore {
+        // The extra revisions of one db may instead come from entries that it applied twice.
         return lower_bound
-            .saturating_mul(HEURISTIC_SAFETY_FACTOR)
-            .saturating_add(LOG_START_REVISION_MARGIN);
+            .saturating_mul(ASSUMED_MAX_RATIO_TO_LOWER_BOUND)
+            .saturating_add(START_REVISION_ESTIMATION_ERROR);
     }
 
     // Each entry without a write makes the lower bound too low by one.
@@ -295,7 +303,7 @@ fn last_shared_revision(
 /// Whether the last record of `earlier` is a put whose key and value are also among the last
 /// records of `later`, no more revisions from its end than there are raft entries between the two.
 /// That suggests that both followed one log, even if they number their revisions differently.
-fn has_same_last_write(
+fn did_last_put_of_earlier_db_reach_later_db(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
 ) -> Result<bool, Error> {

@@ -137,6 +137,13 @@ pub struct Comparable {
     pub to: Option<u64>,
 }
 
+/// The crate's own form of [`Comparable`].
+pub(super) struct DirWithReplayLimit {
+    pub input: InputIndex,
+    /// `None` if the dir is compared with all of its entries applied.
+    pub rewind_to_raft_index: Option<u64>,
+}
+
 /// Entries that one path has and another one lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alone {
@@ -233,8 +240,8 @@ pub(super) struct LogRank {
 struct RecoveryRank {
     has_all_committed: bool,
     /// If intact WALs contain every acknowledged entry, a damaged WAL cannot be better.
-    is_among_wals_holding_all_acknowledged_entries: bool,
-    last_applied: Position,
+    is_intact_when_intact_wals_suffice: bool,
+    last_recoverable_entry: Position,
     is_current_copy: bool,
     is_wal_intact: bool,
     replays_normally: bool,
@@ -276,26 +283,26 @@ impl Survey {
     /// keys and values. These can reveal separate histories where the logs do not overlap. Returns
     /// the new survey if it groups the inputs differently, or else `self`.
     pub fn corrected(self, facts: &[Facts], dirs_by_data: &Contents) -> Self {
-        self.with_histories_split_by_data(facts, dirs_by_data)
+        self.split_histories_if_data_differs_without_shared_entries(facts, dirs_by_data)
     }
 
-    pub(crate) fn with_histories_split_by_data(
+    pub(crate) fn split_histories_if_data_differs_without_shared_entries(
         self,
         facts: &[Facts],
         dirs_by_data: &Contents,
     ) -> Self {
-        let regrouped = Self::from_logs_and_data(facts, dirs_by_data);
-        let does_data_reveal_other_histories = regrouped.kinship != self.kinship;
+        let recomputed = Self::from_logs_and_data(facts, dirs_by_data);
         // `self` may hold a choice of the recovery source that the caller has made since.
-        if does_data_reveal_other_histories { regrouped } else { self }
+        let can_keep_chosen_recovery_source = recomputed.history_groups() == self.history_groups();
+        if can_keep_chosen_recovery_source { self } else { recomputed }
     }
 
     /// Groups the inputs by cluster and history, using their raft logs and `dirs_by_data`, the
     /// known differences in their keys and values. Only if all share one history does it go on to
     /// determine the quorum and choose the input to recover from.
     fn from_logs_and_data(facts: &[Facts], dirs_by_data: &Contents) -> Self {
-        let kinship = group_by_cluster_and_history(facts, dirs_by_data);
-        let mut log_comparison = Self::with_history_groups_only(kinship, facts.len());
+        let history_groups = group_by_cluster_and_history(facts, dirs_by_data);
+        let mut log_comparison = Self::with_history_groups_only(history_groups, facts.len());
 
         if log_comparison.has_single_history() {
             log_comparison.assess_quorum_and_choose_recovery_source(facts);
@@ -306,17 +313,24 @@ impl Survey {
 
     /// For one history, the caller fills in the other fields. For several, they stay empty, because
     /// they have no meaning across histories.
-    pub(crate) fn with_history_groups_only(kinship: Kinship, input_count: usize) -> Self {
+    pub(crate) fn with_history_groups_only(history_groups: Kinship, input_count: usize) -> Self {
+        let no_proven_commit = Floor::default();
+        let has_unresolved_data_conflict = false;
+
         Self {
-            floor: Floor::default(),
-            kinship,
+            floor: no_proven_commit,
+            kinship: history_groups,
             quorum: None,
             chosen: None,
             pair: None,
             newest_log: None,
             standings: vec![Standing::before_log_comparison(); input_count],
-            undecided: false,
+            undecided: has_unresolved_data_conflict,
         }
+    }
+
+    pub(crate) fn history_groups(&self) -> &Kinship {
+        &self.kinship
     }
 
     pub(crate) fn has_single_history(&self) -> bool {
@@ -349,7 +363,7 @@ impl Survey {
         &self.standings
     }
 
-    fn has_all_acknowledged_entries(&self) -> bool {
+    fn do_intact_wals_overlap_every_majority(&self) -> bool {
         self.quorum.as_ref().is_some_and(|quorum| quorum.complete)
     }
 
@@ -415,16 +429,16 @@ impl Survey {
         self.chosen = best_input.map(InputIndex::as_usize);
 
         if let Some(best_input) = best_input
-            && let Some(last_applied) =
+            && let Some(last_recoverable_entry) =
                 facts.for_input(best_input).and_then(Facts::last_recoverable_entry)
         {
-            self.compare_logs_with_recovery_source(facts, best_input, last_applied);
+            self.compare_logs_with_recovery_source(facts, best_input, last_recoverable_entry);
         }
     }
 
     fn rank_for_recovery(&self, facts: &[Facts], input: InputIndex) -> Option<RecoveryRank> {
         let dir = facts.for_input(input)?;
-        let last_applied = dir.last_recoverable_entry()?;
+        let last_recoverable_entry = dir.last_recoverable_entry()?;
         let is_outdated_copy =
             self.log_status_per_input().for_input(input).is_some_and(|log_status| {
                 log_status.has_lost_raft_state() || log_status.has_newer_dir_of_same_member()
@@ -436,11 +450,11 @@ impl Survey {
             has_all_committed: self.highest_proven_commit().are_committed_entries_in_log(
                 facts,
                 input,
-                last_applied.index,
+                last_recoverable_entry.index,
             ),
-            is_among_wals_holding_all_acknowledged_entries: self.has_all_acknowledged_entries()
+            is_intact_when_intact_wals_suffice: self.do_intact_wals_overlap_every_majority()
                 && dir.is_wal_intact(),
-            last_applied,
+            last_recoverable_entry,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
             replays_normally: dir.is_recovered_from_own_db_and_wal() && !dir.db_contradicts_wal(),
@@ -478,7 +492,7 @@ impl Survey {
         last_source_entry: Position,
     ) {
         let Some(source_facts) = facts.for_input(recovery_source) else { return };
-        let has_all_acknowledged = self.has_all_acknowledged_entries();
+        let has_all_acknowledged = self.do_intact_wals_overlap_every_majority();
 
         for ((input, input_facts), log_status) in
             facts.with_input_indexes().zip(&mut self.standings)
@@ -523,9 +537,15 @@ impl Survey {
     /// and older copies of a member's dir are left out.
     pub fn comparable(&self, facts: &[Facts]) -> Vec<Comparable> {
         self.dirs_expected_to_hold_equal_data(facts)
+            .into_iter()
+            .map(|dir| Comparable { place: dir.input.as_usize(), to: dir.rewind_to_raft_index })
+            .collect()
     }
 
-    pub(crate) fn dirs_expected_to_hold_equal_data(&self, facts: &[Facts]) -> Vec<Comparable> {
+    pub(super) fn dirs_expected_to_hold_equal_data(
+        &self,
+        facts: &[Facts],
+    ) -> Vec<DirWithReplayLimit> {
         if self.recovery_source().is_none() {
             return Vec::new();
         }
@@ -546,11 +566,10 @@ impl Survey {
             // If the logs do not overlap, it is unknown whether the end of the shorter one was
             // overruled.
             let last_applied_wal_index = applied_index.min(last_entry.index);
-            let shared_index_to_rewind_to = log_status
-                .last_index_shared_with_recovery_source()
-                .filter(|&shared_index| shared_index < last_applied_wal_index);
-            comparable_dirs
-                .push(Comparable { place: input.as_usize(), to: shared_index_to_rewind_to });
+            let shared_index_if_known = log_status.last_index_shared_with_recovery_source();
+            let rewind_to_raft_index =
+                shared_index_if_known.filter(|&shared_index| shared_index < last_applied_wal_index);
+            comparable_dirs.push(DirWithReplayLimit { input, rewind_to_raft_index });
         }
 
         comparable_dirs
@@ -619,24 +638,29 @@ impl Survey {
         self.pair
     }
 
-    /// Also records how each log relates to that of `input`, if it has one.
+    /// Also records how each log relates to that of `input_with_last_entry`, if it has one.
     pub(crate) fn set_recovery_source(
         &mut self,
         facts: &[Facts],
-        input: InputIndex,
+        input_with_last_entry: InputIndex,
         db_with_other_wal: Option<Pair>,
     ) {
         let last_recovered_entry = match db_with_other_wal {
             Some(db_and_wal) => last_log_entry(facts, db_and_wal.wal_input()),
-            None => facts.for_input(input).and_then(Facts::last_recoverable_entry),
+            None => facts.for_input(input_with_last_entry).and_then(Facts::last_recoverable_entry),
         };
         if let Some(last_recovered_entry) = last_recovered_entry {
-            self.compare_logs_with_recovery_source(facts, input, last_recovered_entry);
+            self.compare_logs_with_recovery_source(
+                facts,
+                input_with_last_entry,
+                last_recovered_entry,
+            );
         }
 
-        self.chosen = Some(input.as_usize());
+        let has_unresolved_data_conflict = false;
+        self.chosen = Some(input_with_last_entry.as_usize());
         self.pair = db_with_other_wal;
-        self.undecided = false;
+        self.undecided = has_unresolved_data_conflict;
     }
 
     pub(crate) fn clear_recovery_source(&mut self) {
