@@ -60,7 +60,10 @@ impl Container {
     }
 
     /// Whether each of these keys is live with its revision. Returns `None` if the index lacks the revisions, or cannot be read.
-    pub(crate) fn are_keys_live_at(&self, writes: &BTreeMap<&[u8], Revision>) -> Option<bool> {
+    pub(crate) fn has_writes_as_current_versions(
+        &self,
+        writes: &BTreeMap<&[u8], Revision>,
+    ) -> Option<bool> {
         let directory = section(&*self.file, &self.frames, Section::Directory).ok()??;
         let firsts = index::decode(&directory)?;
         let block = |key: &&[u8]| firsts.partition_point(|first| first.key <= *key).checked_sub(1);

@@ -106,7 +106,7 @@ fn ignore_raft_snapshots_of_lost_wal(
     unexpected_files.retain(|path| !is_expected_after_wal_loss(path));
 
     let belongs_to_lost_wal =
-        |snapshot: &ReadSnapfile| snapshot.proves_wal_is_truncated(recreated_wal);
+        |snapshot: &ReadSnapfile| snapshot.covers_entries_lost_from(recreated_wal);
     raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
 }
 

@@ -76,7 +76,7 @@ fn raft_snapshots_of_other_raft_log(
         // entry.
         let explains_missing_entry = |snapshot: &ReadSnapfile| {
             snapshot.name == *name
-                && (snapshot.is_received || snapshot.proves_wal_is_truncated(wal))
+                && (snapshot.is_received || snapshot.covers_entries_lost_from(wal))
         };
         let is_unknown_to_wal = name.index > last_wal_index
             && !may_wal_have_lost_entries

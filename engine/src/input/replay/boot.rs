@@ -56,7 +56,7 @@ impl ReadSnapfile {
     /// Whether it shows that the end of `log` is lost: a member only writes a snapfile for entries in its log, or for those
     /// that a leader sends. In that case it writes the snapfile before its log. A snapfile that does not list the owner of
     /// `log` was left by another member and shows nothing.
-    pub(crate) fn proves_wal_is_truncated(&self, log: &Log<'_>) -> bool {
+    pub(crate) fn covers_entries_lost_from(&self, log: &Log<'_>) -> bool {
         let marks = log.snapshots.iter().map(|mark| mark.index());
         let last = marks.chain(log.last_index()).max().unwrap_or_default();
         let content = self.content.as_ref().ok();
@@ -443,7 +443,7 @@ impl<'a> Boot<'a> {
 
 /// Index up to which the log had entries, if its end is lost.
 fn lost_end(log: &Log<'_>, snapfiles: &[ReadSnapfile]) -> Option<u64> {
-    let showing = snapfiles.iter().filter(|snapfile| snapfile.proves_wal_is_truncated(log));
+    let showing = snapfiles.iter().filter(|snapfile| snapfile.covers_entries_lost_from(log));
     showing.map(|snapfile| snapfile.name.index).max()
 }
 

@@ -33,7 +33,7 @@ pub fn verified(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    verified_with(input, image, ScanStorage { scratch, records_dropped_by_bump: None }, progress)
+    verified_with(input, image, ScanStorage { scratch, obsolete_record_collector: None }, progress)
 }
 
 /// Like [`verified`], and can also collect the obsolete records.

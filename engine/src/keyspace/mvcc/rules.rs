@@ -58,7 +58,7 @@ pub fn judge(
         leases,
         max_findings,
         scan,
-        ScanStorage { scratch, records_dropped_by_bump: None },
+        ScanStorage { scratch, obsolete_record_collector: None },
         progress,
     )
 }
@@ -69,7 +69,7 @@ pub(crate) struct ScanStorage<'s> {
     /// See [`judge`].
     pub scratch: Option<&'s File>,
     /// Receives the records that a revision bump drops, which saves the restore a second scan.
-    pub records_dropped_by_bump: Option<&'s NonCurrentRecordSet>,
+    pub obsolete_record_collector: Option<&'s NonCurrentRecordSet>,
 }
 
 pub(crate) fn judge_with(
@@ -80,7 +80,7 @@ pub(crate) fn judge_with(
     storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<Judgement, Error> {
-    let ScanStorage { scratch, records_dropped_by_bump: obsolete } = storage;
+    let ScanStorage { scratch, obsolete_record_collector: obsolete } = storage;
     let new = || Rules { obsolete, ..Rules::new(space.compact_revision(), max_findings) };
     let leased = |rules: &mut Rules, record: &Record<'_>| {
         lease_of(record, leases).into_iter().for_each(|finding| rules.report(finding));

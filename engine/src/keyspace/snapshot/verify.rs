@@ -58,7 +58,7 @@ pub fn verify_spilling(
         Passes::Several,
         image,
         limits,
-        ScanStorage { scratch, records_dropped_by_bump: None },
+        ScanStorage { scratch, obsolete_record_collector: None },
         progress,
     )
 }

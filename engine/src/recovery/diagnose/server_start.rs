@@ -129,7 +129,7 @@ impl ServerStart {
     }
 
     /// Corrects a start that the comparison with other members has shown to be unsafe.
-    pub(crate) fn override_if_safe(&mut self, outcome: StartOutcome, why: &str) {
+    pub(crate) fn downgrade_if_predicted_to_start(&mut self, outcome: StartOutcome, why: &str) {
         if self.can_start_with_correct_data() {
             self.outcome = outcome;
             self.why = Some(why.to_owned());

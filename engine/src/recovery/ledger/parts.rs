@@ -183,7 +183,7 @@ impl<'a> DbAndWal<'a> {
             wal.voters = conf_state.voters.iter().copied().map(MemberId).collect_set();
         }
         let snapshots_beyond_wal_end =
-            raft_snapshots.iter().filter(|snapshot| snapshot.proves_wal_is_truncated(raw_wal));
+            raft_snapshots.iter().filter(|snapshot| snapshot.covers_entries_lost_from(raw_wal));
         for snapshot in snapshots_beyond_wal_end {
             wal.last_index_including_unreadable =
                 wal.last_index_including_unreadable.max(snapshot.name.index);

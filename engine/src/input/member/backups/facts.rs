@@ -179,7 +179,7 @@ impl BackupFacts {
     /// A backup whose db was read before is opened again, and only its last records are searched
     /// for later writes. Of the other backups, only those in our own compressed format can answer,
     /// from their index of live keys and without being unpacked.
-    pub fn are_keys_live_at(
+    pub fn has_writes_as_current_versions(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,
@@ -191,7 +191,7 @@ impl BackupFacts {
         }
 
         let snapshot_with_key_index = self.open_compressed_snapshot(options)?;
-        snapshot_with_key_index.are_keys_live_at(writes)
+        snapshot_with_key_index.has_writes_as_current_versions(writes)
     }
 
     fn are_current_versions_in_db(

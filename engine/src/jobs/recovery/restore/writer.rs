@@ -216,7 +216,7 @@ impl<'r> DataDirWriter<'r> {
             if self.options.dry_run { None } else { self.scratch_file_on_output_disk() };
         let storage = ScanStorage {
             scratch: scratch_file.as_ref(),
-            records_dropped_by_bump: obsolete_record_collector,
+            obsolete_record_collector: obsolete_record_collector,
         };
         verified_with(self.input, image, storage, self.progress)
     }

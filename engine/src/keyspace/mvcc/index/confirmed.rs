@@ -86,7 +86,7 @@ pub(super) mod tests {
             BLIND.set(has_collision.into());
             let obsolete = NonCurrentRecordSet::new(&db);
             let storage =
-                rules::ScanStorage { scratch: None, records_dropped_by_bump: Some(&obsolete) };
+                rules::ScanStorage { scratch: None, obsolete_record_collector: Some(&obsolete) };
             rules::judge_with(&space, &[].into(), 10, Scan::Parallel, storage, &Silent).unwrap();
 
             assert_eq!(Cut::from_verification(&space, obsolete, 2).is_none(), has_collision);

@@ -49,7 +49,8 @@ pub(super) fn add_steps_for_db_contradicting_wal(
         let wal_since_restore = recovery_source.log.as_ref().filter(|log| log.restored.is_some());
         let why = match (method, wal_since_restore) {
             (Way::FromWal, Some(log)) => {
-                let unreplayable_writes_warning = log.lacks_dependent();
+                let unreplayable_writes_warning =
+                    log.warning_about_replay_without_restored_backup();
                 format!(
                     "save the post-restore writes, which exist only in the \
                      WAL{unreplayable_writes_warning}"

@@ -107,9 +107,9 @@ fn predict_start_in_cluster(
         let reason = "this member's data differs from that of other members";
         let is_correct_group_known = data_groups.inputs_with_correct_data().is_some();
         if !is_correct_group_known {
-            prediction.override_if_safe(StartOutcome::Unknown, reason);
+            prediction.downgrade_if_predicted_to_start(StartOutcome::Unknown, reason);
         } else if data_groups.is_known_to_hold_wrong_data(input) {
-            prediction.override_if_safe(StartOutcome::WrongData, reason);
+            prediction.downgrade_if_predicted_to_start(StartOutcome::WrongData, reason);
         }
     }
 
@@ -117,7 +117,7 @@ fn predict_start_in_cluster(
     let has_lost_entries_or_votes = member_log.is_some_and(Standing::has_lost_raft_state);
     if has_lost_entries_or_votes || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
-        prediction.override_if_safe(StartOutcome::Unknown, reason);
+        prediction.downgrade_if_predicted_to_start(StartOutcome::Unknown, reason);
     }
 
     Some(prediction)

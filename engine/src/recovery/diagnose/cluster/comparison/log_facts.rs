@@ -221,7 +221,7 @@ impl LogFacts {
         facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
         facts.known = commit_index.min(facts.last_entry_in_wal_or_db().index);
 
-        let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.proves_wal_is_truncated(log))
+        let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.covers_entries_lost_from(log))
             || commit_index > facts.last().index;
         let is_intact_since_raft_snapshot =
             !is_damaged && !facts.lacks_beginning() && !has_lost_end;
