@@ -2,8 +2,7 @@
 //!
 //! The full advice lists every manual step. Two other versions are derived from it by replacing or
 //! omitting steps. The short advice uses etcdsnap's own commands where they do the job. The advice
-//! for an unknown node is for one data dir that may be a copy, so it never assumes that the local
-//! etcd is the right one.
+//! for an unknown node is for one data dir that may be a copy.
 
 use serde::Serialize;
 

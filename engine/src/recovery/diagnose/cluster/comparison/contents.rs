@@ -137,7 +137,7 @@ impl<'a> Content<'a> {
 
         Ok(Difference {
             first_revision: Some(first_missing_revision),
-            ..difference_in_key_metadata(
+            ..difference_beyond_values(
                 missing_writes.keys,
                 missing_writes.count,
                 last_compared_revision,
@@ -346,11 +346,11 @@ pub(super) fn difference_in_keys(
 
     let key_count = differing_keys.len() as u64;
     let listed_keys = differing_keys.into_iter().take(MAX_LISTED_KEYS).collect();
-    Some(difference_in_key_metadata(listed_keys, key_count, revision))
+    Some(difference_beyond_values(listed_keys, key_count, revision))
 }
 
 /// A difference that changed values alone do not explain, such as a missing key.
-fn difference_in_key_metadata(
+fn difference_beyond_values(
     listed_keys: Vec<Vec<u8>>,
     key_count: u64,
     last_compared_revision: i64,

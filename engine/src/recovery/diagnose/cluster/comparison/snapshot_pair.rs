@@ -37,7 +37,7 @@ pub(crate) struct PositionInRaftLog {
     pub members: BTreeSet<MemberId>,
     /// The revision at which the log began, or a lower one. It is above 1 only after a restore.
     pub min_revision_at_log_start: i64,
-    /// Whether the db has no free page. The db of a server always has some.
+    /// Whether the db has no free page. The db of a server usually has some.
     pub looks_rewritten_by_etcdsnap: bool,
 }
 
