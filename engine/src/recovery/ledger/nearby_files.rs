@@ -23,19 +23,19 @@ use crate::{
 /// How many archives may lie in each other. One can contain itself.
 const MAX_NESTING_DEPTH: usize = 2;
 
-/// Checks the unused files that lie in or beside one input, the enclosing input.
+/// Checks the unused files that lie in or beside one input.
 #[derive(Clone, Copy)]
 pub(super) struct UnusedFileChecker<'s> {
     pub evidence: &'s RecoveryEvidence<'s, 's>,
     pub input_being_checked: &'s Opened,
-    /// If the enclosing input was taken from a folder: the other files there.
+    /// If `input_being_checked` was taken from a folder: the other files there.
     pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
     /// Whether the recovered data has all that the member of `input_being_checked` ever applied.
     pub is_whole_wal_of_enclosing_input_recovered: bool,
     /// The inputs that the caller gave.
     pub given_inputs: &'s [RecoveryInput<'s>],
     pub options: &'s Options,
-    /// In how many archives the enclosing input lies.
+    /// In how many archives `input_being_checked` lies.
     tar_or_zip_nesting_depth: usize,
     /// Set while it judges a backup beside a fall of the revision.
     pub cause_of_revision_drop_between_backups: Option<RevisionDropCause>,

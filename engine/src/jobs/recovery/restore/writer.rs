@@ -214,10 +214,7 @@ impl<'r> DataDirWriter<'r> {
 
         let scratch_file =
             if self.options.dry_run { None } else { self.scratch_file_on_output_disk() };
-        let storage = ScanStorage {
-            scratch: scratch_file.as_ref(),
-            obsolete_record_collector: obsolete_record_collector,
-        };
+        let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete_record_collector };
         verified_with(self.input, image, storage, self.progress)
     }
 
