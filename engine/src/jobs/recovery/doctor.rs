@@ -151,7 +151,9 @@ fn diagnose_inputs(
         .for_release(options.release)
         .for_node(launch)
         .in_place();
-    let mut answer = examiner.recovered(options.known())?.1.answer;
+    let (_, outcome) = examiner.find_best_state(options.known())?;
+
+    let mut answer = outcome.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
         let why = "change to a directory outside the data dir, because the next commands write to the current directory"
             .to_owned();

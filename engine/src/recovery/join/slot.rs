@@ -56,7 +56,8 @@ pub(super) enum ItemContent<'a> {
     FromWal(Box<KeyValueRef<'a>>),
 }
 
-/// Why a record, or the key that has it last, may be wrong. A later variant is worse.
+/// Why a record, or the key that has it last, may be wrong. Among the reasons that are reported, a
+/// later variant is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UnverifiedReason {
     /// The WAL proves its value, but the key's earlier records are gone.

@@ -130,7 +130,7 @@ fn build_state(
     let examiner = Examiner::new(paths, &readings, progress, words).only_for_state();
     let mut examiner =
         if options.only_data_dirs { examiner.in_place() } else { examiner.for_pages() };
-    let (mut examined, recovered) = examiner.recovered(options.known())?;
+    let (mut examined, recovered) = examiner.find_best_state(options.known())?;
     let (paths, readings) = examiner.inputs();
     if let Some(error) = examiner.into_unread() {
         return Err(error);

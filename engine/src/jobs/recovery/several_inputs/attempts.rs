@@ -43,7 +43,7 @@ impl Examiner<'_> {
     ///
     /// It then tries again with more inputs, if any may help: first the backups inside the data dirs, and then the copies of members in the
     /// folders. They are kept if all can be read, and the new state lacks nothing, is the first one, or has a higher revision.
-    pub fn recovered(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
+    pub fn find_best_state(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
         let mut best = self.attempt(user_settings)?;
         for find_inputs in [Self::backups_in_data_dirs, Self::needed_copies] {
             let (more_inputs, old_count) = (find_inputs(self, &best), self.slots.len());

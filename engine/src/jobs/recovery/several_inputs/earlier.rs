@@ -290,7 +290,7 @@ impl Examiner<'_> {
             ..Self::new(&[], &[], self.progress, &crate::jobs::PlainWords).only_for_state()
         };
         let attempt =
-            examiner.recovered(UserStatedFacts { restored_with_bump: None, ..user_settings });
+            examiner.find_best_state(UserStatedFacts { restored_with_bump: None, ..user_settings });
         self.search.states = examiner.search.states;
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.

@@ -140,7 +140,7 @@ impl<'e> Examiner<'e> {
         Self { launch, ..self }
     }
 
-    /// Saves memory by reading only the keys and the checksums of the values of compressed snapshots. [`Examiner::recovered`] still unpacks
+    /// Saves memory by reading only the keys and the checksums of the values of compressed snapshots. [`Examiner::find_best_state`] still unpacks
     /// them if the comparison needs the values.
     pub fn in_place(self) -> Self {
         Self { is_in_place: true, ..self }
@@ -556,7 +556,7 @@ pub(super) fn suggest_newest_backup_if_input_is_folder(
             &PlainWords,
         );
         let (_, recovered) =
-            examiner.only_for_state().recovered(UserStatedFacts::default()).ok()?;
+            examiner.only_for_state().find_best_state(UserStatedFacts::default()).ok()?;
         // The ledger has a line for each file, which `is_open` if the recovered state may lack one of its writes.
         let ledger = recovered.answer.recovery?.ledger.into_iter();
         Some(ledger.filter(|line| line.is_open()).map(|line| line.path.into()).collect())
