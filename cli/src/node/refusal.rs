@@ -78,5 +78,13 @@ fn describe_situation(seen: &Observation, words: &[String]) -> String {
     // The revision of a serving member grows all the time.
     let revision = seen.data.revision.filter(|_| seen.local_etcd.status_if_serving().is_none());
     let data_dir = seen.settings.data_dir.display();
-    format!("{data_dir} {:?} {revision:?} {old_dirs:?} {input_times:?}", seen.data.cluster)
+    let cluster = seen.data.cluster;
+
+    // The user may have deleted the keys whose loss was the reason for the refusal.
+    let has_writes_since_bootstrap =
+        seen.fresh_bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.is_used);
+
+    format!(
+        "{data_dir} {cluster:?} {revision:?} {has_writes_since_bootstrap} {old_dirs:?} {input_times:?}"
+    )
 }
