@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use etcdsnap_engine::{
     pb::{
-        kvpb::PutRequest,
+        kvpb::{CompactionRequest, PutRequest},
         raftpb::{Entry, HardState},
         requestpb::InternalRaftRequest,
     },
@@ -272,4 +272,60 @@ pub fn append(wal: &Path, requests: &[InternalRaftRequest]) {
         encoder.state(&HardState { term, vote: None, commit: index });
     }
     fs::write(path, encoder.finish().0).unwrap();
+}
+
+/// The old members have compacted the two revisions at which the restored cluster wrote a key.
+#[test]
+fn compaction_does_not_hide_the_writes_of_a_restored_member() {
+    let dir = case("restored-and-compacted");
+    let [restored, n2, n3] = ["restored", "n2", "n3"].map(|name| dir.path().join(name));
+
+    let answer = doctor_json(&[&restored, &n2, &n3]);
+
+    assert_eq!(answer["verdict"], "recoverable-with-loss", "{answer}");
+    assert!(answer["recoverFrom"].is_null(), "{answer}");
+}
+
+#[test]
+fn compaction_does_not_hide_the_writes_in_a_snapshot_of_a_restored_cluster() {
+    let dir = case("restored-and-compacted");
+    let [restored, n2, n3] = ["restored", "n2", "n3"].map(|name| dir.path().join(name));
+    let [restored_snapshot, n3_snapshot] = [&restored, &n3].map(|member| {
+        let snapshot = member.with_extension("db");
+        assert_eq!(code(&["save", "--data-dir", text(member), text(&snapshot)]), Some(0));
+        snapshot
+    });
+
+    for old_cluster in [&[n2.as_path(), &n3][..], &[&n3], &[&n3_snapshot]] {
+        let answer = doctor_json(&[&[restored_snapshot.as_path()], old_cluster].concat());
+
+        let report = &answer["recovery"]["ledger"][0];
+        assert_eq!(report["path"], text(&restored_snapshot), "{old_cluster:?}: {answer}");
+        assert_eq!(report["status"], "unknown", "{old_cluster:?}: {report}");
+    }
+}
+
+/// The restored member's raft index then suggests that its cluster began at an earlier revision.
+#[test]
+fn entries_without_a_revision_do_not_hide_the_writes_of_a_restored_member() {
+    let dir = case("restored-and-compacted");
+    let [restored, n3, n3_snapshot] = ["restored", "n3", "n3.db"].map(|name| dir.path().join(name));
+    assert_eq!(code(&["save", "--data-dir", text(&n3), text(&n3_snapshot)]), Some(0));
+    let compactions = Vec::from_iter((30..50).map(|revision| InternalRaftRequest {
+        compaction: Some(CompactionRequest { revision, ..Default::default() }),
+        ..Default::default()
+    }));
+    append(&restored.join("member/wal"), &compactions);
+
+    let answer = doctor_json(&[&restored, &n3_snapshot]);
+
+    let report = &answer["recovery"]["ledger"][0];
+    assert_eq!(report["path"], text(&restored), "{answer}");
+    assert_eq!(report["status"], "unknown", "{report}");
+}
+
+fn doctor_json(inputs: &[&Path]) -> serde_json::Value {
+    let mut args = vec!["doctor", "-w", "json"];
+    args.extend(inputs.iter().map(|input| text(input)));
+    serde_json::from_slice(&etcdsnap(&args).stdout).unwrap()
 }

@@ -220,7 +220,7 @@ fn warning_about_replay(
 }
 
 impl<'a> RecoveryEvidence<'_, 'a> {
-    fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
+    pub fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
         let recovered_prefix =
             WalPrefixInRecoveredData::in_same_raft_log(last_index, WalEvidence::Applied);
         self.record_recovered_wal_prefix(input_index, recovered_prefix);

@@ -10,6 +10,7 @@ use super::{
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
     records::{RecordComparison, backup_revision_assuming_round_bump},
+    requests::count_entries_without_revision,
     wal_match::WalMatch,
 };
 use crate::keyspace::mvcc::Error;
@@ -137,21 +138,25 @@ impl OldAndNewDb<'_> {
         // If the new db was restored from the old one, it has begun a new raft log after all.
         let is_restored_from_old =
             matches!(simulation_verdict, WalSimulationVerdict::NewRestoredFromOld);
-        let is_same_raft_log = is_same_raft_log_unless_restored && !is_restored_from_old;
+        let is_same_raft_log = is_same_raft_log_unless_restored
+            && !is_restored_from_old
+            && !matches!(simulation_verdict, WalSimulationVerdict::NewDoesNotContinueOld);
         let has_last_write = match simulation_verdict {
             WalSimulationVerdict::NewDbHasWrongKeys(report) => return Ok(*report),
             WalSimulationVerdict::NewContinuesOld | WalSimulationVerdict::NewRestoredFromOld => {
                 true
             }
-            WalSimulationVerdict::Inconclusive => {
-                let is_same_cluster = old_db_match_with_new_log == WalMatch::Confirmed
-                    || self.shares_record_written_by_old_cluster(&comparison);
+            WalSimulationVerdict::Inconclusive | WalSimulationVerdict::NewDoesNotContinueOld => {
+                let is_same_cluster = || {
+                    old_db_match_with_new_log == WalMatch::Confirmed
+                        || self.shares_record_written_by_old_cluster(&comparison)
+                };
                 self.new_has_all_entries_of_old()
                     || self.records_show_new_db_has_last_old_write(
                         &comparison,
                         last_old_write_revision,
                     )
-                    || (is_same_raft_log && is_same_cluster)
+                    || (is_same_raft_log && is_same_cluster())
             }
         };
         if !has_last_write
@@ -245,12 +250,35 @@ impl OldAndNewDb<'_> {
     /// any restore that began it. Older records prove nothing, because two separate restores of one
     /// backup share them too.
     ///
-    /// That cluster began at the revision to which the restore bumped it. Without a bump, its
-    /// revision minus its raft index is the estimate.
+    /// That cluster began at the revision to which the restore bumped it. Without a bump, there is
+    /// only an estimate.
     fn shares_record_written_by_old_cluster(&self, comparison: &RecordComparison<'_>) -> bool {
         let bumped_revision = comparison.old_db_bumped_to_revision.unwrap_or(EMPTY_DB_REVISION);
-        let bootstrap_revision = bumped_revision.max(self.old_db.min_revision_at_raft_log_start());
+        let bootstrap_revision = bumped_revision.max(self.estimate_first_revision_of_old_cluster());
         comparison.newest_matching_revision > bootstrap_revision
+    }
+
+    /// Counts back from the old db's revision, by one for each entry that may have made a revision.
+    fn estimate_first_revision_of_old_cluster(&self) -> i64 {
+        /// One entry adds the member, and one publishes its name and client URLs.
+        const STARTUP_ENTRIES_PER_MEMBER: usize = 2;
+        const ENTRIES_OF_FIRST_ELECTION: usize = 1;
+
+        let old_db = self.old_db;
+        let old_wal = self.old_input.wal_applied_to_db();
+        let does_wal_begin_with_restore = old_wal.is_some_and(|wal| wal.restore_index.is_some());
+        if !does_wal_begin_with_restore && !old_db.is_known_to_be_restored() {
+            return EMPTY_DB_REVISION;
+        }
+
+        let startup_entries =
+            STARTUP_ENTRIES_PER_MEMBER * old_db.members.len() + ENTRIES_OF_FIRST_ELECTION;
+        let logged_entries_without_revision = old_wal
+            .map_or(0, |wal| count_entries_without_revision(wal.up_to(old_db.applied_index)));
+        let entries_without_revision = startup_entries.max(logged_entries_without_revision);
+
+        let own_revisions = old_db.applied_index.saturating_sub(entries_without_revision as u64);
+        old_db.revision.saturating_sub_unsigned(own_revisions)
     }
 
     /// The compared records neither show nor contradict that the new db has the old db's

@@ -19,6 +19,9 @@ pub(super) enum WalSimulationVerdict {
     NewRestoredFromOld,
     /// They lead to other keys than the new db has.
     NewDbHasWrongKeys(Box<LedgerLine>),
+    /// Those after the old db's index do not lead to the new one, but the old db may just belong
+    /// to another raft log.
+    NewDoesNotContinueOld,
     Inconclusive,
 }
 
@@ -44,6 +47,7 @@ impl OldAndNewDb<'_> {
             return Ok(WalSimulationVerdict::Inconclusive);
         }
 
+        let mut verdict = WalSimulationVerdict::Inconclusive;
         for start in self.indexes_where_new_wal_may_continue_old_db(
             comparison,
             last_old_write_revision,
@@ -91,9 +95,18 @@ impl OldAndNewDb<'_> {
                     self.describe_mismatch(&simulation),
                 )));
             }
+
+            let assumes_same_raft_log =
+                matches!(start.how_new_derives_from_old, WalSimulationVerdict::NewContinuesOld);
+            if simulation.is_sure_to_match_etcd && assumes_same_raft_log {
+                verdict = WalSimulationVerdict::NewDoesNotContinueOld;
+            }
         }
 
-        self.check_for_vanished_keys(last_old_write_revision, old_db_match_with_new_log)
+        match self.check_for_vanished_keys(last_old_write_revision, old_db_match_with_new_log)? {
+            WalSimulationVerdict::Inconclusive => Ok(verdict),
+            vanished_keys => Ok(vanished_keys),
+        }
     }
 
     /// The beginning of a restored raft log, in case the old db is the restored backup, and the old

@@ -120,9 +120,15 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(report);
         };
 
+        // Without the WALs, a db from another raft log could pass as an earlier state of that db.
         let is_rebuilt_from_wal = false;
-        let later_db_evidence =
+        let mut later_db_evidence =
             RecoveryEvidence::new(later.db, is_rebuilt_from_wal, self.inputs, self.progress);
+        if later.input.is_wal_replayed {
+            later_db_evidence.record_applied_wal(later.input.input_index, later.db.applied_index);
+        }
+        later_db_evidence.record_wals_with_last_recovered_entry()?;
+
         let pair_with_later_db = OldAndNewDb {
             new_db_evidence: &later_db_evidence,
             new_db: later.db,

@@ -5,6 +5,7 @@ use crate::formats::pb::{
     kvpb::{DeleteRangeRequest, TargetUnion},
     requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
     txnpb::TxnRequest,
+    wire::EntryRef,
 };
 
 pub const NO_LEASE: i64 = 0;
@@ -12,6 +13,14 @@ pub const NO_LEASE: i64 = 0;
 /// Both branches of a transaction count.
 pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some()
+}
+
+/// Counts the `entries` that cannot have changed a key, such as elections and compactions.
+pub fn count_entries_without_revision(entries: &[EntryRef<'_>]) -> usize {
+    let requests = entries.iter().filter_map(decode_request);
+    let possible_writes =
+        requests.filter(|request| may_write_keys(request) || request.lease_revoke.is_some());
+    entries.len() - possible_writes.count()
 }
 
 pub fn may_put_key(request: &InternalRaftRequest) -> bool {
