@@ -8,6 +8,7 @@ use crate::{
     error::Error,
     formats::bolt::Db,
     formats::{pb::requestpb::KeyWrite, wal::LoggedEntry},
+    input::replay::kv::Interval,
     keyspace::mvcc::Record,
     keyspace::schema::{Store, bucket},
 };
@@ -81,8 +82,36 @@ fn could_produce_record(write: &KeyWrite<'_>, record: &Record<'_>) -> bool {
         KeyWrite::Put(put) => {
             !is_deletion && put.key == key && (put.ignore_value || put.value == record.kv.value)
         }
-        KeyWrite::Delete(delete) if delete.range_end.is_empty() => is_deletion && delete.key == key,
-        // Only the start of the range is compared, so a key beyond its end matches too.
-        KeyWrite::Delete(delete) => is_deletion && delete.key.as_slice() <= key,
+        KeyWrite::Delete(delete) => {
+            is_deletion && Interval::new(&delete.key, &delete.range_end).contains(key)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        formats::pb::{kvpb::DeleteRangeRequest, wire::KeyValueRef},
+        keyspace::schema::{RecordKey, Revision},
+    };
+
+    #[test]
+    fn a_deleted_range_explains_only_the_tombstones_inside_it() {
+        let delete = DeleteRangeRequest {
+            key: b"b".to_vec(),
+            range_end: b"d".to_vec(),
+            ..DeleteRangeRequest::default()
+        };
+
+        let explained = [b"a", b"b", b"c", b"d"].map(|key| {
+            let tombstone = Record {
+                key: RecordKey { revision: Revision { main: 2, sub: 0 }, tombstone: true },
+                kv: KeyValueRef { key, ..KeyValueRef::default() },
+            };
+            could_produce_record(&KeyWrite::Delete(&delete), &tombstone)
+        });
+
+        assert_eq!(explained, [false, true, true, false]);
     }
 }
