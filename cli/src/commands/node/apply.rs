@@ -224,6 +224,8 @@ impl Applying<'_> {
                 }
             }
             if is_worse? {
+                // `assess_losses` may have put this off until the user accepts the losses.
+                staged::require_voters_of_inputs_stopped(&seen, &host.request, &next.facts)?;
                 self.console.ask()?;
             }
             // Only the running etcd could show these.

@@ -104,8 +104,7 @@ pub fn assess_losses(
     let must_report_wrong_backup_first =
         loss_of_all_kubernetes_objects.is_some() && !request.accepts_loss;
     if !must_report_wrong_backup_first {
-        let voters_listed_by = "an input";
-        require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)?;
+        require_voters_of_inputs_stopped(node, request, new_data)?;
     }
 
     let mut losses = new_data.losses.clone();
@@ -123,6 +122,15 @@ pub fn assess_losses(
         assessment.warnings.push("the old cluster ran an earlier etcd release than this node: upgrade the other members so that they can rejoin".to_owned());
     }
     Ok(assessment)
+}
+
+pub fn require_voters_of_inputs_stopped(
+    node: &Observation,
+    request: &NodeRequest,
+    new_data: &NewDataFacts,
+) -> Result<(), PlanRefusal> {
+    let voters_listed_by = "an input";
+    require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)
 }
 
 fn loss_if_new_data_lacks_kubernetes(
