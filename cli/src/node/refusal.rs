@@ -81,8 +81,7 @@ fn describe_situation(seen: &Observation, words: &[String]) -> String {
     let cluster = seen.data.cluster;
 
     // The user may have deleted the keys whose loss was the reason for the refusal.
-    let has_writes_since_bootstrap =
-        seen.fresh_bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.is_used);
+    let has_writes_since_bootstrap = seen.bootstrap_with_client_writes().is_some();
 
     format!(
         "{data_dir} {cluster:?} {revision:?} {has_writes_since_bootstrap} {old_dirs:?} {input_times:?}"

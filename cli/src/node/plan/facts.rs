@@ -54,7 +54,7 @@ impl Observation {
         self.control_plane.trouble.as_ref().is_some_and(|trouble| trouble.kind == kind)
     }
 
-    pub(super) fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
+    pub(in crate::node) fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
         self.fresh_bootstrap.as_ref().filter(|bootstrap| bootstrap.is_used)
     }
 

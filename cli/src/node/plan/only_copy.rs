@@ -34,7 +34,7 @@ pub(super) fn protect_deleted_db(
         return Ok(());
     }
 
-    // `staged::assess_losses` makes that comparison.
+    // `staged::assess_losses` reports the writes that only the deleted db has.
     let will_compare_new_data_with_deleted_db =
         matches!(request.verb, Verb::Restore | Verb::Recover) && !plan.is_resumed;
     if !will_compare_new_data_with_deleted_db {
