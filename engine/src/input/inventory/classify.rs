@@ -12,9 +12,8 @@ use crate::base::os::FlattenedError;
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
-        NameHint, has_non_backup_extension, is_certs_and_config_bundle,
-        is_named_like_backup_not_status_marker, is_named_like_credentials, is_unfinished,
-        mask_varying_parts,
+        NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
+        is_named_like_credentials, is_node_files_path, is_unfinished, mask_varying_parts,
     },
 };
 
@@ -88,7 +87,7 @@ pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> Entry
 /// certificates ("node files"). A `Ruined` file should be a backup, but contains something else.
 fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let Stored { path, bytes, .. } = &file.stored;
-    if is_certs_and_config_bundle(path) {
+    if is_node_files_path(path) {
         return EntryKind::FileWithoutEtcdData;
     }
     let hint = if is_in_series { NameHint::Backup } else { NameHint::of(path) };

@@ -18,7 +18,7 @@ use crate::{
     input::archive::{Error, FolderListing, Holds, Stored, Unpacking, is_local, real_path},
     input::continuous::WalArchiverRun,
     input::datadir::MemberFiles,
-    input::shelf::{NameHint, is_certs_and_config_bundle},
+    input::shelf::{NameHint, is_node_files_path},
 };
 
 /// Maximum number of folders to list. Further ones are unread.
@@ -201,7 +201,7 @@ impl<'i> Inventory<'i> {
     /// Reads the beginning of a file, and keeps the result. A file that has gone since it was listed is left out.
     fn read_file(&mut self, stored: Stored) {
         // `save` can put a node's certificates and manifests beside a backup. That file is known by its suffix, and has no keys of etcd.
-        let content = if is_certs_and_config_bundle(&stored.path) {
+        let content = if is_node_files_path(&stored.path) {
             Ok(Holds::Other)
         } else {
             self.unpacking.holds(&stored.path, self.progress)

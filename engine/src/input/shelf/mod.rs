@@ -31,7 +31,7 @@ pub(crate) use names::{
     NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
     is_named_like_credentials, is_unfinished,
 };
-pub(crate) use node_files::{backup_of, certs_and_config_bundle_of, is_certs_and_config_bundle};
+pub(crate) use node_files::{backup_of, is_node_files_path, node_files_path_of};
 pub(crate) use path_pattern::mask_varying_parts;
 pub use policy::{Age, Policy};
 pub(crate) use retention::{

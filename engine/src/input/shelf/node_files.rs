@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 const NODE_FILES_SUFFIX: &str = ".node.tar.zst.age";
 
 /// Where the node files of `backup` lie, if it has any.
-pub(crate) fn certs_and_config_bundle_of(backup: &Path) -> PathBuf {
+pub(crate) fn node_files_path_of(backup: &Path) -> PathBuf {
     let mut path = backup.as_os_str().to_owned();
     path.push(NODE_FILES_SUFFIX);
     path.into()
 }
 
 /// Whether `path` is named like the node files of a backup.
-pub(crate) fn is_certs_and_config_bundle(path: &Path) -> bool {
+pub(crate) fn is_node_files_path(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(NODE_FILES_SUFFIX.as_bytes())
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct RetentionCandidate {
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
     pub reason_to_exempt_from_policy: Option<&'static str>,
-    pub has_certs_and_config: bool,
+    pub has_node_files: bool,
     pub was_just_saved: bool,
 }
 
@@ -172,12 +172,8 @@ impl RetentionPlan {
             eligible.iter().rev().max_by_key(|listed| listed.backup.revision);
         plan.ensure_kept(with_highest_revision, "highest revision");
 
-        let newest_with_certs_and_config =
-            eligible.iter().find(|listed| listed.backup.has_certs_and_config);
-        plan.ensure_kept(
-            newest_with_certs_and_config,
-            "newest with certificates and configuration",
-        );
+        let newest_with_node_files = eligible.iter().find(|listed| listed.backup.has_node_files);
+        plan.ensure_kept(newest_with_node_files, "newest with certificates and configuration");
 
         // A wrong clock can hide a drop, which the order of arrival still shows.
         let by_writer_clock = eligible.iter().rev();
@@ -228,12 +224,12 @@ impl RetentionPlan {
                 };
                 self.keep(best.position, rule);
 
-                let with_certs_and_config =
-                    same_period.into_iter().filter(|listed| listed.backup.has_certs_and_config);
-                if let Some(best_with_certs_and_config) =
-                    history.highest_revision_of_latest_timeline(with_certs_and_config)
+                let with_node_files =
+                    same_period.into_iter().filter(|listed| listed.backup.has_node_files);
+                if let Some(best_with_node_files) =
+                    history.highest_revision_of_latest_timeline(with_node_files)
                 {
-                    self.keep(best_with_certs_and_config.position, rule);
+                    self.keep(best_with_node_files.position, rule);
                 }
             }
         }

@@ -50,7 +50,7 @@ struct SimulatedBackup {
     time_by_host_clock: i64,
     timeline_and_revision: TimelineAndRevision,
     is_from_partitioned_member: bool,
-    has_certs_and_config: bool,
+    has_node_files: bool,
     /// Whether a plan has pointed it out to the user.
     was_named_in_prune_warning: bool,
 }
@@ -86,7 +86,7 @@ impl Incident {
 struct SimulatedCluster {
     random: Rng,
     has_wrong_clocks: bool,
-    saves_certs_and_config: bool,
+    saves_node_files: bool,
     timeline_and_revision: TimelineAndRevision,
     clock_offsets: [i64; BACKUP_HOST_COUNT],
     partitioned: Option<PartitionedMember>,
@@ -97,7 +97,7 @@ impl SimulatedCluster {
         let mut random = Rng::with_seed(seed);
         Self {
             has_wrong_clocks: random.bool(),
-            saves_certs_and_config: random.bool(),
+            saves_node_files: random.bool(),
             random,
             timeline_and_revision: TimelineAndRevision { timeline: 0, revision: 1000 },
             clock_offsets: [0; BACKUP_HOST_COUNT],
@@ -163,7 +163,7 @@ impl SimulatedCluster {
                 timeline_and_revision: partitioned
                     .map_or(lagging_state, |member| member.stale_state),
                 is_from_partitioned_member: partitioned.is_some(),
-                has_certs_and_config: self.saves_certs_and_config && self.random.bool(),
+                has_node_files: self.saves_node_files && self.random.bool(),
                 was_named_in_prune_warning: false,
             });
         }
@@ -200,7 +200,7 @@ impl SimulatedDirectory {
             revision: Some(backup.timeline_and_revision.revision),
             member: None,
             reason_to_exempt_from_policy: backup.is_from_partitioned_member.then_some("no leader"),
-            has_certs_and_config: backup.has_certs_and_config,
+            has_node_files: backup.has_node_files,
             was_just_saved: backup.actually_taken_at == new_backup.actually_taken_at,
         }));
         let plan = planner(&candidates, policy, Time::from_seconds(new_backup.time_by_host_clock));
@@ -276,14 +276,14 @@ impl SimulatedDirectory {
             .take(BACKUP_HOST_COUNT * day_count as usize)
             .filter(|backup| backup.time_by_host_clock == backup.actually_taken_at);
 
-        for (needs_certs_and_config, violation) in [
+        for (needs_node_files, violation) in [
             (false, Violation::LostNewestDataOfPeriod),
             (true, Violation::LostNewestWithCertsAndConfig),
         ] {
             let qualifies = |backup: &&SimulatedBackup| {
                 period.contains(&backup.time_by_host_clock)
                     && !backup.is_from_partitioned_member
-                    && (backup.has_certs_and_config || !needs_certs_and_config)
+                    && (backup.has_node_files || !needs_node_files)
             };
             let newest_written = correctly_dated
                 .clone()
@@ -319,7 +319,7 @@ impl SimulatedDirectory {
         let oldest_backup = 1;
         let older_periods = older_daily_backups + older_weekly_backups + oldest_backup;
         let may_keep_second_backup_for_certs =
-            self.retained.iter().any(|backup| backup.has_certs_and_config);
+            self.retained.iter().any(|backup| backup.has_node_files);
         let backups_per_period = if may_keep_second_backup_for_certs { 2 } else { 1 };
         let max_kept_by_policy = older_periods * backups_per_period;
         if old_unreported_count > max_kept_by_policy {

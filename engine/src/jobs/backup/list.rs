@@ -19,7 +19,7 @@ use crate::{
     input::container::Facts,
     input::datadir::Kind,
     input::member,
-    input::shelf::{State, certs_and_config_bundle_of},
+    input::shelf::{State, node_files_path_of},
     jobs::{ask_without_decompressing, inspect::status::status, reading::json},
 };
 
@@ -126,7 +126,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
             let (path, change) = (file.path.clone(), source::Change::Written);
             backup.note(source::Error::Changed { path, change }.into())?;
         }
-        backup.node_files = tars.contains(&certs_and_config_bundle_of(&file.path));
+        backup.node_files = tars.contains(&node_files_path_of(&file.path));
         let note = state.note(file);
         backup.damaged |= note.damaged;
         backups.push((Backup { verified: note.verified, ..backup }, file.modified));

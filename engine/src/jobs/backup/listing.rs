@@ -16,7 +16,7 @@ use crate::{
     input::archive::{Stored, Unpacking},
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
-        Suspect, backup_of, certs_and_config_bundle_of,
+        Suspect, backup_of, node_files_path_of,
     },
     jobs::reading::{input::archive_error_at, json},
 };
@@ -61,7 +61,7 @@ impl Listing {
     }
 
     pub fn node_files(&self, backup: &Path) -> Option<&Stored> {
-        self.get(&certs_and_config_bundle_of(backup))
+        self.get(&node_files_path_of(backup))
     }
 
     fn named(&self) -> impl Iterator<Item = (GeneratedName, &Stored)> {
@@ -89,7 +89,7 @@ impl Listing {
             revision: Some(name.revision),
             member: None,
             reason_to_exempt_from_policy: name.suspect.map(Suspect::as_str),
-            has_certs_and_config: false,
+            has_node_files: false,
             was_just_saved: *name == new,
         }));
         let falls = RetentionPlan::new(&candidates, &Policy::default(), new.time)

@@ -33,7 +33,7 @@ use crate::{
     input::shelf::path_before_backup_was_renamed_aside,
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
-        Suspect, backup_of, is_certs_and_config_bundle,
+        Suspect, backup_of, is_node_files_path,
     },
     jobs::{
         ask_without_decompressing,
@@ -138,8 +138,7 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
     options.require_rule()?;
     let reading = &options.reading;
     let items =
-        Shelf::only(&|path| !is_certs_and_config_bundle(path), dir, Depth::Top, reading, progress)?
-            .items;
+        Shelf::only(&|path| !is_node_files_path(path), dir, Depth::Top, reading, progress)?.items;
     let listing = Listing::of(dir, &reading.unpacking)?;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
     let mut backups: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
@@ -569,7 +568,7 @@ impl<'i> Judged<'i> {
                 .map(Suspect::as_str)
                 .or(path_before_backup_was_renamed_aside(path)
                     .map(|_| "replaced by a lower revision")),
-            has_certs_and_config: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
+            has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             was_just_saved: self.is_new,
         }
     }

@@ -22,7 +22,7 @@ use crate::{
     input::{
         member,
         shelf::{
-            RetentionCandidate, certs_and_config_bundle_of, has_cluster_revision_dropped,
+            RetentionCandidate, has_cluster_revision_dropped, node_files_path_of,
             path_before_backup_was_renamed_aside, path_for_displaced_backup,
         },
     },
@@ -68,14 +68,14 @@ impl SaveJob<'_> {
         let kept = KeptBackup { path: unused_kept_path(file, revision), revision };
         let old_stamp = FileStamp::of(file);
         if !output.dry_run {
-            keep_with_bundle(file, &certs_and_config_bundle_of(&output.path), &kept.path)
+            keep_with_bundle(file, &node_files_path_of(&output.path), &kept.path)
                 .map_err(|error| error.while_doing("the existing backup has a higher revision and cannot be kept, so nothing was written"))?;
         }
 
         let written = write();
         if written.is_err() && !output.dry_run && FileStamp::of(file) == old_stamp {
             // Nothing was replaced. A second name that stays does no harm.
-            let _stay = [&kept.path, &certs_and_config_bundle_of(&kept.path)].map(fs::remove_file);
+            let _stay = [&kept.path, &node_files_path_of(&kept.path)].map(fs::remove_file);
         }
         Ok(Saved { kept_backup: Some(kept), ..written? })
     }
@@ -134,7 +134,7 @@ impl SaveJob<'_> {
             revision: Some(revision),
             member: facts.and_then(|facts| facts.member_id),
             reason_to_exempt_from_policy: None,
-            has_certs_and_config: false,
+            has_node_files: false,
             was_just_saved: false,
         })
     }
@@ -158,10 +158,7 @@ fn unused_kept_path(file: &Path, revision: i64) -> PathBuf {
     let mut attempt = 1;
     loop {
         let path = path_for_displaced_backup(file, revision, attempt);
-        if [&path, &certs_and_config_bundle_of(&path)]
-            .iter()
-            .all(|it| it.symlink_metadata().is_err())
-        {
+        if [&path, &node_files_path_of(&path)].iter().all(|it| it.symlink_metadata().is_err()) {
             return path;
         }
         attempt += 1;
@@ -171,7 +168,7 @@ fn unused_kept_path(file: &Path, revision: i64) -> PathBuf {
 fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error> {
     link_or_copy(file, kept)?;
     if let Ok(bundle) = bundle.canonicalize() {
-        link_or_copy(&bundle, &certs_and_config_bundle_of(kept))?;
+        link_or_copy(&bundle, &node_files_path_of(kept))?;
     }
     Ok(sync_directory(parent(kept))?)
 }

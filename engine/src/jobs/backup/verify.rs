@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-pub(super) use self::checks::check_kubernetes_certs_and_config_bundle;
+pub(super) use self::checks::check_node_files;
 use self::checks::{InputVerifier, UnusedFilesCheck, add_findings_from_opening};
 use super::moments::verify as verify_continuous_archive;
 #[cfg(feature = "kube")]
@@ -129,7 +129,7 @@ pub fn verify(
 ) -> Result<Answered<Verified>, Error> {
     require_enough_memory(|| {
         if let Some(verification) =
-            verify_if_kubeadm_files_or_continuous_archive(path, &options.reading, progress)?
+            verify_if_node_files_or_continuous_archive(path, &options.reading, progress)?
         {
             return Ok(Answered::with_only_input_path(path, Verified::new(path, verification)));
         }
@@ -154,7 +154,7 @@ fn with_full_integrity_check(reading: &member::Options) -> member::Options {
 
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous
 /// archive. Returns `None` for all others.
-fn verify_if_kubeadm_files_or_continuous_archive(
+fn verify_if_node_files_or_continuous_archive(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -162,7 +162,7 @@ fn verify_if_kubeadm_files_or_continuous_archive(
     let unpacking = &reading.unpacking;
 
     #[cfg(feature = "kube")]
-    if shelf::is_certs_and_config_bundle(path) {
+    if shelf::is_node_files_path(path) {
         let no_store_to_compare = None;
         return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
@@ -199,7 +199,7 @@ fn verify_opened_input(
         progress,
     };
     let no_earlier_db_verification = None;
-    let mut verification = verifier.check_data_and_kubeadm_files(no_earlier_db_verification)?;
+    let mut verification = verifier.check_data_and_node_files(no_earlier_db_verification)?;
 
     // If a file cannot be read, only damage is a certain answer.
     let unused_files_check = verifier.check_unused_files(&mut verification)?;
@@ -234,7 +234,7 @@ pub(in crate::jobs) fn run_checks_after_db(
         reports_skipped_wal_comparison: false,
         progress,
     };
-    let mut verification = verifier.check_data_and_kubeadm_files(Some(db_verification))?;
+    let mut verification = verifier.check_data_and_node_files(Some(db_verification))?;
 
     let unused_files_check = verifier.check_unused_files(&mut verification)?;
     if matches!(unused_files_check, UnusedFilesCheck::PreventedBy(_)) {

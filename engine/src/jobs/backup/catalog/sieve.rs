@@ -14,7 +14,7 @@ use crate::{
     input::archive::{FolderListing, Stored},
     input::shelf::{
         DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, backup_of, group_into_chains,
-        is_certs_and_config_bundle, is_unfinished,
+        is_node_files_path, is_unfinished,
     },
 };
 
@@ -96,9 +96,8 @@ impl Sieve<'_> {
     /// Removes from `folder` the bundles of certificates and configuration that `save` writes beside backups. If the caller wants the
     /// backup that a bundle is named after, the bundle is listed in `taken` as a companion, which says whether that backup is still there.
     fn take_node_files(&self, folder: &mut FolderListing, taken: &mut Sifted) {
-        let bundles = Vec::from_iter(
-            folder.files.extract_if(.., |file| is_certs_and_config_bundle(&file.path)),
-        );
+        let bundles =
+            Vec::from_iter(folder.files.extract_if(.., |file| is_node_files_path(&file.path)));
         let others = set_of(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in bundles {
             let backup = backup_of(&path).unwrap_or_default();

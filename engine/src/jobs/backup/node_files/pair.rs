@@ -20,7 +20,7 @@ use crate::{
     base::progress::Progress,
     error::{Error, ErrorKind, Hint},
     input::archive::{self, Unpacking, is_url},
-    input::{container::ReadAt, shelf::certs_and_config_bundle_of},
+    input::{container::ReadAt, shelf::node_files_path_of},
     jobs::{
         Input, Output,
         backup::{
@@ -76,7 +76,7 @@ pub(in crate::jobs) fn keep(
     input: &Input,
     findings: &mut Vec<Finding>,
 ) -> Kept {
-    let path = certs_and_config_bundle_of(&order.destination.output.path);
+    let path = node_files_path_of(&order.destination.output.path);
     let mut attempt = || -> Result<Kept, Error> {
         let files = NodeFiles::collect(root)?;
         let found = files.findings(Some(input), order.progress)?;
@@ -101,11 +101,8 @@ pub(in crate::jobs) fn keep(
 }
 
 /// Whether `backup` has node files.
-pub(in crate::jobs) fn has_certs_and_config_bundle(
-    backup: &Path,
-    unpacking: &Unpacking,
-) -> Result<bool, Error> {
-    let path = certs_and_config_bundle_of(backup);
+pub(in crate::jobs) fn has_node_files(backup: &Path, unpacking: &Unpacking) -> Result<bool, Error> {
+    let path = node_files_path_of(backup);
     if !is_url(backup) {
         return Ok(path.symlink_metadata().is_ok());
     }
@@ -171,8 +168,8 @@ impl NodeFiles {
         unpacking: &Unpacking,
         progress: &dyn Progress,
     ) -> Result<(Self, Digest), Error> {
-        let path = &certs_and_config_bundle_of(backup);
-        if !has_certs_and_config_bundle(backup, unpacking)? {
+        let path = &node_files_path_of(backup);
+        if !has_node_files(backup, unpacking)? {
             return Err(refused(
                 path,
                 "the certificate and configuration bundle is missing or not accessible: specify a backup file that was saved with a bundle, \

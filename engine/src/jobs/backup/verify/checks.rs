@@ -53,7 +53,7 @@ struct DataVerification {
 
 impl InputVerifier<'_> {
     /// The db is not checked again if the caller passes its verification.
-    pub fn check_data_and_kubeadm_files(
+    pub fn check_data_and_node_files(
         &self,
         db_verification: Option<Verification>,
     ) -> Result<Verification, Error> {
@@ -75,14 +75,7 @@ impl InputVerifier<'_> {
 
         let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);
         let usable_input = is_db_usable.then_some(input);
-        check_kubernetes_certs_and_config_bundle(
-            path,
-            file_kind,
-            usable_input,
-            reading,
-            &mut verification,
-            progress,
-        )?;
+        check_node_files(path, file_kind, usable_input, reading, &mut verification, progress)?;
 
         Ok(verification)
     }
@@ -224,7 +217,7 @@ fn add_skipped_check_unless_compared_with_wal(verification: &mut Verification) {
 /// Checks the node files beside a backup, also against the store of `usable_input`. Without them,
 /// names the keys that the backup lacks.
 #[cfg(feature = "kube")]
-pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
+pub(in crate::jobs::backup) fn check_node_files(
     backup_path: &Path,
     file_kind: Option<Kind>,
     usable_input: Option<&Input>,
@@ -237,9 +230,9 @@ pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
     let is_lookup_cheap = !is_url(backup_path);
 
     if (does_format_support_bundle || is_lookup_cheap)
-        && node_files::has_certs_and_config_bundle(backup_path, &reading.unpacking)?
+        && node_files::has_node_files(backup_path, &reading.unpacking)?
     {
-        let bundle_path = shelf::certs_and_config_bundle_of(backup_path);
+        let bundle_path = shelf::node_files_path_of(backup_path);
         let bundle_verification =
             node_files::check(&bundle_path, usable_input, &reading.unpacking, progress)?;
         verification.append(bundle_verification);
@@ -255,7 +248,7 @@ pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
 
 /// A build without Kubernetes support does not look for these files.
 #[cfg(not(feature = "kube"))]
-pub(in crate::jobs::backup) fn check_kubernetes_certs_and_config_bundle(
+pub(in crate::jobs::backup) fn check_node_files(
     _backup_path: &Path,
     _file_kind: Option<Kind>,
     _usable_input: Option<&Input>,

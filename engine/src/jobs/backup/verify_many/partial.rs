@@ -17,7 +17,7 @@ use crate::{
         Answered, ask_without_decompressing,
         backup::{
             empty::empty_store_warning,
-            verify::{Verified, check_kubernetes_certs_and_config_bundle, verify},
+            verify::{Verified, check_node_files, verify},
         },
     },
     keyspace::snapshot::Verification,
@@ -124,14 +124,7 @@ fn verify_partly(
         return Ok(None);
     };
 
-    check_kubernetes_certs_and_config_bundle(
-        path,
-        Some(file_kind),
-        None,
-        reading,
-        &mut verification,
-        progress,
-    )?;
+    check_node_files(path, Some(file_kind), None, reading, &mut verification, progress)?;
     Ok(Some(Answered { answer: Verified::new(path, verification), committed, state }))
 }
 
