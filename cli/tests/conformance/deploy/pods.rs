@@ -30,16 +30,18 @@ use crate::{
 };
 
 const PREFIX: &str = "s3://bucket/clusters/prod";
-const TOOLS: &[&str] = &["buildah", "moto_server", "curl", "openssl", "age-keygen"];
+const TOOLS: &[&str] = &["moto_server", "curl", "openssl", "age-keygen"];
+const IMAGE_TOOLS: &[&str] = &["buildah", "readelf", "ldd"];
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs { stores: true, ..Needs::lines(&[Line::V36]).and_kube() };
-    let plain = needs().and_tools(&TOOLS[1..]);
+    let plain = needs().and_tools(TOOLS);
     suite
         .for_release()
         .add("deploy::every_pod_does_its_job", plain, |dir| live(dir, Runtime::Plain));
     if is_long() {
-        let needs = needs().and_tools(TOOLS).and_abilities(&[Ability::Mounting]);
+        let needs =
+            needs().and_tools(TOOLS).and_tools(IMAGE_TOOLS).and_abilities(&[Ability::Mounting]);
         suite.add("deploy::every_pod_does_its_job_in_the_image", needs, |dir| {
             live(dir, Runtime::Image)
         });
