@@ -151,6 +151,8 @@ def second_outage_before_backup() -> Iterator[Variant]:
         yield Variant(f"{name}-third-crash", life, Night(), outage=1)
     yield Variant("doctor", "again", Night(command="doctor"))
     yield Variant("link", "again", Night("data", extras="inside link age"))
+    cut_inside = Night("data", tool="gzip", extras="inside cut-last")
+    yield Variant("cut-last-inside", "again", cut_inside)
     yield Variant("copied-first", "again-plain", Night(extras="new-copy"))
     yield Variant("flat", "again-flat", Night(db="lost"))
     yield Variant("member.old", "archived", Night(), "by a step")

@@ -36,6 +36,8 @@ pub struct RecoveredData<'s> {
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every
     /// input needs evidence.
     pub entries_merged_from_damaged_inputs: Option<&'s [EntryRef<'s>]>,
+    /// If its base was rebuilt by repeating an earlier recovery: the reports of that recovery.
+    pub reports_of_earlier_recovery: &'s [LedgerLine],
 }
 
 impl RecoveredData<'_> {
@@ -130,6 +132,7 @@ impl DataLossLedger {
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
         let mut evidence =
             RecoveryEvidence::new(&recovered_db, is_rebuilt_from_wal, &dbs_and_wals, progress);
+        evidence.reports_of_earlier_recovery = recovered.reports_of_earlier_recovery;
         let mut ledger = Self { highest_revision: recovered_db.revision, ..Self::default() };
 
         let mut replay_warnings =

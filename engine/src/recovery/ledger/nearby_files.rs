@@ -82,7 +82,8 @@ impl<'s> UnusedFileChecker<'s> {
             .map_err(mvcc::Error::from)?;
         for file in &unused_files {
             let is_checked_elsewhere = self.is_in_other_input(&file.path)
-                || self.is_reported_with_backup_inside_data_dir(&file.path);
+                || self.is_reported_with_backup_inside_data_dir(&file.path)
+                || self.is_unusable_backup_covered_by_earlier_recovery(&file.path);
             if !is_checked_elsewhere {
                 self.report_unused_file(ledger, file)?;
             }
@@ -154,6 +155,23 @@ impl<'s> UnusedFileChecker<'s> {
                     && real_path(&entry.path) == real_path(path)
             },
         )
+    }
+
+    /// Only the WALs from before an earlier recovery can show that a damaged backup from that time
+    /// has no writes of its own. A second check without those WALs would raise a false alarm.
+    fn is_unusable_backup_covered_by_earlier_recovery(&self, path: &Path) -> bool {
+        let earlier_reports = self.evidence.reports_of_earlier_recovery.iter();
+        let mut reports_on_backup =
+            earlier_reports.filter(|report| Path::new(&report.path) == path);
+
+        reports_on_backup.any(|report| match report.cause {
+            LossCheckOutcome::UnusableButSuperseded => true,
+            // The backup's revision is unknown, so it may also be from the present cluster.
+            LossCheckOutcome::UnusableButWalsComplete => {
+                self.evidence.has_complete_wals_of_half_the_voters()
+            }
+            _ => false,
+        })
     }
 
     /// Checks whether the recovered data has the writes in the file or folder `entry`, and reports

@@ -7,6 +7,7 @@ use super::{
     intact_db::{DbPosition, IntactDb},
     leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
     leaves::find_values_on_live_or_freed_pages,
+    line::LedgerLine,
     log_entries::{
         WalEntries, are_consecutive, decode_member_removal, decode_request, entries_after,
         entries_up_to, entry_at, is_force_new_cluster_entry,
@@ -75,6 +76,8 @@ pub struct RecoveryEvidence<'p, 'a> {
     proven_prefix_by_input: Vec<Option<WalPrefixInRecoveredData>>,
     /// The inputs whose dbs the recovered data contains, the newest first.
     pub inputs_with_db_in_recovered_data: Vec<&'p DbAndWal<'a>>,
+    /// The reports of the repeated recovery that gave the base of the recovered data, if any.
+    pub reports_of_earlier_recovery: &'p [LedgerLine],
     pub progress: &'p dyn Progress,
 }
 
@@ -94,6 +97,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             inputs,
             proven_prefix_by_input,
             inputs_with_db_in_recovered_data: Vec::new(),
+            reports_of_earlier_recovery: &[],
             progress,
         }
     }

@@ -176,6 +176,7 @@ fn check_inputs_for_lost_writes(
         applied_wals: &candidate.wals_of_other_inputs,
         is_restore_from_base_confirmed: is_db_confirmed_as_restored_backup,
         entries_merged_from_damaged_inputs: merged_wal_entries,
+        reports_of_earlier_recovery: inputs.settings.reports_of_earlier_recovery(),
     };
     let file_access_options = inputs.settings.read_options.with_only_file_access_options();
     let ledger_result = DataLossLedger::check_inputs(

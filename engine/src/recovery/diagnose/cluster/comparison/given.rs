@@ -62,6 +62,11 @@ pub(crate) struct RestoreSource {
 }
 
 impl RecoverySettings {
+    /// The result is empty unless an input was rebuilt by repeating an earlier recovery.
+    pub(crate) fn reports_of_earlier_recovery(&self) -> &[LedgerLine] {
+        self.earlier_recovery.as_ref().map_or(&[], |source| &source.ledger)
+    }
+
     /// By how much the restore that created the members' WALs raised the revision
     /// (`--bump-revision`). A value that the cluster id proves takes precedence over the one that
     /// the user stated. Returns `None` if neither is there.
