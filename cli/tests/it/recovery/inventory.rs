@@ -121,6 +121,22 @@ fn what_our_commands_set_aside_is_a_note() {
 }
 
 #[test]
+fn leaving_out_a_stray_file_keeps_the_old_dir_that_the_data_comes_from() {
+    let dir = case("restored-cluster-db-lost");
+    let dir = dir.path();
+    shown(dir, "recover cp1 lastweek.db --data-dir data", 0);
+    sh(dir, "rm data/member/snap/db; mv cp1 data/etcdsnap-old-20261229T050907Z");
+    sh(dir, "head -c 12288 lastweek.db > data/db.copy");
+    let told = shown(dir, "recover data lastweek.db --output first.db", 1);
+    let (_, advice) = told.split_once("leave out data/db.copy").expect(&told);
+    let advised_arguments = advice.lines().find_map(|line| line.trim().strip_prefix("etcdsnap "));
+
+    let answer = said(dir, advised_arguments.expect(&told), 0);
+
+    assert_eq!(answer["keys"], 111);
+}
+
+#[test]
 fn a_tar_shows_the_log_that_a_server_cut() {
     let dir = case("tar-hides-broken-log");
     let dir = dir.path();

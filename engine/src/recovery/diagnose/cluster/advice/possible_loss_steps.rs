@@ -257,11 +257,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn dismiss_warning_by_omitting_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
-        let narrowed_arguments: Vec<GivenPath> = self
-            .arguments
-            .iter()
-            .flat_map(|argument| replace_by_subpaths_avoiding(argument, unverified_files))
-            .collect();
+        let narrowed_arguments = self.arguments_avoiding(unverified_files);
         let is_still_included = |path: &str| {
             let path = Path::new(path);
             narrowed_arguments.iter().any(|argument| {
@@ -291,6 +287,30 @@ impl PossibleLossAdvisor<'_> {
             comma_list_up_to(omitted_paths, MAX_LISTED_PATHS)
         );
         Some(step_with_loss_warning(why, self.users_command_with_paths(&narrowed_arguments)))
+    }
+
+    fn arguments_avoiding(&self, excluded_files: &[&str]) -> Vec<GivenPath> {
+        let mut narrowed: Vec<GivenPath> = self
+            .arguments
+            .iter()
+            .flat_map(|argument| replace_by_subpaths_avoiding(argument, excluded_files))
+            .collect();
+
+        // The recovered data may come from old member dirs that were found in a data dir. A path
+        // that ends in `member` no longer leads to them, so the command must name them.
+        for report in self.user_options.reports_of_earlier_recovery() {
+            let needed_input = PathBuf::from(&report.input);
+            let is_reachable =
+                narrowed.iter().any(|argument| needed_input.starts_with(&argument.path));
+            if !is_reachable && !contains_any_file(&needed_input, excluded_files) {
+                narrowed.push(GivenPath {
+                    path: needed_input,
+                    wal_dir: None,
+                    input_paths: Vec::new(),
+                });
+            }
+        }
+        narrowed
     }
 
     /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
@@ -347,9 +367,7 @@ impl PossibleLossAdvisor<'_> {
 /// Replaces an argument that contains one of `excluded_files` with the inputs that were taken from
 /// it, and a data dir that contains one with its `member` directory.
 fn replace_by_subpaths_avoiding(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
-    let contains_excluded_file =
-        |dir: &Path| excluded_files.iter().any(|file| Path::new(file).starts_with(dir));
-    if !contains_excluded_file(&argument.path) {
+    if !contains_any_file(&argument.path, excluded_files) {
         return vec![argument.clone()];
     }
 
@@ -357,7 +375,7 @@ fn replace_by_subpaths_avoiding(argument: &GivenPath, excluded_files: &[&str]) -
     let mut narrowed = Vec::new();
     for input_path in selected_dirs_and_backups {
         let member_dir = input_path.join("member");
-        let path = if member_dir.is_dir() && contains_excluded_file(input_path) {
+        let path = if member_dir.is_dir() && contains_any_file(input_path, excluded_files) {
             member_dir
         } else {
             input_path.clone()
@@ -366,6 +384,10 @@ fn replace_by_subpaths_avoiding(argument: &GivenPath, excluded_files: &[&str]) -
         narrowed.push(GivenPath { path, wal_dir, input_paths: Vec::new() });
     }
     narrowed
+}
+
+fn contains_any_file(dir: &Path, files: &[&str]) -> bool {
+    files.iter().any(|file| Path::new(file).starts_with(dir))
 }
 
 fn is_argument_only_for(argument: &GivenPath, input: &Path) -> bool {
