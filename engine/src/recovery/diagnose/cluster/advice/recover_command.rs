@@ -24,7 +24,6 @@ use crate::{
 /// created the WALs.
 #[derive(Clone, Copy)]
 pub(super) enum RestoredWithBumpFlag {
-    OmitFromCommand,
     /// As in the user's own command, which may omit it.
     AsUserTypedIt,
     /// The user must fill it in.
@@ -48,7 +47,6 @@ pub(super) fn recover_task(
     let manifest = user_options.node_launch.as_ref().map(|settings| settings.manifest.clone());
     let left_for_user_to_fill_in = Some(None);
     let restored_with_bump = match restored_with_bump_flag {
-        RestoredWithBumpFlag::OmitFromCommand => None,
         RestoredWithBumpFlag::AsUserTypedIt => user_options.restored_with_bump.map(Some),
         RestoredWithBumpFlag::WithPlaceholder => left_for_user_to_fill_in,
     };

@@ -92,7 +92,7 @@ fn recover_command_with_salvage_flag(
     let task = recover_task(
         gathered,
         &with_salvage,
-        RestoredWithBumpFlag::OmitFromCommand,
+        RestoredWithBumpFlag::AsUserTypedIt,
         output_name,
         new_cluster_bump,
     );
