@@ -5,6 +5,7 @@
 //! | `a=1`, `a=1~7` | a put, and one with lease 7 | the same as the next revision |
 //! | `-a`, `-a..c` | a deletion of a key or a range | a tombstone |
 //! | `a=1?5`, `-a?5` | a transaction that needs the key at revision 5 | |
+//! | `a=1,-b` | a transaction with several writes | |
 //! | `(a=1)` | | a revision whose record is gone |
 //! | `lease:7`, `user:x`, `auth`, `alarm` | creates it or switches it on; the reverse with `-` | it exists |
 //! | `root/a=1` | a request of that user | |
@@ -40,6 +41,11 @@ fn put(word: &str) -> Option<(&str, &str, i64)> {
     Some((key, value, lease.parse().unwrap()))
 }
 
+fn put_or_deletion(word: &str) -> Request {
+    let write = request(word);
+    write.put.map(Request::Put).or(write.delete_range.map(Request::DeleteRange)).unwrap()
+}
+
 pub fn request(word: &str) -> InternalRaftRequest {
     let mut it = InternalRaftRequest::default();
     let (user, word) = word.split_once('/').unwrap_or(("", word));
@@ -58,6 +64,10 @@ pub fn request(word: &str) -> InternalRaftRequest {
                 if word == "alarm" { AlarmAction::Activate } else { AlarmAction::Deactivate };
             let alarm = it.alarm.get_or_insert_default();
             (alarm.action, alarm.alarm) = (action as i32, AlarmType::Nospace as i32);
+        }
+        _ if word.contains(',') => {
+            let success = word.split(',').map(|write| put_or_deletion(write).into()).collect();
+            it.txn = Some(Txn { success, ..Txn::default() }.into());
         }
         _ => {
             it.put = put(word).map(|(key, value, lease)| PutRequest {

@@ -79,7 +79,8 @@ pub(super) fn possible_effects<'a>(
             encoded_request,
             revision,
             effect: RequestEffect::default(),
-            written_keys: BTreeSet::new(),
+            keys_put_by_request: BTreeSet::new(),
+            keys_deleted_by_request: BTreeSet::new(),
         };
         for write in writes {
             match write {
@@ -174,7 +175,10 @@ struct RequestEffectBuilder<'k, 'a> {
     encoded_request: &'a [u8],
     revision: i64,
     effect: RequestEffect<'a>,
-    written_keys: BTreeSet<&'a [u8]>,
+    /// A key is only in the set for its last write so far. etcd's check for duplicate keys lets
+    /// some requests both put and delete a key, for example with a range that has no upper limit.
+    keys_put_by_request: BTreeSet<&'a [u8]>,
+    keys_deleted_by_request: BTreeSet<&'a [u8]>,
 }
 
 impl<'a> RequestEffectBuilder<'_, 'a> {
@@ -199,16 +203,27 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.effect.puts_or_deletes_live_key |=
             is_put || self.keys.look_up_before(key, self.revision).live_record.is_some();
 
-        // The deletions of one request may overlap.
-        let is_first_write_of_key = self.written_keys.insert(key);
-        if is_put || is_first_write_of_key {
-            self.effect.records.push(record);
+        if is_put {
+            self.keys_deleted_by_request.remove(key);
+            self.keys_put_by_request.insert(key);
+        } else {
+            self.keys_put_by_request.remove(key);
+            let is_already_deleted = !self.keys_deleted_by_request.insert(key);
+            if is_already_deleted {
+                return;
+            }
         }
+        self.effect.records.push(record);
     }
 
     fn put(&mut self, put: &PutRequest) -> Result<(), UnpredictableRequest> {
         let lookup = self.keys.look_up_before(&put.key, self.revision);
-        let old_record = lookup.live_record.and_then(HistoryItem::key_value);
+        let is_deleted_by_request = self.keys_deleted_by_request.contains(put.key.as_slice());
+        let old_record = if is_deleted_by_request {
+            None
+        } else {
+            lookup.live_record.and_then(HistoryItem::key_value)
+        };
         let new_record = self.record_after_put(put, old_record)?;
 
         let old_unverified_reason = lookup.live_record.and_then(|item| item.unverified_reason);
@@ -265,7 +280,11 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
         let first_key = self.borrow_same_bytes_from_wal_entry(range.from())?;
-        for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
+        let mut keys_in_range = BTreeSet::<&[u8]>::new();
+        keys_in_range.extend(keys.keys_from(first_key).take_while(|key| range.contains(key)));
+        keys_in_range
+            .extend(self.keys_put_by_request.iter().copied().filter(|key| range.contains(key)));
+        for key in keys_in_range {
             self.delete_key(key);
         }
         Ok(())
@@ -273,13 +292,13 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
 
     fn delete_key(&mut self, key: &'a [u8]) {
         let lookup = self.keys.look_up_before(key, self.revision);
-        let may_exist = lookup.live_record.is_some() || !lookup.is_certain_despite_gaps;
+        let is_put_by_request = self.keys_put_by_request.contains(key);
+        let may_exist =
+            is_put_by_request || lookup.live_record.is_some() || !lookup.is_certain_despite_gaps;
         if may_exist {
             let item = self.record_at_next_sub_revision(tombstone_for(key));
-            self.add_record(
-                key,
-                PredictedRecord { item, is_certainly_written: lookup.is_certain_despite_gaps },
-            );
+            let is_certainly_written = is_put_by_request || lookup.is_certain_despite_gaps;
+            self.add_record(key, PredictedRecord { item, is_certainly_written });
         }
     }
 

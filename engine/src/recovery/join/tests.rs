@@ -62,6 +62,14 @@ fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> SameHistoryCopies<'a> {
     SameHistoryCopies { copies: related }
 }
 
+fn key_space_of<'a>(copies: &'a [ReadableCopy<'a>]) -> PartialKeySpace<'a> {
+    let mut keys = PartialKeySpace::default();
+    for item in merge_db_records(&family_of(copies), NOT_COMPACTED, &Silent).unwrap() {
+        keys.push(item);
+    }
+    keys
+}
+
 fn format_records<'s>(history: impl IntoIterator<Item = &'s HistoryItem<'s>>) -> String {
     sketch::words(history.into_iter().filter_map(|item| {
         let kv = item.key_value()?;
@@ -198,10 +206,7 @@ fn a_transaction_has_two_outcomes_if_a_record_before_it_is_lost() {
         (db_with_lost_record, put_if_mod_revision("a=2", 9), &[no_change]),
     ] {
         let copies = [copy_of_member(1, &format!("{db} index:7"), NO_WAL)];
-        let mut keys = PartialKeySpace::default();
-        for item in merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap() {
-            keys.push(item);
-        }
+        let keys = key_space_of(&copies);
         let entry = sketch::entries(next_index, &request)[0];
 
         let effects =
@@ -211,6 +216,33 @@ fn a_transaction_has_two_outcomes_if_a_record_before_it_is_lost() {
             .iter()
             .map(|effect| format_records(effect.records.iter().map(|record| &record.item)));
         assert_eq!(Vec::from_iter(outcomes), expected_outcomes, "{db} | {request}");
+    }
+}
+
+/// etcd accepts a put and a deletion of the same key if the deleted range has no upper limit.
+#[test]
+fn a_write_sees_the_earlier_writes_of_its_transaction() {
+    let copies = [copy_of_member(1, "a=1 c=1 index:6", NO_WAL)];
+    let keys = key_space_of(&copies);
+    let next_index = 7;
+    let next_revision = 4;
+
+    for (request, expected_records, expected_version_of_put) in [
+        ("a=2,-a..\0", "a=2 -a -c", 2),
+        ("b=1,-a..\0", "b=1 -a -b -c", 1),
+        ("a=2,-b..\0", "a=2 -c", 2),
+        ("-a..\0,a=2", "-a -c a=2", 1),
+        ("-a..\0,a=2,-a..\0", "-a -c a=2 -a", 1),
+    ] {
+        let entry = sketch::entries(next_index, request)[0];
+
+        let effects =
+            possible_effects(&keys, &sketch::request(request), entry.data, next_revision).unwrap();
+
+        let mut records = effects[0].records.iter().map(|record| &record.item);
+        assert_eq!(format_records(records.clone()), expected_records, "{request:?}");
+        let put = records.find(|record| !record.tombstone).unwrap().key_value().unwrap();
+        assert_eq!(put.version, expected_version_of_put, "{request:?}");
     }
 }
 
