@@ -73,6 +73,19 @@ fn a_later_history_and_other_backups_among_deltas_are_named() {
 }
 
 #[test]
+fn an_unread_part_of_a_full_snapshot_stays_a_possible_loss_after_the_deltas() {
+    let dir = case("gardener-compacted");
+    let dir = dir.path();
+    let full_snapshot = "quiet/v2/Full-00000000-00000051-1798431221.gz";
+    sh(dir, &format!("zcat {full_snapshot} > snapshot.db; head -c 5000 snapshot.db > later.db"));
+    sh(dir, &format!("tar czf {full_snapshot} snapshot.db later.db"));
+
+    let told = shown(dir, "recover quiet --output recovered.db", 1);
+
+    assert!(told.contains("POSSIBLE DATA LOSS: 90 keys") && told.contains("later.db"), "{told}");
+}
+
+#[test]
 fn the_chunks_of_an_upload_are_companions() {
     let dir = case("gardener-chunks");
     let dir = dir.path();

@@ -118,8 +118,14 @@ fn apply_deltas(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let file_before_replay = full_snapshot.meta_before_replay();
-    let Opened { paths: located, db_bytes: source, unpack_report: unpacked, mut remarks, .. } =
-        full_snapshot;
+    let Opened {
+        paths: located,
+        db_bytes: source,
+        unpack_report: unpacked,
+        mut remarks,
+        ignored_data_files,
+        ..
+    } = full_snapshot;
     let db_file = verify_and_strip_checksum(&chain.full_snapshot.path, source, unpacked.as_ref())?;
     let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
 
@@ -136,6 +142,7 @@ fn apply_deltas(
         // The metadata describes the full snapshot alone.
         unpack_report: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
+        ignored_data_files,
         highest_revision_lost_from_backup: applied
             .damage
             .is_some()
