@@ -2,10 +2,7 @@
 
 use etcdsnap_engine::{
     finding::counted,
-    jobs::{
-        doctor::Server,
-        node::{Goal, Serving},
-    },
+    jobs::node::{Goal, Serving},
 };
 
 use super::{
@@ -374,9 +371,12 @@ fn require_compatible_version(
         return Err(PlanRefusal::new(RefusalKind::IncompatibleVersion, message));
     }
 
-    let node_minor_version = node.etcd_minor_version();
-    let cluster_minor_version = Server::of_version(oldest_version);
-    if node_minor_version.is_some() && node_minor_version < cluster_minor_version {
+    // The other members may run a release that is newer than any that etcdsnap knows.
+    let major_and_minor = |version: &str| version_numbers(version).into_iter().take(2);
+    let is_node_older = node.etcd_minor_version().is_some_and(|node_release| {
+        major_and_minor(node_release.version()).lt(major_and_minor(oldest_version))
+    });
+    if is_node_older {
         let message = format!(
             "the other members run etcd {oldest_version}, but this node has an earlier release: upgrade this node first"
         );
