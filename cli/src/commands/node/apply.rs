@@ -224,7 +224,7 @@ impl Applying<'_> {
                 }
             }
             if is_worse? {
-                // `assess_losses` may have put this off until the user accepts the losses.
+                // `assess_losses` may have postponed this check until the user accepts the losses.
                 staged::require_voters_of_inputs_stopped(&seen, &host.request, &next.facts)?;
                 self.console.ask()?;
             }

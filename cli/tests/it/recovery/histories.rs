@@ -14,6 +14,7 @@ use etcdsnap_engine::{
 use prost::Message as _;
 
 use crate::{
+    inspect::crashed,
     inspect::facts::{case, etcdsnap, json, text},
     recovery::odd_dirs::{change_values, code, data_dir, doctor, next},
     recovery::recover::values,
@@ -280,7 +281,7 @@ fn compaction_does_not_hide_the_writes_of_a_restored_member() {
     let dir = case("restored-and-compacted");
     let [restored, n2, n3] = ["restored", "n2", "n3"].map(|name| dir.path().join(name));
 
-    let answer = doctor_json(&[&restored, &n2, &n3]);
+    let (_, answer) = crashed::doctor(&[&restored, &n2, &n3]);
 
     assert_eq!(answer["verdict"], "recoverable-with-loss", "{answer}");
     assert!(answer["recoverFrom"].is_null(), "{answer}");
@@ -297,7 +298,7 @@ fn compaction_does_not_hide_the_writes_in_a_snapshot_of_a_restored_cluster() {
     });
 
     for old_cluster in [&[n2.as_path(), &n3][..], &[&n3], &[&n3_snapshot]] {
-        let answer = doctor_json(&[&[restored_snapshot.as_path()], old_cluster].concat());
+        let (_, answer) = crashed::doctor(&[&[restored_snapshot.as_path()], old_cluster].concat());
 
         let report = &answer["recovery"]["ledger"][0];
         assert_eq!(report["path"], text(&restored_snapshot), "{old_cluster:?}: {answer}");
@@ -317,15 +318,9 @@ fn entries_without_a_revision_do_not_hide_the_writes_of_a_restored_member() {
     }));
     append(&restored.join("member/wal"), &compactions);
 
-    let answer = doctor_json(&[&restored, &n3_snapshot]);
+    let (_, answer) = crashed::doctor(&[&restored, &n3_snapshot]);
 
     let report = &answer["recovery"]["ledger"][0];
     assert_eq!(report["path"], text(&restored), "{answer}");
     assert_eq!(report["status"], "unknown", "{report}");
-}
-
-fn doctor_json(inputs: &[&Path]) -> serde_json::Value {
-    let mut args = vec!["doctor", "-w", "json"];
-    args.extend(inputs.iter().map(|input| text(input)));
-    serde_json::from_slice(&etcdsnap(&args).stdout).unwrap()
 }

@@ -19,8 +19,8 @@ pub(super) enum WalSimulationVerdict {
     NewRestoredFromOld,
     /// They lead to other keys than the new db has.
     NewDbHasWrongKeys(Box<LedgerLine>),
-    /// Those after the old db's index do not lead to the new one, but the old db may just belong
-    /// to another raft log.
+    /// The entries after the old db's index do not lead to the new db, but the old db may just
+    /// belong to another raft log.
     NewDoesNotContinueOld,
     Inconclusive,
 }
@@ -104,8 +104,8 @@ impl OldAndNewDb<'_> {
         }
 
         match self.check_for_vanished_keys(last_old_write_revision, old_db_match_with_new_log)? {
-            WalSimulationVerdict::Inconclusive => Ok(verdict),
-            vanished_keys => Ok(vanished_keys),
+            Some(report) => Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(report))),
+            None => Ok(verdict),
         }
     }
 
@@ -166,11 +166,11 @@ impl OldAndNewDb<'_> {
         &self,
         last_old_write_revision: i64,
         old_db_match_with_new_log: WalMatch,
-    ) -> Result<WalSimulationVerdict, Error> {
+    ) -> Result<Option<LedgerLine>, Error> {
         let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
         let is_covered_by_record_comparison = new_db.compact_revision <= last_old_write_revision;
         if is_covered_by_record_comparison {
-            return Ok(WalSimulationVerdict::Inconclusive);
+            return Ok(None);
         }
 
         // All entries between both dbs can only be known if they are proven to have one raft log.
@@ -188,11 +188,11 @@ impl OldAndNewDb<'_> {
             new_db_evidence.progress,
         )?;
         if vanished_keys.is_empty() {
-            return Ok(WalSimulationVerdict::Inconclusive);
+            return Ok(None);
         }
 
         let report =
             LedgerLine::new(LossCheckOutcome::KeysVanished).with_affected_keys(&vanished_keys);
-        Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(report)))
+        Ok(Some(report))
     }
 }

@@ -120,7 +120,8 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(report);
         };
 
-        // Without the WALs, a db from another raft log could pass as an earlier state of that db.
+        // Without the WALs of the later db, a db from another raft log could pass as an earlier
+        // state of it.
         let is_rebuilt_from_wal = false;
         let mut later_db_evidence =
             RecoveryEvidence::new(later.db, is_rebuilt_from_wal, self.inputs, self.progress);

@@ -15,11 +15,15 @@ pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some()
 }
 
+/// Revoking a lease deletes its keys.
+pub fn may_create_revision(request: &InternalRaftRequest) -> bool {
+    may_write_keys(request) || request.lease_revoke.is_some()
+}
+
 /// Counts the `entries` that cannot have changed a key, such as elections and compactions.
 pub fn count_entries_without_revision(entries: &[EntryRef<'_>]) -> usize {
     let requests = entries.iter().filter_map(decode_request);
-    let possible_writes =
-        requests.filter(|request| may_write_keys(request) || request.lease_revoke.is_some());
+    let possible_writes = requests.filter(may_create_revision);
     entries.len() - possible_writes.count()
 }
 

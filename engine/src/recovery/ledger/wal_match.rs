@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     intact_db::{EMPTY_DB_REVISION, IntactDb},
     log_entries::{decode_request, is_force_new_cluster_entry},
-    requests::{NO_LEASE, changes_alarm, deletes_key, may_put_key, may_write_keys},
+    requests::{NO_LEASE, changes_alarm, deletes_key, may_create_revision, may_put_key},
 };
 use crate::{
     base::collections::{map_of, set_of},
@@ -149,7 +149,7 @@ fn last_contiguous_writes_newest_first(
         // on.
         may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
 
-        if may_write_keys(&request) || request.lease_revoke.is_some() {
+        if may_create_revision(&request) {
             let is_unconditional_put = request
                 .put
                 .as_ref()
