@@ -17,11 +17,14 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     for (name, needs) in s3_servers() {
-        suite.add(
-            format!("stores::chunks_and_tags_of_gardener_in_{name}"),
-            needs.clone().and_tools(&["zstd"]),
-            move |dir| chunks(name, dir),
-        );
+        // versitygw keeps its objects in files, so a key cannot also be a prefix there.
+        if name != "versitygw" {
+            suite.add(
+                format!("stores::chunks_and_tags_of_gardener_in_{name}"),
+                needs.clone().and_tools(&["zstd"]),
+                move |dir| chunks(name, dir),
+            );
+        }
         suite.for_release_if(name == "moto_server").add(
             format!("stores::a_shelf_in_{name}"),
             needs,

@@ -40,8 +40,16 @@ impl Request {
         let (mut server, mut answer) = (TcpStream::connect(&self.server)?, Vec::new());
         let head =
             format!("{} HTTP/1.1\r\n{}Connection: close\r\n\r\n", self.line, self.headers.concat());
-        server.write_all(&[head.as_bytes(), &self.body].concat())?;
-        server.read_to_end(&mut answer).map(|_| answer)
+        let sent = server.write_all(&[head.as_bytes(), &self.body].concat());
+        let received = server.read_to_end(&mut answer);
+
+        // A server that refuses a request without reading its body resets the connection after
+        // the answer.
+        if answer.is_empty() {
+            sent?;
+            received?;
+        }
+        Ok(answer)
     }
 
     /// Returns an error as S3 writes it. `headers` end with a line break.

@@ -55,7 +55,12 @@ impl Store {
         let address = url.trim_start_matches("http://");
         let words = match name {
             "versitygw" => {
-                let tls = if tls { "--cert good.crt --key good.key" } else { "" };
+                // versitygw changes its working directory before it reads these files.
+                let tls = if tls {
+                    format!("--cert {0}/good.crt --key {0}/good.key", dir.display())
+                } else {
+                    String::new()
+                };
                 format!(
                     "--access {SECRET} --secret {SECRET} --port {address} {tls} posix --versioning-dir {} objects",
                     dir.join("versions").display()
