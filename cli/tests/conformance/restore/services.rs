@@ -25,8 +25,9 @@ eval "exec $(printf '%s\n' "$unit" | sed -n 's/^ExecStart=//p')""#;
 
 const ENV: &str = "ETCD_NAME=cp1\nETCD_DATA_DIR=\"@/old\"\nETCD_LISTEN_PEER_URLS=PEER\nETCD_INITIAL_ADVERTISE_PEER_URLS=PEER\n\
                    ETCD_LISTEN_CLIENT_URLS=CLIENT\nETCD_ADVERTISE_CLIENT_URLS=CLIENT\n";
+/// With a configuration file, etcd 3.4 does not enable the gateway that the test reads from.
 const CONFIG: &str = "# A member.\nname: 'cp1'\ndata-dir: @/old\nwal-dir:\nlisten-peer-urls: PEER\ninitial-advertise-peer-urls: PEER\n\
-                      listen-client-urls: CLIENT\nadvertise-client-urls: CLIENT\n";
+                      listen-client-urls: CLIENT\nadvertise-client-urls: CLIENT\nenable-grpc-gateway: true\n";
 const FLAGS: &str = "--name cp1 \\\n  --data-dir @/old \\\n  --listen-peer-urls=PEER --initial-advertise-peer-urls PEER \\\n  \
                      --listen-client-urls CLIENT --advertise-client-urls CLIENT";
 
