@@ -335,10 +335,9 @@ fn alone(one: &Copy, ledger: &Ledger) -> Result<String> {
     let revision = ours::status(&db, &[])?.revision;
     let lacks = lacks(&db, ledger, revision)?;
     // Without a digest, nothing proves that these bytes belong together.
-    ensure!(
-        lacks.is_none() || verified.checks.iter().any(|check| check.detail.contains("not")),
-        "{lacks:?}: {ran}"
-    );
+    let reports_missing_digest =
+        verified.findings.iter().any(|finding| finding.code == "no-trailer");
+    ensure!(lacks.is_none() || reports_missing_digest, "{lacks:?}: {ran}");
     Ok(format!("{:?}: sound{}", one.order, if lacks.is_some() { ", and it is not" } else { "" }))
 }
 
