@@ -32,6 +32,8 @@ const RECORDS: usize = 8;
 /// The unit in which a disk writes, in bytes.
 const SECTOR: usize = 512;
 
+const LEASE_ENTRIES: &str = "lease-grant,lease-revoke";
+
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         suite.for_release_if(line != Line::V34).add(
@@ -162,8 +164,8 @@ fn ends(data_dir: &Path) -> Result<(u64, u64)> {
     Ok((number("walCommit").max(number("consistentIndex")), number("walLastIndex")))
 }
 
-fn count_compactions(data_dir: &Path) -> Result<usize> {
-    let words = ours::words(&["wal", "--type", "compaction", "-w", "json"], data_dir, &[]);
+fn count_entries(data_dir: &Path, types: &str) -> Result<usize> {
+    let words = ours::words(&["wal", "--type", types, "-w", "json"], data_dir, &[]);
     Ok(ours::etcdsnap(&words)?.stdout_text().matches(r#""type":"entry""#).count())
 }
 
@@ -173,13 +175,18 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
     victims.truncate(rng.usize(1..=2));
     let (mut ends, mut whats) = ([None; 3], Vec::new());
     let mut may_be_damage = false;
+    let mut victims_without_lease_entries = Vec::new();
     for victim in victims {
-        let compactions_before = count_compactions(morning.dir(victim))?;
+        let lease_entries_before = count_entries(morning.dir(victim), LEASE_ENTRIES)?;
+        let compactions_before = count_entries(morning.dir(victim), "compaction")?;
         let (end, what) = tear(morning.dir(victim), rng)?;
         // etcd 3.4 applies a compaction without saving its consistent index. The db then looks
         // intact, but has a compaction that its WAL lacks, which no power cut can cause.
-        may_be_damage |=
-            line == Line::V34 && count_compactions(morning.dir(victim))? < compactions_before;
+        may_be_damage |= line == Line::V34
+            && count_entries(morning.dir(victim), "compaction")? < compactions_before;
+        if count_entries(morning.dir(victim), LEASE_ENTRIES)? < lease_entries_before {
+            victims_without_lease_entries.push(victim);
+        }
         ends[victim] = Some(end);
         whats.push(what);
     }
@@ -195,6 +202,19 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
     };
     let what = format!("{}; honest: {honest}, given {}", whats.join("; "), named(&given));
     eprintln!("conformance: {line} {what}");
+
+    // etcd 3.4 does not save its consistent index for a lease either. If the db has applied the
+    // removed entry, it contradicts its WAL, and `doctor` leaves the choice to the user.
+    for victim in victims_without_lease_entries {
+        if line == Line::V34 && given.contains(&victim) {
+            let alone = doctor(&[morning.dir(victim)])?.ran;
+            if alone.stdout_text().contains(r#""code":"log-differs","where":"bucket lease""#) {
+                ensure!(alone.code == Some(1), "{what}: {alone}");
+                return Ok(());
+            }
+        }
+    }
+
     for n in (0..3).filter(|n| !given.contains(n)) {
         fs::rename(morning.dir(n), place.join(format!("lost-{n}")))?;
     }
