@@ -241,17 +241,20 @@ impl RecoveryCandidate {
         let backups = distinct_backups_newest_first(inputs)?;
         let backup_dbs: Vec<_> =
             backups.iter().filter_map(|backup| backup.opened.database().ok()).collect();
-        let origin = match restored::infer_restore(
-            &backup_dbs,
-            &wal,
-            inputs.settings.restore_revision_bump(),
-            inputs.progress,
-        ) {
-            Ok(Ok(origin)) => origin,
-            Ok(Err(ambiguity)) if !backup_dbs.is_empty() => return Ok(Some(Err(ambiguity))),
-            Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
-            // The ledger counts the entries of a WAL that cannot be applied.
-            Ok(Err(_)) | Err(_) => return Ok(None),
+        let has_any_backup = !backup_dbs.is_empty();
+        let revision_bump = inputs.settings.restore_revision_bump();
+
+        let inference =
+            match restored::infer_restore(&backup_dbs, &wal, revision_bump, inputs.progress) {
+                Ok(inference) => inference,
+                Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
+                // The ledger counts the entries of a WAL that cannot be applied.
+                Err(_wal_cannot_be_applied) => return Ok(None),
+            };
+        let origin = match inference {
+            Ok(origin) => origin,
+            Err(ambiguity) if has_any_backup => return Ok(Some(Err(ambiguity))),
+            Err(_) => return Ok(None),
         };
 
         let restored_backup_position = origin.backup_index;
@@ -286,7 +289,8 @@ impl RecoveryCandidate {
         let Some(opened) = self.opened(inputs) else { return Ok(None) };
         let Some(facts) = self.facts(inputs) else { return Ok(None) };
         let Some(state) = &facts.state else { return Ok(None) };
-        if input == self.input_with_last_entry() || facts.has_unresolved_db_wal_conflict() {
+        let has_applied_this_input = input == self.input_with_last_entry();
+        if has_applied_this_input || facts.has_unresolved_db_wal_conflict() {
             return Ok(None);
         }
 

@@ -188,10 +188,14 @@ fn shortlist_newest_first<'p>(
     newest_first.stable_sort_by_key(|entry| {
         let candidate = &entry.proposal.candidate;
         // Two backups of etcd 3.4 that differ only in leases have the same index.
-        let bolt_txid =
+        let last_bolt_transaction =
             candidate.opened(inputs).and_then(|opened| Some(opened.database().ok()?.meta().txid));
-        let path = candidate.facts(inputs).map(|facts| &facts.path);
-        (Reverse(entry.proposal.recency(inputs)), Reverse(bolt_txid), path)
+        let path_as_tie_breaker = candidate.facts(inputs).map(|facts| &facts.path);
+        (
+            Reverse(entry.proposal.recency(inputs)),
+            Reverse(last_bolt_transaction),
+            path_as_tie_breaker,
+        )
     });
 
     let loses_no_more_than = |proposal: &RecoveryProposal, other: &RecoveryProposal| {

@@ -263,10 +263,8 @@ fn attribute_losses_to_divergence(
             .inputs_grouped_by_data
             .difference_between(recovered_db_input, loss.input_index)
             .is_some();
-        if is_about_main_db_of_input(loss)
-            && has_diverged
-            && !loss.cause.suggests_damage_in_recovered_data()
-        {
+        let is_damage_a_likelier_cause = loss.cause.suggests_damage_in_recovered_data();
+        if is_about_main_db_of_input(loss) && has_diverged && !is_damage_a_likelier_cause {
             loss.blame_divergence();
         }
     }

@@ -72,7 +72,8 @@ pub(super) fn find_overwritten_values(
         let is_compressed_snapshot = input.still_compressed_db().is_some();
         input.is_snapshot() || is_compressed_snapshot || input.is_continuous_archive()
     });
-    if has_checksum || !inputs.facts.iter().any(has_damage) {
+    let has_reason_to_suspect_disk = || inputs.facts.iter().any(has_damage);
+    if has_checksum || !has_reason_to_suspect_disk() {
         return Ok(None);
     }
 
@@ -128,12 +129,9 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
         let representative_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
             let facts = readable_inputs[copy].facts;
             let last_raft_index = copies[copy].last_raft_index();
-            (
-                facts.is_data_dir(),
-                last_raft_index,
-                !may_lack_last_entries(facts),
-                Reverse(&facts.path),
-            )
+            let has_last_entries = !may_lack_last_entries(facts);
+            let path_as_tie_breaker = Reverse(&facts.path);
+            (facts.is_data_dir(), last_raft_index, has_last_entries, path_as_tie_breaker)
         });
         let Some(representative_copy) = representative_copy else { continue };
 
@@ -150,12 +148,12 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
 }
 
 fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
-    // A single db has nothing to join, so it is only read this way on request.
     if let [only_input] = inputs.facts.as_slice() {
-        let has_no_wal = only_input.is_backup_file() || only_input.has(Code::WalMissing);
-        let should_salvage =
+        let has_nothing_to_merge_with_db =
+            only_input.is_backup_file() || only_input.has(Code::WalMissing);
+        let is_salvage_of_unusable_db_requested =
             inputs.settings.prefers_salvage && only_input.recoverable_state().is_none();
-        if has_no_wal && !should_salvage {
+        if has_nothing_to_merge_with_db && !is_salvage_of_unusable_db_requested {
             return false;
         }
     }
@@ -282,16 +280,16 @@ fn open_inputs_to_merge<'i>(
         let includes_entries_already_in_db = true;
         let archived_wal = opened.read_archived_wal(includes_entries_already_in_db, &options)?;
 
-        // The records of an emptied leaf would count as compacted, so only the WAL is used.
-        let has_empty_leaf_page =
-            opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
-        let is_damage_shown_by_wal = facts.db_contradicts_wal();
-        let pages_look_intact = facts.recoverable_state().is_some() || is_damage_shown_by_wal;
-        let would_db_hide_lost_records = has_empty_leaf_page && pages_look_intact;
+        let db_to_merge = if would_lost_records_pass_as_compacted(facts, opened) {
+            let empty_db = Vec::new();
+            Source::from_bytes(empty_db)
+        } else {
+            db_file
+        };
 
         let files = InputFiles {
             path: &facts.path,
-            db: if would_db_hide_lost_records { Source::from_bytes(Vec::new()) } else { db_file },
+            db: db_to_merge,
             checksum: checksum_status(facts, opened),
             wal: opened.raft_files(),
             archived_wal,
@@ -300,6 +298,16 @@ fn open_inputs_to_merge<'i>(
     }
 
     Ok(inputs_to_merge)
+}
+
+/// If so, only the input's WAL is used.
+fn would_lost_records_pass_as_compacted(facts: &Facts, opened: &Opened) -> bool {
+    let has_empty_leaf_page =
+        opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
+    let is_damage_shown_by_wal = facts.db_contradicts_wal();
+    let pages_look_intact = facts.recoverable_state().is_some() || is_damage_shown_by_wal;
+
+    has_empty_leaf_page && pages_look_intact
 }
 
 fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {

@@ -38,11 +38,12 @@ fn dirs_separated_by_restore(
         let has_raft_log_of_member_gone_back = proposed.member == dir.member
             && dir.last_recoverable_entry() > proposed.last_recoverable_entry();
         let may_restore_lie_between = comes_from_backup || has_raft_log_of_member_gone_back;
+        let has_writes_of_dir_without_its_raft_log =
+            || !shares_raft_log(proposal, input) && proposal.has_all_writes_of(input);
 
         may_restore_lie_between
             && !dir.never_stored_data()
-            && !shares_raft_log(proposal, input)
-            && proposal.has_all_writes_of(input)
+            && has_writes_of_dir_without_its_raft_log()
     })
 }
 

@@ -58,7 +58,7 @@ impl RecoveryProposal {
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
         let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
-        let is_ambiguous = facts.has_unresolved_db_wal_conflict();
+        let do_own_db_and_wal_disagree = facts.has_unresolved_db_wal_conflict();
 
         let ledger = check_inputs_for_lost_writes(inputs, &candidate, opened, merged_wal_entries)?;
         let mixes_histories = ledger.has_mismatched_wal;
@@ -66,22 +66,20 @@ impl RecoveryProposal {
             return Ok(None);
         }
 
+        let is_merged_from_copies = merged_wal_entries.is_some();
         for mismatch in &inputs.unexplained_db_mismatches {
-            let is_merged_from_copies = merged_wal_entries.is_some();
-            let affects_candidate =
+            let may_contain_mismatched_db =
                 mismatch.newer_input == candidate.db_input || is_merged_from_copies;
-            // An older db that is not fully recovered is reported already, or has another history.
-            let would_go_unreported =
-                || is_any_non_wal_file_fully_recovered_from_same_log(&ledger, mismatch.older_input);
-            if affects_candidate
-                && would_go_unreported()
+            if may_contain_mismatched_db
+                && is_mismatch_missed_by_ledger(&ledger, mismatch.older_input)
                 && !candidate.remaining_damage.contains(&mismatch.finding)
             {
                 candidate.remaining_damage.push(mismatch.finding.clone());
             }
         }
 
-        let has_suspected_damage = !candidate.remaining_damage.is_empty() || is_ambiguous;
+        let has_suspected_damage =
+            !candidate.remaining_damage.is_empty() || do_own_db_and_wal_disagree;
         Ok(Some(Self { candidate, loss_report: ledger, has_suspected_damage }))
     }
 
@@ -142,7 +140,9 @@ impl RecoveryProposal {
             }
         }
 
-        if self.has_suspected_damage && self.candidate.db_input == input {
+        let may_damage_hide_writes_of_input =
+            self.has_suspected_damage && self.candidate.db_input == input;
+        if may_damage_hide_writes_of_input {
             score.all_files += POSSIBLE_LOSS_WEIGHT;
         }
 
@@ -203,18 +203,16 @@ fn check_inputs_for_lost_writes(
     Ok(ledger)
 }
 
-fn is_any_non_wal_file_fully_recovered_from_same_log(
-    ledger: &DataLossLedger,
-    input: InputIndex,
-) -> bool {
-    let mut checks_of_input =
-        ledger.reports.iter().filter(|loss_check| loss_check.input_index == input);
+/// An older db that is not fully recovered is reported already, or has another history.
+fn is_mismatch_missed_by_ledger(ledger: &DataLossLedger, older_input: InputIndex) -> bool {
+    let mut checks_of_older_dbs = ledger.reports.iter().filter(|loss_check| {
+        loss_check.input_index == older_input && loss_check.kind != ReportedFileKind::Wal
+    });
+    let is_reported_as_fully_recovered = |loss_check: &LedgerLine| {
+        loss_check.shares_raft_log_with_recovered_data() && !reports_loss_or_damage(loss_check)
+    };
 
-    checks_of_input.any(|loss_check| {
-        loss_check.kind != ReportedFileKind::Wal
-            && loss_check.shares_raft_log_with_recovered_data()
-            && !reports_loss_or_damage(loss_check)
-    })
+    checks_of_older_dbs.any(is_reported_as_fully_recovered)
 }
 
 /// False for the input's WAL, its deltas, and the unused files next to it.

@@ -318,18 +318,12 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
         InputsSuspectedOfDamage::VisiblyDamaged
     };
     let mut merged_proposals = merge_intact_parts_of_damaged_inputs(inputs, suspected_inputs)?;
-    merged_proposals
-        .stable_sort_by_key(|merged| (merged.has_missing_data(), Reverse(merged.recency(inputs))));
+    let complete_then_newest_first =
+        |merged: &RecoveryProposal| (merged.has_missing_data(), Reverse(merged.recency(inputs)));
+    merged_proposals.stable_sort_by_key(complete_then_newest_first);
 
     for merged in merged_proposals {
-        let mut earlier_proposals =
-            search.proposals.iter().chain(&search.newer_state_with_missing_data);
-        let ranks_highest = earlier_proposals
-            .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, &merged));
-        let has_keys =
-            merged.recency(inputs).is_some_and(|recency| recency.revision > EMPTY_STORE_REVISION);
-        let is_improvement = has_keys && (ranks_highest || merged.is_complete_and_intact());
-        if search.has_found_lossless_state() || !is_improvement {
+        if search.has_found_lossless_state() || !improves_on_earlier_proposals(search, &merged) {
             continue;
         }
 
@@ -341,6 +335,21 @@ fn propose_merged_copies(search: &mut RecoveryProposalSearch<'_>) -> Result<(), 
     }
 
     Ok(())
+}
+
+fn improves_on_earlier_proposals(
+    search: &RecoveryProposalSearch<'_>,
+    merged: &RecoveryProposal,
+) -> bool {
+    let inputs = search.inputs;
+    let mut earlier_proposals =
+        search.proposals.iter().chain(&search.newer_state_with_missing_data);
+    let ranks_highest = earlier_proposals
+        .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, merged));
+    let has_keys =
+        merged.recency(inputs).is_some_and(|recency| recency.revision > EMPTY_STORE_REVISION);
+
+    has_keys && (ranks_highest || merged.is_complete_and_intact())
 }
 
 fn may_be_damaged(proposal: &RecoveryProposal) -> bool {

@@ -113,11 +113,11 @@ impl<'a> Content<'a> {
         if !can_lag_explain_revisions {
             return self.describe_missing_revisions(newer).map(DataComparison::Different);
         }
-        if older_raft_index != newer_raft_index {
+        let must_leases_users_and_roles_match = older_raft_index == newer_raft_index;
+        if !must_leases_users_and_roles_match {
             return Ok(DataComparison::Equal);
         }
 
-        // After the same entry, members also have the same leases, users and roles.
         let differing_keys = records::differing_non_key_records(&self.store, &newer.store)?;
         Ok(difference_in_keys(differing_keys, newer_revision)
             .map_or(DataComparison::Equal, DataComparison::Different))
@@ -169,13 +169,14 @@ impl Contents {
         let mut differences = Vec::new();
 
         for &input in inputs {
-            let mut may_start_group = groups.is_empty();
+            let is_first_input = groups.is_empty();
+            let mut differs_from_some_group = false;
             let mut equal_groups = Vec::new();
             for group in &mut groups {
                 match compare_data(group.representative, input)? {
                     DataComparison::Equal => equal_groups.push(group),
                     DataComparison::Different(difference) => {
-                        may_start_group = true;
+                        differs_from_some_group = true;
                         differences.push(Differing {
                             one: group.representative.input().as_usize(),
                             other: input.input().as_usize(),
@@ -187,7 +188,7 @@ impl Contents {
             }
 
             match equal_groups.as_mut_slice() {
-                [] if may_start_group => {
+                [] if is_first_input || differs_from_some_group => {
                     for group in &mut groups {
                         group.remove_inputs_that_also_match(input, &compare_data)?;
                     }
@@ -197,8 +198,7 @@ impl Contents {
                     });
                 }
                 [only_equal_group] => only_equal_group.inputs_matching_representative.push(input),
-                // It is unrelated, or it ends before the others differ.
-                _no_single_matching_group => {}
+                _unrelated_or_older_than_divergence => {}
             }
         }
 

@@ -38,9 +38,10 @@ pub(crate) fn mark_dbs_with_lost_writes(
         unexplained_db_mismatches: Vec::new(),
     };
     for (position, &input) in oldest_first.iter().enumerate() {
-        let older_inputs = oldest_first.iter().take(position).rev();
+        let older_inputs_nearest_first = oldest_first.iter().take(position).rev();
         let later_inputs = oldest_first.iter().skip(position + 1);
-        search.check_db(input, older_inputs.chain(later_inputs).copied())?;
+        let replay_bases = older_inputs_nearest_first.chain(later_inputs).copied();
+        search.check_db_against_replays(input, replay_bases)?;
     }
 
     let LostWriteSearch { damaged_dbs, mut unexplained_db_mismatches, .. } = search;
@@ -68,19 +69,20 @@ pub(crate) fn mark_dbs_with_lost_writes(
 }
 
 fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
-    // Deltas add revisions without their entries. A complete WAL has replaced a db that differs
-    // from it.
+    // A complete WAL has replaced a db that differs from it.
     let mut checkable = Vec::from_iter(inputs.all_opened().filter(|input| {
         let is_rebuilt_from_wal = input.facts.recovery_methods().first() == Some(&Way::FromWal);
+        let has_revisions_without_entries = input.opened.has_applied_deltas();
         input.facts.recoverable_state().is_some()
-            && !input.opened.has_applied_deltas()
+            && !has_revisions_without_entries
             && !is_rebuilt_from_wal
     }));
 
-    // Among equals, a backup comes first: it has a checksum.
+    // Among equals, a backup comes first.
     checkable.stable_sort_by_key(|input| {
         let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index());
-        (applied_index, input.facts.is_data_dir(), &input.facts.path, input.index)
+        let lacks_checksum = input.facts.is_data_dir();
+        (applied_index, lacks_checksum, &input.facts.path, input.index)
     });
 
     checkable.iter().map(|input| input.index).collect()
@@ -142,7 +144,7 @@ impl LostWriteSearch<'_> {
 
     /// Replaying the WAL on the db of one of the `replay_bases` should give the data of `input`.
     /// After a match, `input` has just the unexplained differences of the db that it matches.
-    fn check_db(
+    fn check_db_against_replays(
         &mut self,
         input: InputIndex,
         replay_bases: impl Iterator<Item = InputIndex>,

@@ -117,7 +117,6 @@ impl DataDivergence {
         self.inputs_grouped_by_data.do_inputs_hold_different_data().then_some(self)
     }
 
-    /// If no data dir names the voters, the newest snapshot does.
     fn add_snapshot_files_to_comparison(
         &mut self,
         inputs: &RecoveryInputs<'_>,
@@ -133,9 +132,8 @@ impl DataDivergence {
         snapshots.stable_sort_by_key(|snapshot| {
             (Reverse(snapshot.state.consistent_index()), snapshot.content.input())
         });
-        if (self.voters.is_empty() || !has_dirs)
-            && let Some(newest_snapshot) = snapshots.first()
-        {
+        let do_dirs_name_voters = has_dirs && !self.voters.is_empty();
+        if !do_dirs_name_voters && let Some(newest_snapshot) = snapshots.first() {
             let voters = newest_snapshot.state.members.iter().filter(|member| !member.is_learner);
             self.voters = voters.map(|member| member.id).collect();
         }
@@ -297,13 +295,13 @@ impl DataDivergence {
         let newest_snapshot = snapshot_file_positions.max_by_key(|position| position.index);
 
         let mut voter_ids = BTreeSet::new();
-        let mut presumed_further_voters = 0;
+        let mut snapshots_of_unknown_members = 0;
         for &input in group {
-            let is_outdated_snapshot =
+            let may_later_snapshot_be_of_same_member =
                 self.snapshot_file_positions.get(&input).is_some_and(|snapshot| {
                     newest_snapshot.is_some_and(|newest| !snapshot.is_at_nearby_raft_index(newest))
                 });
-            if is_outdated_snapshot {
+            if may_later_snapshot_be_of_same_member {
                 continue;
             }
 
@@ -311,12 +309,13 @@ impl DataDivergence {
                 Some(id) if self.voters.contains(&id) => {
                     voter_ids.insert(id);
                 }
-                None if self.is_snapshot(input) => presumed_further_voters += 1,
+                None if self.is_snapshot(input) => snapshots_of_unknown_members += 1,
                 Some(_non_voter) => {}
                 None => {}
             }
         }
 
+        let presumed_further_voters = snapshots_of_unknown_members;
         voter_ids.len() + presumed_further_voters
     }
 
@@ -466,10 +465,10 @@ fn can_uncommitted_entries_explain(
     let Some(state) = &dir.state else { return false };
     let Some(log) = &dir.log else { return false };
 
-    if let Some(first_differing_revision) = difference.first_revision
-        && let Some(last_committed_revision) = state.revision_committed
-        && first_differing_revision <= last_committed_revision
-    {
+    let differs_in_committed_revision = difference.first_revision.is_some_and(|first_differing| {
+        state.revision_committed.is_some_and(|last_committed| first_differing <= last_committed)
+    });
+    if differs_in_committed_revision {
         return false;
     }
 
@@ -510,28 +509,35 @@ fn infer_position_in_raft_log(
     let index_after_wal_replay = content.applied;
     let applied_index = index_after_wal_replay.unwrap_or(state.consistent_index());
 
-    // Every log begins with these entries, which write no key.
-    let add_member_entries = state.members.len();
-    let publish_client_urls_entries =
-        state.members.iter().filter(|member| !member.client_urls.is_empty()).count();
-    let bootstrap_entries = add_member_entries + publish_client_urls_entries + FIRST_LEADER_ENTRIES;
-    let max_writes = applied_index.saturating_sub(bootstrap_entries as u64);
-
-    let examined = inputs.examined.for_input(content.input());
-    let used_pages = examined.and_then(|input| input.verification.as_ref()?.used_pages.as_ref());
-    let meta_page_count = 2;
-    let has_no_free_page =
-        used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= meta_page_count));
+    let max_revisions_written = applied_index.saturating_sub(count_bootstrap_entries(state));
+    let min_revision_at_log_start = content
+        .space
+        .current_revision()
+        .saturating_sub_unsigned(max_revisions_written)
+        .max(EMPTY_STORE_REVISION);
 
     PositionInRaftLog {
         index: applied_index,
         term: state.term.filter(|term| *term > 0),
         members: state.members.iter().map(|member| member.id).collect_set(),
-        min_revision_at_log_start: content
-            .space
-            .current_revision()
-            .saturating_sub_unsigned(max_writes)
-            .max(EMPTY_STORE_REVISION),
-        looks_rewritten_by_etcdsnap: has_no_free_page,
+        min_revision_at_log_start,
+        looks_rewritten_by_etcdsnap: has_no_free_page(inputs, content.input()),
     }
+}
+
+/// Every log begins with these entries, which write no key.
+fn count_bootstrap_entries(state: &StateFacts) -> u64 {
+    let add_member_entries = state.members.len();
+    let publish_client_urls_entries =
+        state.members.iter().filter(|member| !member.client_urls.is_empty()).count();
+
+    (add_member_entries + publish_client_urls_entries + FIRST_LEADER_ENTRIES) as u64
+}
+
+fn has_no_free_page(inputs: &RecoveryInputs<'_>, input: InputIndex) -> bool {
+    let examined = inputs.examined.for_input(input);
+    let used_pages = examined.and_then(|input| input.verification.as_ref()?.used_pages.as_ref());
+    let meta_page_count = 2;
+
+    used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= meta_page_count))
 }

@@ -400,7 +400,8 @@ fn files_to_move_if_etcd_can_start_with_all_data(
     let is_wal_known_to_be_right =
         !facts.recovery_methods().is_empty() && !facts.has_unresolved_db_wal_conflict();
     let is_db_proven_wrong = facts.db_contradicts_wal() && is_wal_known_to_be_right;
-    if is_db_proven_wrong && !is_rebuilt_from_wal {
+    let would_etcd_serve_wrong_db = is_db_proven_wrong && !is_rebuilt_from_wal;
+    if would_etcd_serve_wrong_db {
         return None;
     }
 

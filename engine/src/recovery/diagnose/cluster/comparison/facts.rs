@@ -275,10 +275,11 @@ impl Facts {
         };
 
         let last_wal_entry = log.last();
+        let is_db_ahead_of_wal = applied_index > last_wal_entry.index;
         let term = match log.term_at(applied_index) {
             Some(term_in_wal) => term_in_wal,
-            // A db can contain more than its WAL, and terms never decrease.
-            None if applied_index > last_wal_entry.index => term_in_db.max(last_wal_entry.term),
+            // Terms never decrease.
+            None if is_db_ahead_of_wal => term_in_db.max(last_wal_entry.term),
             None => term_in_db,
         };
 

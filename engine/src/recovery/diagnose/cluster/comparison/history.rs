@@ -171,7 +171,8 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
     for index in indexes_to_compare(a, b) {
         if terms_differ(a, b, index) {
             first_difference = first_difference.or(Some(index));
-            if index <= commit_index {
+            let differs_in_committed_entry = index <= commit_index;
+            if differs_in_committed_entry {
                 return first_difference;
             }
         } else if terms_agree(a, b, index) {

@@ -382,13 +382,14 @@ impl LogFacts {
     pub(crate) fn first_comparable_index(&self) -> u64 {
         let first_entry_index = self.first;
         let snapshot_index = self.start.index;
+        let has_raft_snapshot = snapshot_index > 0;
 
         if !self.has_entries() {
             snapshot_index.max(FIRST_RAFT_INDEX)
-        } else if snapshot_index == 0 {
-            first_entry_index
-        } else {
+        } else if has_raft_snapshot {
             first_entry_index.min(snapshot_index)
+        } else {
+            first_entry_index
         }
     }
 
@@ -480,11 +481,11 @@ fn effective_entries<'l, 'a>(
     for logged in entries_as_written {
         let index = logged.entry.index;
         let offset = index.checked_sub(first_index).and_then(|offset| usize::try_from(offset).ok());
+        let continues_or_overwrites_log =
+            |offset: usize| !entries.is_empty() && offset <= entries.len();
         match offset {
-            Some(offset) if !entries.is_empty() && offset <= entries.len() => {
-                entries.truncate(offset)
-            }
-            _ => entries.clear(),
+            Some(offset) if continues_or_overwrites_log(offset) => entries.truncate(offset),
+            _first_entry_or_gap => entries.clear(),
         }
 
         if entries.is_empty() {

@@ -95,21 +95,21 @@ impl<'a> DirsWithCompleteWal<'a> {
     ) -> Option<&'l LastChange> {
         let change = newest_log.last_membership_change()?;
 
-        // A damaged WAL has lost what it knew.
-        let is_wal_intact = newest_log.whole;
-        if !is_wal_intact {
+        let may_wal_have_lost_commit_of_change = !newest_log.whole;
+        if may_wal_have_lost_commit_of_change {
             return None;
         }
 
         let startable_dirs = self.dirs.iter().filter(|dir| dir.can_server_start());
-        let is_known_at_start = startable_dirs.filter_map(|dir| dir.log.as_ref()).any(|log| {
-            let commit_index_at_start = log.starts_at;
-            commit_index_at_start >= change.index
-        });
+        let does_a_server_apply_change_at_start =
+            startable_dirs.filter_map(|dir| dir.log.as_ref()).any(|log| {
+                let commit_index_at_start = log.starts_at;
+                commit_index_at_start >= change.index
+            });
         let old_membership_lacks_quorum =
             !change.before.voters.is_empty() && !self.can_elect_leader(&change.before);
 
-        (!is_known_at_start && old_membership_lacks_quorum).then_some(change)
+        (!does_a_server_apply_change_at_start && old_membership_lacks_quorum).then_some(change)
     }
 
     fn last_index_held_by_quorum(&self, conf: &Conf, newest_input: &Facts) -> Option<u64> {

@@ -46,8 +46,9 @@ pub(super) fn read_raft_facts(
     // Entries after a gap count if the db contains those that the gap has lost.
     let wal_across_gaps = raft_files.log().bridged(last_replayed_index);
 
-    let is_wal_unusable = wal_across_gaps.metadata.is_none()
-        && (wal_across_gaps.entries.is_empty() || db_state.is_none());
+    let has_wal_metadata = wal_across_gaps.metadata.is_some();
+    let has_entries_and_db = !wal_across_gaps.entries.is_empty() && db_state.is_some();
+    let is_wal_unusable = !has_wal_metadata && !has_entries_and_db;
     if is_wal_unusable {
         let log = db_state
             .filter(|db| db.last_entry.index > 0)
@@ -78,8 +79,9 @@ pub(super) fn read_raft_facts(
     }
 
     let is_db_ahead_of_wal = log.last_entry_in_wal_or_db() > log.last();
-    let lacks_entries = is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
-    if lacks_entries && let Some(db) = &db_state {
+    let may_wal_lack_conf_changes =
+        is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
+    if may_wal_lack_conf_changes && let Some(db) = &db_state {
         log.replace_conf_if_db_lists_other_members(&db.conf);
     }
 
@@ -98,7 +100,8 @@ fn read_db_raft_state(
     opened: &Opened,
 ) -> Result<Option<DbRaftState>, bolt::Error> {
     let wal_replay = opened.wal_replay();
-    if opened.db_state() != Some(DbState::Sound) && wal_replay.is_none() {
+    let is_db_sound_or_replayed = opened.db_state() == Some(DbState::Sound) || wal_replay.is_some();
+    if !is_db_sound_or_replayed {
         return Ok(None);
     }
 
@@ -113,11 +116,9 @@ fn read_db_raft_state(
 
     // `store` can contain more than the db file, and its term belongs to its own last entry.
     let unknown_term = 0;
-    let term = if index_before_replay == index_in_store {
-        meta.term.unwrap_or_default()
-    } else {
-        unknown_term
-    };
+    let is_stored_term_that_of_db_file = index_before_replay == index_in_store;
+    let term =
+        if is_stored_term_that_of_db_file { meta.term.unwrap_or_default() } else { unknown_term };
     let conf = split_voters_and_learners(&members(store)?.records);
 
     Ok(Some(DbRaftState { last_entry: Position { term, index: index_before_replay }, conf }))

@@ -72,8 +72,6 @@ pub(super) fn compare_by_wal_replay(
     let Some(newer) = inputs.opened(newer_input) else { return Ok(ReplayOutcome::Inconclusive) };
     let newer_db = DbAtRaftIndex::open(newer, newer.database().map_err(mvcc::Error::from)?)?;
 
-    // The last entries of a member's WAL may have been overruled, but not those in its db. So the
-    // replay starts from the db file as it is on disk.
     let older_file_index = db_file_index_if_behind_wal(older);
     let is_older_file_ahead = older_file_index.is_some_and(|index| index > newer_db.applied_index);
     if is_older_file_ahead {
@@ -83,7 +81,10 @@ pub(super) fn compare_by_wal_replay(
         return Ok(ReplayOutcome::Inconclusive);
     };
 
-    let older_file_without_wal = if older_file_index.is_some() {
+    // The last entries of a member's WAL may have been overruled, but not those in its db. So the
+    // replay starts from the db file as it is on disk.
+    let may_older_have_overruled_entries = older_file_index.is_some();
+    let older_file_without_wal = if may_older_have_overruled_entries {
         Some(older.reopen_db_file(inputs.settings.read_options.access)?)
     } else {
         None
@@ -196,11 +197,11 @@ impl ReplayCheck<'_> {
 
     fn may_share_history_with_wal(
         &self,
-        indexed: &DbAtRaftIndex<'_>,
+        checked: &DbAtRaftIndex<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
         let check_for_conflicting_terms_or_values =
-            require_kin(&indexed.db, wal, self.inputs.progress);
+            require_kin(&checked.db, wal, self.inputs.progress);
         let is_wal_rejected =
             none_if_wal_unusable(check_for_conflicting_terms_or_values)?.is_none();
         Ok(!is_wal_rejected)
@@ -209,15 +210,30 @@ impl ReplayCheck<'_> {
     fn identify_db_at_fault(&self, mismatch: &ReplayMismatch) -> Result<DbAtFault, mvcc::Error> {
         let older_db_shows_damage = has_emptied_leaf(&self.older_db.store)?;
         if older_db_shows_damage {
-            // A db that is at fault is no longer used for recovery.
-            let can_newer_db_replace_older_input =
-                !self.does_older_input_have_entries_beyond_newer_db();
-            let is_older_at_fault = self.can_loss_in_older_db_explain(mismatch)
-                && can_newer_db_replace_older_input
-                && !self.newer_db_shows_damage()?;
-            return Ok(if is_older_at_fault { DbAtFault::Older } else { DbAtFault::Unknown });
+            self.blame_damaged_older_db_if_replaceable(mismatch)
+        } else {
+            self.blame_newer_db_if_it_lost_writes(mismatch)
         }
+    }
 
+    /// A db that is at fault is no longer used for recovery.
+    fn blame_damaged_older_db_if_replaceable(
+        &self,
+        mismatch: &ReplayMismatch,
+    ) -> Result<DbAtFault, mvcc::Error> {
+        let can_newer_db_replace_older_input =
+            !self.does_older_input_have_entries_beyond_newer_db();
+        let is_older_at_fault = self.can_loss_in_older_db_explain(mismatch)
+            && can_newer_db_replace_older_input
+            && !self.newer_db_shows_damage()?;
+
+        Ok(if is_older_at_fault { DbAtFault::Older } else { DbAtFault::Unknown })
+    }
+
+    fn blame_newer_db_if_it_lost_writes(
+        &self,
+        mismatch: &ReplayMismatch,
+    ) -> Result<DbAtFault, mvcc::Error> {
         let newer_may_have_lost_writes =
             mismatch.is_explained_by_lost_writes() && !is_rebuilt_from_wal(self.newer);
         if !newer_may_have_lost_writes {
@@ -237,11 +253,12 @@ impl ReplayCheck<'_> {
         let older_may_lack_records = mismatch.base_db_may_have_lost_records;
         // A stale page may have brought back, in the older db, what the newer one lacks.
         let older_may_have_stale_records = mismatch.base_db_may_have_stale_records;
-        if is_rebuilt_from_wal(self.older)
-            || !(older_may_lack_records || older_may_have_stale_records)
-        {
+        let is_older_db_reliable = is_rebuilt_from_wal(self.older)
+            || !(older_may_lack_records || older_may_have_stale_records);
+        let is_older_at_worst_a_stale_backup = self.older.is_snapshot() && !older_may_lack_records;
+        if is_older_db_reliable {
             Ok(DbAtFault::Newer)
-        } else if self.older.is_snapshot() && !older_may_lack_records {
+        } else if is_older_at_worst_a_stale_backup {
             Ok(DbAtFault::NewerUnlessOlderBackupIsStale)
         } else {
             Ok(DbAtFault::Unknown)
@@ -366,9 +383,10 @@ impl ReplayCheck<'_> {
     /// the index of its entry.
     fn are_leases_comparable(&self, etcd_release: Line) -> bool {
         let Self { older_db, newer_db, .. } = *self;
+        let is_written_by_3_5_or_later = |db: &DbAtRaftIndex<'_>| db.meta.term.is_some();
         let both_update_index_on_lease_changes = etcd_release > Line::V3_4
-            && newer_db.meta.term.is_some()
-            && older_db.meta.term.is_some();
+            && is_written_by_3_5_or_later(newer_db)
+            && is_written_by_3_5_or_later(older_db);
         let is_newer_wal_fully_applied =
             self.newer.wal_replay().is_some_and(|replay| replay.has_applied_whole_wal());
         let has_later_writes =

@@ -79,22 +79,26 @@ impl<'a> ConsecutiveWalEntries<'a> {
         inputs_by_path.stable_sort_by_key(|input| &input.facts.path);
 
         let has_replayed_wal = target_input.wal_replay().is_some();
+        let fits_term_of_db = |wal_entries: &Self| {
+            wal_entries.entries.iter().all(|entry| target_db.is_term_consistent_with(entry))
+        };
         let mut wal_entries = if has_replayed_wal {
             Self::within_one_wal(target_input, target_db.applied_index)?
         } else {
             inputs_by_path
                 .iter()
                 .filter_map(|input| Self::within_one_wal(input.opened, target_db.applied_index))
-                .find(|wal_entries| {
-                    wal_entries.entries.iter().all(|entry| target_db.is_term_consistent_with(entry))
-                })?
+                .find(fits_term_of_db)?
         };
-        if wal_entries.begins_after_force_new_cluster {
+
+        let can_prepend_earlier_entries = !wal_entries.begins_after_force_new_cluster;
+        if !can_prepend_earlier_entries {
             return Some(wal_entries);
         }
 
-        for input in inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input))
-        {
+        let other_inputs =
+            inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input));
+        for input in other_inputs {
             // Only a request has an id that no other history repeats.
             let Some(entry_identifying_log) = wal_entries.first_entry_with_request_id() else {
                 break;
@@ -210,11 +214,12 @@ impl<'a> ConsecutiveWalEntries<'a> {
         let actual_removals = members::removed(&newer_db.store)?.records;
 
         let explains_all_removals = actual_removals.iter().all(|id| expected_removals.contains(id));
-        let accounts_for_an_old_member = old_members.iter().any(|old| {
-            expected_removals.contains(&old.id) || new_members.iter().any(|new| new.id == old.id)
+        let may_be_same_cluster = old_members.iter().any(|old| {
+            let is_still_member = new_members.iter().any(|new| new.id == old.id);
+            is_still_member || expected_removals.contains(&old.id)
         });
 
-        Ok(explains_all_removals && accounts_for_an_old_member)
+        Ok(explains_all_removals && may_be_same_cluster)
     }
 
     /// A program can add revisions to a db, and leave its index.

@@ -113,7 +113,7 @@ pub(super) fn compare_without_wal(
         return Ok(DataComparison::Equal);
     };
 
-    if shared_raft_log_before_difference(earlier, later, &difference, progress)? {
+    if did_share_raft_log_before_difference(earlier, later, &difference, progress)? {
         Ok(DataComparison::Different(difference))
     } else {
         Ok(DataComparison::Unknown)
@@ -210,7 +210,7 @@ fn keys_with_conflicting_create_revision(
 /// at which the new log began. So the last shared revision must lie clearly above the estimated
 /// start of the log. The margins are heuristics, and a smaller one is enough if the later db also
 /// has the last put of the earlier one.
-fn shared_raft_log_before_difference(
+fn did_share_raft_log_before_difference(
     earlier: ComparedDb<'_, '_>,
     later: ComparedDb<'_, '_>,
     difference: &Difference,
@@ -219,30 +219,35 @@ fn shared_raft_log_before_difference(
     let old_keys = &earlier.content.space;
     let new_keys = &later.content.space;
     let compact_revision = old_keys.compact_revision().max(new_keys.compact_revision());
-    let revision_before_difference = difference.first_revision.map(|first| first.saturating_sub(1));
-    let shared_revision = match revision_before_difference {
-        Some(revision) if revision > compact_revision => revision,
-        Some(revision) => last_shared_revision(old_keys, new_keys, progress)?.min(revision),
-        None => last_shared_revision(old_keys, new_keys, progress)?,
+    let last_revision_before_difference =
+        difference.first_revision.map(|first| first.saturating_sub(1));
+    let is_uncompacted = |revision: i64| revision > compact_revision;
+    let shared_by_live_keys = || last_revision_shared_by_live_keys(old_keys, new_keys, progress);
+    let last_shared_revision = match last_revision_before_difference {
+        Some(revision) if is_uncompacted(revision) => revision,
+        Some(compacted_revision) => shared_by_live_keys()?.min(compacted_revision),
+        None => shared_by_live_keys()?,
     };
 
     let min_revision_at_log_start =
         earlier.raft.min_revision_at_log_start.max(later.raft.min_revision_at_log_start);
     let looks_restored = min_revision_at_log_start > EMPTY_STORE_REVISION;
     if !looks_restored {
-        let share_a_write = shared_revision > EMPTY_STORE_REVISION;
+        let share_a_write = last_shared_revision > EMPTY_STORE_REVISION;
         let may_compaction_hide_shared_writes = compact_revision > 0;
         return Ok(share_a_write
             || (may_compaction_hide_shared_writes
                 && did_last_put_of_earlier_db_reach_later_db(earlier, later)?));
     }
 
-    if shared_revision > estimate_max_revision_at_log_start(earlier.raft, later.raft) {
+    let do_share_writes_since_restore =
+        last_shared_revision > estimate_max_revision_at_log_start(earlier.raft, later.raft);
+    if do_share_writes_since_restore {
         return Ok(true);
     }
 
-    let may_share_writes_since_restore =
-        shared_revision > min_revision_at_log_start.saturating_add(START_REVISION_ESTIMATION_ERROR);
+    let may_share_writes_since_restore = last_shared_revision
+        > min_revision_at_log_start.saturating_add(START_REVISION_ESTIMATION_ERROR);
     Ok(may_share_writes_since_restore && did_last_put_of_earlier_db_reach_later_db(earlier, later)?)
 }
 
@@ -258,8 +263,8 @@ fn estimate_max_revision_at_log_start(
     let lower_bound = earlier.min_revision_at_log_start.max(later.min_revision_at_log_start);
     let do_both_dbs_suggest_restore = earlier.has_more_revisions_than_entries_explain()
         && later.has_more_revisions_than_entries_explain();
-    if !do_both_dbs_suggest_restore {
-        // The extra revisions of one db may instead come from entries that it applied twice.
+    let may_one_db_have_applied_entries_twice = !do_both_dbs_suggest_restore;
+    if may_one_db_have_applied_entries_twice {
         return lower_bound
             .saturating_mul(ASSUMED_MAX_RATIO_TO_LOWER_BOUND)
             .saturating_add(START_REVISION_ESTIMATION_ERROR);
@@ -274,7 +279,7 @@ fn estimate_max_revision_at_log_start(
 /// The highest revision at which the live keys show that both dbs made the same write, or 1 if they
 /// show none. An identical record proves its mod revision. A key that was updated since in one db
 /// still proves its create revision.
-fn last_shared_revision(
+fn last_revision_shared_by_live_keys(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
@@ -288,11 +293,11 @@ fn last_shared_revision(
         let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
         let is_same_record = old.value_encoding().decode_for_comparison(old_kv)
             == new.value_encoding().decode_for_comparison(new_kv);
+        let was_updated_since_shared_creation = old_kv.create_revision == new_kv.create_revision
+            && old_kv.mod_revision != new_kv.mod_revision;
         if is_same_record {
             shared_revision = shared_revision.max(old_kv.mod_revision);
-        } else if old_kv.create_revision == new_kv.create_revision
-            && old_kv.mod_revision != new_kv.mod_revision
-        {
+        } else if was_updated_since_shared_creation {
             shared_revision = shared_revision.max(old_kv.create_revision);
         }
     }

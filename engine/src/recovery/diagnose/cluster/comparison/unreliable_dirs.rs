@@ -39,18 +39,21 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
         }
     }
 
-    if reason.is_none()
-        && let Some(member) = dir.member
-        && let Some(wal) = dir.wal_facts()
-        && (do_member_requests_prove_wal_incomplete(facts, member, wal)
-            || has_lost_own_vote(facts, member, wal))
-        && !has_caught_up_with_intact_quorum(facts, member, wal)
-    {
-        let wiped_or_rolled_back = Discount::Forgetful;
+    let wiped_or_rolled_back = Discount::Forgetful;
+    if reason.is_none() && has_lost_raft_state_that_still_matters(facts, dir) {
         reason = Some(wiped_or_rolled_back);
     }
 
     reason
+}
+
+fn has_lost_raft_state_that_still_matters(facts: &[Facts], dir: &Facts) -> bool {
+    let Some(member) = dir.member else { return false };
+    let Some(wal) = dir.wal_facts() else { return false };
+
+    let has_lost_raft_state = do_member_requests_prove_wal_incomplete(facts, member, wal)
+        || has_lost_own_vote(facts, member, wal);
+    has_lost_raft_state && !has_caught_up_with_intact_quorum(facts, member, wal)
 }
 
 /// Orders the copies of one member's data dir. Higher is newer.
@@ -100,10 +103,10 @@ fn do_member_requests_prove_wal_incomplete(
     member_wal: &LogFacts,
 ) -> bool {
     // A request id names its proposer only by the low 16 bits of the member id.
-    let id_in_requests = member.0 as u16;
+    let member_id_low_bits = member.0 as u16;
     let member_ids = member_wal.conf.sorted_member_ids();
     let identifies_one_member =
-        member_ids.iter().filter(|&&id| id as u16 == id_in_requests).count() == 1;
+        member_ids.iter().filter(|&&id| id as u16 == member_id_low_bits).count() == 1;
     if !identifies_one_member {
         return false;
     }
@@ -111,7 +114,7 @@ fn do_member_requests_prove_wal_incomplete(
     let first_election_term =
         member_wal.recorded_votes().map(|vote| vote.term).find(|&term| term > BOOTSTRAP_TERM);
 
-    all_logs(facts).filter_map(|log| log.proposers.get(&id_in_requests)).any(|proposer| {
+    all_logs(facts).filter_map(|log| log.proposers.get(&member_id_low_bits)).any(|proposer| {
         let Proposer { term: first_proposal_term, applied: proven_applied_index, .. } = *proposer;
         let has_all_records_since_first_start = member_wal.from_start;
         let wal_lacks_term_of_first_proposal = has_all_records_since_first_start
