@@ -12,8 +12,8 @@ use crate::{
     recovery::restore::{self, Options, Plan, Target},
 };
 
-/// Plans new data dirs from `options`, without looking at the contents of the input. `sources` are the paths of the
-/// input.
+/// Plans new data dirs from `options`, without looking at the contents of the input. `sources`
+/// are the paths of the input.
 ///
 /// # Errors
 /// If a data dir lies inside a source, the options do not describe a valid cluster, or a file already exists at a
@@ -23,17 +23,33 @@ pub fn restore_plan(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Plan, Error> {
-    let directories = directories(&options.target)?;
-    directories.iter().try_for_each(|directory| apart(sources, directory))?;
-    directories.iter().for_each(|directory| report_remains(directory, progress));
-    let plan = Plan::new(options).map_err(|error| {
-        let obstacle =
-            restore::obstacle(&error).map(|obstacle| format!("; {obstacle}")).unwrap_or_default();
-        restore_error(error).while_doing(half_done(&directories) + &obstacle)
-    })?;
-    let more = plan.targets().filter(|target| !directories.iter().any(|known| known == target));
-    more.for_each(|target| report_remains(target, progress));
+    let output_dirs = resolve_output_dirs(&options.target)?;
+    let refuse_if_inside_input = |output_dir: &PathBuf| apart(sources, output_dir);
+    output_dirs.iter().try_for_each(refuse_if_inside_input)?;
+
+    let report_leftovers_of_killed_runs = |target: &Path| report_remains(target, progress);
+    for output_dir in &output_dirs {
+        report_leftovers_of_killed_runs(output_dir);
+    }
+
+    let plan = Plan::new(options).map_err(|error| explain_planning_error(error, &output_dirs))?;
+    for target in plan.targets() {
+        let is_already_reported = output_dirs.iter().any(|output_dir| output_dir == target);
+        if !is_already_reported {
+            report_leftovers_of_killed_runs(target);
+        }
+    }
     Ok(plan)
+}
+
+fn explain_planning_error(error: restore::Error, output_dirs: &[PathBuf]) -> Error {
+    let files_in_the_way = restore::describe_files_in_the_way(&error);
+
+    let mut context = nothing_written_message(output_dirs);
+    if let Some(files_in_the_way) = files_in_the_way {
+        context += &format!("; {files_in_the_way}");
+    }
+    restore_error(error).while_doing(context)
 }
 
 /// Adds a hint to an error of a restore.
@@ -44,43 +60,59 @@ pub fn restore_error(error: restore::Error) -> Error {
         restore::Error::Orphans { .. } => Some(Hint::OrphanLeases),
         _ => None,
     };
-    hint.into_iter().fold(error.into(), Error::hint)
+
+    let error: Error = error.into();
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
 }
 
-/// Returns the directories that the restore creates, as far as `target` names them, after following symbolic links.
-fn directories(target: &Target) -> Result<Vec<PathBuf>, Error> {
+/// Returns the directories that the restore creates, as far as `target` names them.
+fn resolve_output_dirs(target: &Target) -> Result<Vec<PathBuf>, Error> {
+    let resolve_symlinks = directory;
+
     match target {
         Target::One { data_dir, wal_dir, .. } => {
-            let data_dir = directory(data_dir)?;
-            let member = data_dir.join("member");
-            let wal_dir = wal_dir.as_deref().map(directory).transpose()?;
-            Ok([data_dir, member].into_iter().chain(wal_dir).collect())
+            let data_dir = resolve_symlinks(data_dir)?;
+            let member_dir = data_dir.join("member");
+            let wal_dir = wal_dir.as_deref().map(resolve_symlinks).transpose()?;
+            Ok([data_dir, member_dir].into_iter().chain(wal_dir).collect())
         }
         Target::All { root, wal_root } => {
             let roots = [Some(root.as_path()), wal_root.as_deref()];
-            roots.into_iter().flatten().map(directory).collect()
+            roots.into_iter().flatten().map(resolve_symlinks).collect()
         }
     }
 }
 
-/// Returns the context for an error about existing files. A killed restore can leave finished WAL dirs, or the data
-/// dirs of some members; if this is likely, the text says so.
-fn half_done(directories: &[PathBuf]) -> String {
-    let within = |directory: &PathBuf| {
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).any(|path| {
-            let name = path.to_string_lossy().into_owned();
-            name.rsplit_once(".tmp-").is_some_and(|(_, number)| number.parse::<u64>().is_ok())
-        })
-    };
-    let killed = directories.iter().any(|one| !remains(one).is_empty() || within(one));
-    let standing = directories.iter().filter(|one| one.exists());
-    let standing: Vec<String> = standing.map(|one| one.display().to_string()).collect();
-    if !killed || standing.is_empty() {
+/// A killed restore can leave finished WAL dirs, or the data dirs of some members. If this is
+/// likely, the message says so.
+fn nothing_written_message(output_dirs: &[PathBuf]) -> String {
+    let may_earlier_restore_have_been_killed = output_dirs.iter().any(|output_dir| {
+        let leftovers_beside_dir = remains(output_dir);
+        !leftovers_beside_dir.is_empty() || contains_temporary_file(output_dir)
+    });
+    let existing_dirs: Vec<String> = output_dirs
+        .iter()
+        .filter(|output_dir| output_dir.exists())
+        .map(|output_dir| output_dir.display().to_string())
+        .collect();
+    if !may_earlier_restore_have_been_killed || existing_dirs.is_empty() {
         return "nothing was written".to_owned();
     }
+
     format!(
         "nothing was written, but a killed restore may have left {} behind (check the contents before you remove anything)",
-        standing.join(" and ")
+        existing_dirs.join(" and ")
     )
+}
+
+fn contains_temporary_file(directory: &Path) -> bool {
+    let Ok(entries) = fs::read_dir(directory) else { return false };
+
+    let has_temporary_suffix = |path: &str| {
+        path.rsplit_once(".tmp-").is_some_and(|(_, number)| number.parse::<u64>().is_ok())
+    };
+    entries.flatten().any(|entry| has_temporary_suffix(&entry.path().to_string_lossy()))
 }

@@ -11,7 +11,10 @@ use std::{
     path::PathBuf,
 };
 
-use super::{Error, Prepared, staging_area::StagingArea};
+use super::{
+    Error, Prepared,
+    staging_area::{OWNER_ONLY_FILE_MODE, StagingArea},
+};
 use crate::{
     base::large_file::{Bulk, Route},
     base::os::{self, FileExt as _},
@@ -41,7 +44,7 @@ impl DraftDb {
 
 impl Prepared<'_, '_> {
     /// Copies the pages of the input to all `paths`, and reads them only once.
-    pub(super) fn copy_input(
+    pub(super) fn copy_input_without_free_pages(
         &self,
         staging: &StagingArea<'_>,
         paths: &[PathBuf],
@@ -51,41 +54,46 @@ impl Prepared<'_, '_> {
         progress.begin("write", size_bytes);
 
         let mut dbs = Vec::new();
-        if let Some(file) = self.adopted_file
+        if let Some(file) = self.file_to_reuse_as_first_db
             && let Some(path) = paths.first()
         {
             // If a write has failed, the file must not be copied either.
             file.sync_data().map_err(IoError::at("sync", path))?;
-            dbs.extend(staging.link(file, path)?.map(DraftDb::without_holes));
+            dbs.extend(staging.try_link_unnamed_file(file, path)?.map(DraftDb::without_holes));
         }
         let linked_count = dbs.len();
 
-        let holes = if linked_count < paths.len() {
-            self.verified_holes().or_else(|| self.predicted_holes()).unwrap_or_default()
+        let needs_copies = linked_count < paths.len();
+        let holes = if needs_copies {
+            self.verified_free_ranges().or_else(|| self.predicted_free_ranges()).unwrap_or_default()
         } else {
             Vec::new()
         };
         for path in paths.iter().skip(linked_count) {
-            dbs.push(DraftDb { file: staging.create_file(path, 0o600)?, holes: holes.clone() });
+            dbs.push(DraftDb {
+                file: staging.create_file(path, OWNER_ONLY_FILE_MODE)?,
+                holes: holes.clone(),
+            });
         }
 
-        let route = Route::to_reader(size_bytes.saturating_mul(paths.len() as u64));
+        let total_bytes = size_bytes.saturating_mul(paths.len() as u64);
+        let write_method = Route::to_reader(total_bytes);
         let mut writers = Vec::new();
         for (path, db) in paths.iter().zip(&dbs).skip(linked_count) {
             progress.step(Step::Write, path);
-            let writer = Bulk::routed(route, &db.file, size_bytes);
+            let writer = Bulk::routed(write_method, &db.file, size_bytes);
             writers.push((path, writer.map_err(IoError::at("write", path))?));
         }
 
         let mut position = 0;
-        for piece in pieces_between(&holes, self.db.bytes_in_file()) {
+        for chunk in aligned_chunks_outside_holes(&holes, self.db.bytes_in_file()) {
             progress.go_on()?;
             for (path, writer) in &mut writers {
-                let written = writer.write_all_at(self.input_bytes(&piece), piece.start);
+                let written = writer.write_all_at(self.input_bytes(&chunk), chunk.start);
                 written.map_err(IoError::at("write", path))?;
             }
-            progress.advance(piece.end - position);
-            position = piece.end;
+            progress.advance(chunk.end - position);
+            position = chunk.end;
         }
         progress.advance(size_bytes - position);
 
@@ -103,29 +111,35 @@ impl Prepared<'_, '_> {
     /// Completes a copy, and syncs it.
     pub(super) fn patch_and_sync(&self, copy: &DraftDb, patched: &Patched) -> io::Result<()> {
         let mut file = &copy.file;
-        let holes = self.verified_holes().unwrap_or_default();
+        let free_ranges = self.verified_free_ranges().unwrap_or_default();
 
-        for wrong_hole in copy.holes.iter().filter(|hole| !has_range(&holes, hole)) {
-            file.write_all_at(self.input_bytes(wrong_hole), wrong_hole.start)?;
+        let wrongly_skipped_ranges =
+            copy.holes.iter().filter(|hole| !contains_exact_range(&free_ranges, hole));
+        for range in wrongly_skipped_ranges {
+            file.write_all_at(self.input_bytes(range), range.start)?;
         }
+
         patched.write_pages(&mut file)?;
         // A linked file may have had more bytes after its database.
         file.set_len(patched.meta.size_bytes())?;
         file.sync_all()?;
 
-        for missing_hole in holes.into_iter().filter(|hole| !has_range(&copy.holes, hole)) {
-            os::punch(file, missing_hole)?;
+        let needlessly_copied_ranges =
+            free_ranges.into_iter().filter(|range| !contains_exact_range(&copy.holes, range));
+        for range in needlessly_copied_ranges {
+            os::punch(file, range)?;
         }
+
         patched.write_metas(&mut file)?;
         file.sync_all()
     }
 
-    fn verified_holes(&self) -> Option<Vec<Range<u64>>> {
+    fn verified_free_ranges(&self) -> Option<Vec<Range<u64>>> {
         let free = self.used_pages.get()?.gaps().map(|pages| self.byte_range(pages));
         Some(free.filter(|bytes| bytes.end - bytes.start >= MIN_HOLE_BYTES).collect())
     }
 
-    fn predicted_holes(&self) -> Option<Vec<Range<u64>>> {
+    fn predicted_free_ranges(&self) -> Option<Vec<Range<u64>>> {
         let runs = predict_free_runs(&self.db, MIN_HOLE_BYTES.div_ceil(self.db.page_size()))?;
         Some(runs.into_iter().map(|pages| self.byte_range(pages)).collect())
     }
@@ -139,24 +153,27 @@ impl Prepared<'_, '_> {
     }
 }
 
-fn has_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
+fn contains_exact_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
     sorted.get(sorted.partition_point(|range| range.start < wanted.start)) == Some(wanted)
 }
 
 /// The ranges of a file outside its `holes`. They are split at the multiples of [`CHUNK_BYTES`],
 /// because the page cache only gives huge pages to aligned writes.
-fn pieces_between(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
-    let mut pieces = Vec::new();
+fn aligned_chunks_outside_holes(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
+    let mut chunks = Vec::new();
     let mut start = 0;
-    for hole in holes.iter().chain([&(size_bytes..size_bytes)]) {
+    let end_of_file = size_bytes..size_bytes;
+
+    for hole in holes.iter().chain([&end_of_file]) {
         while start < hole.start {
-            let end = hole.start.min((start + 1).next_multiple_of(CHUNK_BYTES));
-            pieces.push(start..end);
+            let next_chunk_boundary = (start + 1).next_multiple_of(CHUNK_BYTES);
+            let end = hole.start.min(next_chunk_boundary);
+            chunks.push(start..end);
             start = end;
         }
         start = hole.end;
     }
-    pieces
+    chunks
 }
 
 #[cfg(test)]
@@ -164,19 +181,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pieces_cover_everything_except_the_holes() {
+    fn the_chunks_cover_everything_except_the_holes() {
         let holes = [10..20, CHUNK_BYTES + 5..3 * CHUNK_BYTES];
 
         assert_eq!(
-            pieces_between(&[], CHUNK_BYTES + 1),
+            aligned_chunks_outside_holes(&[], CHUNK_BYTES + 1),
             [0..CHUNK_BYTES, CHUNK_BYTES..CHUNK_BYTES + 1]
         );
         assert_eq!(
-            pieces_between(&holes, 3 * CHUNK_BYTES),
+            aligned_chunks_outside_holes(&holes, 3 * CHUNK_BYTES),
             [0..10, 20..CHUNK_BYTES, CHUNK_BYTES..CHUNK_BYTES + 5]
         );
         assert_eq!(
-            pieces_between(&holes, 3 * CHUNK_BYTES + 1).pop(),
+            aligned_chunks_outside_holes(&holes, 3 * CHUNK_BYTES + 1).pop(),
             Some(3 * CHUNK_BYTES..3 * CHUNK_BYTES + 1)
         );
     }

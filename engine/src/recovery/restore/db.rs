@@ -55,20 +55,20 @@ pub(super) struct EditedDb<'a> {
 pub(super) fn prepare_db<'a>(
     db: &Db<'a>,
     plan: &Plan,
-    known_cut: Option<Cut<'a>>,
+    preselected_records: Option<Cut<'a>>,
     progress: &dyn Progress,
 ) -> Result<EditedDb<'a>, Error> {
     let store = Store::new(*db);
     let key_space = KeySpace::open(&store)?;
-    let rewrite = match known_cut {
+    let rewrite = match preselected_records {
         Some(cut) => Some(Rewrite::with_cut(*db, cut)?),
         None => prepare_rewrite(&store, &key_space, plan, progress)?,
     };
     let unchanged = Rewrite::new(*db);
     let kept_data = rewrite.as_ref().unwrap_or(&unchanged);
-    let cut = kept_data.cut();
+    let record_selection = kept_data.cut();
 
-    let mut compact_revision = match cut.and_then(Cut::compaction) {
+    let mut compact_revision = match record_selection.and_then(Cut::compaction) {
         Some(compaction) => compaction.main,
         None => key_space.compact_revision(),
     };
@@ -76,7 +76,8 @@ pub(super) fn prepare_db<'a>(
     // revision from which to raise. etcdutl counts from the last record, but a compaction may have
     // removed later ones.
     let source_revision = key_space.last_record().max(key_space.compact_revision());
-    let mut revision = cut.map_or(source_revision, |cut| cut.revision().min(source_revision));
+    let mut revision = record_selection
+        .map_or(source_revision, |selection| selection.revision().min(source_revision));
 
     let mut meta_records = kept_data.records(bucket::META)?;
     let mut bumped_revision = None;
@@ -94,7 +95,7 @@ pub(super) fn prepare_db<'a>(
     if store.bucket(bucket::CLUSTER)?.is_none() {
         changed_buckets.insert(bucket::CLUSTER, Records::new());
     }
-    change_settings(&store, kept_data, plan, &mut changed_buckets)?;
+    change_versions_and_auth(&store, kept_data, plan, &mut changed_buckets)?;
 
     let mut alarms_cleared = 0;
     if plan.contents.clear_alarms {
@@ -118,7 +119,8 @@ fn update_meta_records(records: &mut Records, plan: &Plan, bumped_revision: Opti
 
     if let Some(revision) = bumped_revision {
         set(meta::SCHEDULED_COMPACT, &revision.encode());
-        if plan.drops_history() {
+        let is_already_compacted = plan.drops_history();
+        if is_already_compacted {
             set(meta::FINISHED_COMPACT, &revision.encode());
         }
     }
@@ -142,7 +144,8 @@ fn rewritten_db(
     }
     if let Some(revision) = bumped_revision {
         // The record is empty, like etcdutl's.
-        rewrite.append(revision.encode().to_vec(), Vec::new());
+        let empty_record = Vec::new();
+        rewrite.append(revision.encode().to_vec(), empty_record);
     }
     NewDb::Rewritten(Box::new(rewrite.optimized_for_etcd_startup()))
 }
@@ -163,35 +166,36 @@ fn patched_db<'a>(
     Ok(NewDb::Patched(patch.finish()?))
 }
 
-/// Makes the changes to versions and authentication that `plan` asks for.
-fn change_settings(
+fn change_versions_and_auth(
     store: &Store<'_>,
     kept_data: &Rewrite<'_>,
     plan: &Plan,
     changed_buckets: &mut ChangedBuckets,
 ) -> Result<(), Error> {
-    let mut set = |name: &'static str, key: &str, value: Option<String>| -> Result<(), Error> {
-        let records = changed_buckets.entry(name).or_insert(kept_data.records(name)?);
-        match value {
-            Some(value) => records.insert(key.into(), value.into_bytes()),
-            None => records.remove(key.as_bytes()),
+    let mut set_or_remove =
+        |name: &'static str, key: &str, value: Option<String>| -> Result<(), Error> {
+            let records = changed_buckets.entry(name).or_insert(kept_data.records(name)?);
+            match value {
+                Some(value) => records.insert(key.into(), value.into_bytes()),
+                None => records.remove(key.as_bytes()),
+            };
+            Ok(())
         };
-        Ok(())
-    };
 
     let (mut settings, _) = meta::MetaRecords::read(store)?;
     if plan.contents.ends_downgrade()
         && settings.downgrade.take().is_some_and(|downgrade| downgrade.enabled)
     {
         // A server that cancels a downgrade leaves the same record.
-        set(bucket::CLUSTER, meta::DOWNGRADE, Some(json::downgrade(&meta::Downgrade::default())))?;
+        let cancelled_downgrade = json::downgrade(&meta::Downgrade::default());
+        set_or_remove(bucket::CLUSTER, meta::DOWNGRADE, Some(cancelled_downgrade))?;
     }
 
     if let Some(release) = plan.contents.for_etcd {
-        release.check(store, &settings)?;
-        release.lower(&mut settings);
-        set(bucket::META, meta::STORAGE_VERSION, settings.storage_version)?;
-        set(bucket::CLUSTER, meta::CLUSTER_VERSION, settings.cluster_version)?;
+        release.refuse_unsupported_data(store, &settings)?;
+        release.lower_versions(&mut settings);
+        set_or_remove(bucket::META, meta::STORAGE_VERSION, settings.storage_version)?;
+        set_or_remove(bucket::CLUSTER, meta::CLUSTER_VERSION, settings.cluster_version)?;
     }
 
     if plan.contents.disable_auth && auth::enabled(store)? {
@@ -221,24 +225,32 @@ fn prepare_rewrite<'a>(
     }
 
     progress.begin("index", store.db().bytes_in_file());
-    let revision = contents.revision.filter(|revision| *revision != 0);
+    const LATEST_REVISION: i64 = 0;
+    let past_revision = contents.revision.filter(|revision| *revision != LATEST_REVISION);
     let selection = Part {
-        revision,
+        revision: past_revision,
         keys: contents.keys.clone(),
         orphans: contents.orphans.unwrap_or(LeaseOrphans::Keep),
     };
-    let cut = if plan.drops_history() {
+    let kept_records = if plan.drops_history() {
         Cut::keeping_live_records(store, key_space, &selection, progress)?
     } else {
         Cut::part(store, key_space, &selection, progress)?
     };
 
-    if let Some(prefix) = cut.summary().barren_prefixes.first() {
-        return Err(Error::KeepsNothing { prefix: prefix.clone(), revision: cut.revision() });
+    let requested_prefixes_without_keys = &kept_records.summary().barren_prefixes;
+    if let Some(prefix) = requested_prefixes_without_keys.first() {
+        return Err(Error::KeepsNothing {
+            prefix: prefix.clone(),
+            revision: kept_records.revision(),
+        });
     }
-    let orphans = &cut.summary().orphans;
-    if revision.is_some() && contents.orphans.is_none() && !orphans.is_empty() {
-        return Err(Error::Orphans { orphans: orphans.clone() });
+
+    let keys_with_missing_lease = &kept_records.summary().orphans;
+    let must_user_choose_lease_policy = past_revision.is_some() && contents.orphans.is_none();
+    if must_user_choose_lease_policy && !keys_with_missing_lease.is_empty() {
+        return Err(Error::Orphans { orphans: keys_with_missing_lease.clone() });
     }
-    Ok(Some(Rewrite::with_cut(*store.db(), cut)?))
+
+    Ok(Some(Rewrite::with_cut(*store.db(), kept_records)?))
 }

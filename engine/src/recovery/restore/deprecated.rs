@@ -7,20 +7,20 @@ use super::{Error, Outcome, Prepared};
 use crate::{base::progress::Progress, formats::bolt};
 
 impl Prepared<'_, '_> {
-    /// Writes the data dirs. Before they get their names, `settled` says whether the input stayed
-    /// unchanged.
+    /// Writes the data dirs. Calls `check_input_unchanged` before they get their names.
     ///
     /// # Errors
-    /// Those of `write` and `publish`; [`Error::Unsettled`] with the error of `settled`;
-    /// [`Error::Bolt`] if the caller stopped the operation. Nothing was then created at any target.
+    /// Those of `write` and `publish`; [`Error::Unsettled`] with the error of
+    /// `check_input_unchanged`; [`Error::Bolt`] if the caller stopped the operation. Nothing was
+    /// then created at any target.
     #[deprecated(note = "call `write`, check the source, and call `Written::publish`")]
     pub fn execute(
         &self,
         progress: &dyn Progress,
-        settled: impl FnOnce() -> io::Result<()>,
+        check_input_unchanged: impl FnOnce() -> io::Result<()>,
     ) -> Result<Outcome, Error> {
         let published = self.write(progress).and_then(|written| {
-            settled().map_err(Error::Unsettled)?;
+            check_input_unchanged().map_err(Error::Unsettled)?;
             written.publish(progress)
         });
         published.map_err(|error| match error {

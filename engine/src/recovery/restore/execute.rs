@@ -19,7 +19,7 @@ use super::{
     place::{RenameUnit, UnitKind},
     prepare::{FileContent, NewFile, summarize_patched_db},
     raft,
-    staging_area::StagingArea,
+    staging_area::{OWNER_ONLY_FILE_MODE, StagingArea},
 };
 use crate::{
     base::large_file::ReadBack,
@@ -39,7 +39,8 @@ pub(crate) struct UnverifiedRestoreFiles {
     /// The first of these dbs, or all of them if they are copies.
     dbs: Vec<DraftDb>,
     db_summary: Rewritten,
-    /// Whether the first db of an abridged input is the adopted file, and not an empty one.
+    /// Whether the first db is the file whose leaves were written while the compressed input was
+    /// scanned, and not an empty one.
     pub reuses_prewritten_file: bool,
 }
 
@@ -63,38 +64,41 @@ impl Prepared<'_, '_> {
 
         let mut staging = StagingArea { stages: Vec::new(), owner: self.plan.owner, progress };
         for unit in self.plan.layout.units() {
-            staging.add_stage(unit)?;
+            staging.create_under_temporary_name(unit)?;
         }
-        if !self.is_abridged() {
+        let defers_raft_files = self.are_values_still_compressed();
+        if !defers_raft_files {
             self.write_raft_files(&staging)?;
         }
 
         let db_paths = self.temporary_db_paths(&staging);
         let first_path = db_paths.first().map_or(Path::new(""), PathBuf::as_path);
-        let mut has_adopted = false;
+        let mut reuses_prewritten_file = false;
         let (dbs, db_summary) = match &self.edited.new_db {
-            NewDb::Patched(patched) => {
-                (self.copy_input(&staging, &db_paths)?, summarize_patched_db(patched))
-            }
+            NewDb::Patched(patched) => (
+                self.copy_input_without_free_pages(&staging, &db_paths)?,
+                summarize_patched_db(patched),
+            ),
             NewDb::Rewritten(rewrite) if rewrite.expands() => {
-                let linked_file = match self.adopted_file {
-                    Some(file) => staging.link(file, first_path)?,
+                let linked_file = match self.file_to_reuse_as_first_db {
+                    Some(file) => staging.try_link_unnamed_file(file, first_path)?,
                     None => None,
                 };
-                has_adopted = linked_file.is_some();
+                reuses_prewritten_file = linked_file.is_some();
                 let file = match linked_file {
                     Some(file) => file,
-                    None => staging.create_file(first_path, 0o600)?,
+                    None => staging.create_file(first_path, OWNER_ONLY_FILE_MODE)?,
                 };
 
                 let nothing_written = Rewritten { size_bytes: 0, records_removed: 0 };
                 (vec![DraftDb::without_holes(file)], nothing_written)
             }
             NewDb::Rewritten(rewrite) => {
-                let file = staging.create_file(first_path, 0o600)?;
+                let file = staging.create_file(first_path, OWNER_ONLY_FILE_MODE)?;
                 progress.step(Step::Write, first_path);
+                let no_output_observer = None;
                 let summary = rewrite
-                    .write_file(&file, first_path, ReadBack::Ends, None, progress)
+                    .write_file(&file, first_path, ReadBack::Ends, no_output_observer, progress)
                     .map_err(rewrite_error_at(first_path))?;
                 (vec![DraftDb::without_holes(file)], summary)
             }
@@ -105,7 +109,7 @@ impl Prepared<'_, '_> {
             db_paths,
             dbs,
             db_summary,
-            reuses_prewritten_file: has_adopted,
+            reuses_prewritten_file,
         })
     }
 
@@ -117,27 +121,33 @@ impl Prepared<'_, '_> {
             .collect()
     }
 
-    fn is_abridged(&self) -> bool {
+    fn are_values_still_compressed(&self) -> bool {
         self.db.original_bytes().is_some()
     }
 
     fn write_raft_files(&self, staging: &StagingArea<'_>) -> Result<(), Error> {
+        const SNAPFILE_MODE: u32 = 0o666;
+
         for NewFile { location, content } in self.planned_files() {
             staging.progress.go_on()?;
             let path = staging.temporary_path(&location);
             match content {
-                FileContent::Snapfile => staging.write_and_sync_file(&path, 0o666, |file| {
-                    file.write_all(&self.snapfile_bytes)
-                })?,
+                FileContent::Snapfile => {
+                    staging.write_and_sync_file(&path, SNAPFILE_MODE, |file| {
+                        file.write_all(&self.snapfile_bytes)
+                    })?
+                }
                 FileContent::Segment(member) => {
                     let head = raft::wal_head(&self.plan.cluster, member);
-                    if location.is_unit_itself() {
-                        staging.write_and_sync_file_unit(&location, |file| {
+                    let is_file_already_created = location.is_unit_itself();
+                    if is_file_already_created {
+                        staging.write_and_sync_staged_file(&location, |file| {
                             write_segment(file, &head)
                         })?;
                     } else {
-                        staging
-                            .write_and_sync_file(&path, 0o600, |file| write_segment(file, &head))?;
+                        staging.write_and_sync_file(&path, OWNER_ONLY_FILE_MODE, |file| {
+                            write_segment(file, &head)
+                        })?;
                     }
                 }
                 FileContent::Db => {}
@@ -146,12 +156,12 @@ impl Prepared<'_, '_> {
         Ok(())
     }
 
-    /// The draft of an abridged input only creates the first db. This writes all its pages except
-    /// the leaves of the returned layout.
+    /// If the values are still compressed, the draft only creates the first db. This writes all its
+    /// pages except the leaves of the returned layout.
     pub(crate) fn write_all_but_key_leaves<'d>(
         &self,
         draft: &'d mut UnverifiedRestoreFiles,
-        complete: Complete<'_>,
+        record_with_value: Complete<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<(Layout, &'d File, &'d Path)>, Error> {
         let (NewDb::Rewritten(rewrite), [DraftDb { file, .. }], [path, ..]) =
@@ -162,7 +172,7 @@ impl Prepared<'_, '_> {
 
         progress.step(Step::Write, path);
         let (db_summary, layout) = rewrite
-            .write_all_but_key_leaves(file, complete, progress)
+            .write_all_but_key_leaves(file, record_with_value, progress)
             .map_err(rewrite_error_at(path))?;
         draft.db_summary = db_summary;
         Ok(Some((layout, file, path)))
@@ -179,7 +189,8 @@ impl Prepared<'_, '_> {
 
         // During the draft, the syncs of the raft files would wait for all leaves of the first
         // pass.
-        if self.is_abridged() {
+        let were_raft_files_deferred = self.are_values_still_compressed();
+        if were_raft_files_deferred {
             self.write_raft_files(&staging)?;
         }
 
@@ -241,19 +252,21 @@ impl Written<'_> {
         for (index, (stage, unit)) in self.stages.into_iter().zip(self.units).enumerate() {
             progress.step(Step::Rename, &unit.target);
             // The open handle keeps other files from reusing the inode number.
-            let staged_file = stage.handle().try_clone();
-            let committed = match unit.kind {
+            let handle_pinning_inode = stage.handle().try_clone();
+            let rename_result = match unit.kind {
                 UnitKind::ReplacesEmptyDir => stage.commit(),
                 UnitKind::NewDir | UnitKind::File => stage.commit_new().map_err(TargetError::from),
             };
 
-            if let Err(error) = committed {
+            if let Err(error) = rename_result {
                 // If only the sync after the rename failed, this unit has its name too. It must go
                 // first: no data dir may stay without its WAL.
-                let was_renamed =
-                    staged_file.as_ref().is_ok_and(|file| is_same_file(file, &unit.target));
+                let was_renamed = handle_pinning_inode
+                    .as_ref()
+                    .is_ok_and(|file| is_same_file(file, &unit.target));
                 let renamed_count = index + usize::from(was_renamed);
-                for unit in self.units.iter().take(renamed_count).rev() {
+                let units_to_roll_back = self.units.iter().take(renamed_count).rev();
+                for unit in units_to_roll_back {
                     remove_published_unit(unit).map_err(IoError::at("remove", &unit.target))?;
                 }
                 return Err(error.into());

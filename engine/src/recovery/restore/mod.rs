@@ -35,7 +35,7 @@ mod warnings;
 pub(crate) use self::{
     db::raised,
     execute::UnverifiedRestoreFiles,
-    place::obstacle,
+    place::describe_files_in_the_way,
     start::start_with_quota,
     warnings::{dropped_members, warnings_given_old_cluster_revision},
 };

@@ -113,7 +113,7 @@ impl TargetLayout {
 
         let occupied_error = || Error::DataDir { path: data_dir.into() };
         let is_new_data_dir =
-            check_vacant(data_dir, &["member"], occupied_error)? == VacantTarget::Absent;
+            require_absent_or_empty(data_dir, &["member"], occupied_error)? == VacantTarget::Absent;
         let member_dir = if is_new_data_dir {
             layout.add_unit(data_dir.into(), UnitKind::NewDir).join("member")
         } else {
@@ -124,18 +124,19 @@ impl TargetLayout {
         let segment = if let Some(segment) = external_segment {
             segment
         } else if let Some(WalPosition::Inside(wal_in_data_dir)) = wal_position {
-            let wal_in_unit = if is_new_data_dir {
+            let wal_in_renamed_dir = if is_new_data_dir {
                 wal_in_data_dir.as_path()
             } else {
                 // In an existing directory, only `member` is renamed.
-                wal_in_data_dir.strip_prefix("member").map_err(|_| Error::Nested {
+                let wal_in_member_dir = wal_in_data_dir.strip_prefix("member");
+                wal_in_member_dir.map_err(|_outside_member_dir| Error::Nested {
                     outer: data_dir.into(),
                     inner: data_dir.join(&wal_in_data_dir),
                 })?
             };
             PathInUnit {
                 unit_index: member_dir.unit_index,
-                relative_path: wal_in_unit.join(&segment_name),
+                relative_path: wal_in_renamed_dir.join(&segment_name),
             }
         } else {
             member_dir.join("wal").join(&segment_name)
@@ -151,7 +152,8 @@ impl TargetLayout {
         segment_name: &str,
     ) -> Result<PathInUnit, Error> {
         let occupied_error = || Error::WalDir { path: wal_dir.into() };
-        if check_vacant(wal_dir, &[segment_name], occupied_error)? == VacantTarget::Absent {
+        let wal_dir_state = require_absent_or_empty(wal_dir, &[segment_name], occupied_error)?;
+        if wal_dir_state == VacantTarget::Absent {
             return Ok(self.add_unit(wal_dir.into(), UnitKind::NewDir).join(segment_name));
         }
 
@@ -200,35 +202,32 @@ impl TargetLayout {
         root: &Path,
         names: impl Iterator<Item = &'n str> + Clone,
     ) -> Result<Vec<PathInUnit>, Error> {
-        // An interrupted restore can only leave files in the directory if the members are renamed
-        // individually.
-        let staged_names: Vec<&str> =
-            if is_volume(root) { names.clone().collect() } else { Vec::new() };
-        let root_state = check_vacant(root, &staged_names, || Error::Root { path: root.into() })?;
+        let are_members_renamed_individually = is_filesystem_root(root);
+        let names_with_allowed_leftovers: Vec<&str> =
+            if are_members_renamed_individually { names.clone().collect() } else { Vec::new() };
+        let occupied_error = || Error::Root { path: root.into() };
+        let root_state =
+            require_absent_or_empty(root, &names_with_allowed_leftovers, occupied_error)?;
         if root_state != VacantTarget::Absent {
             self.existing_dirs.push(root.into());
         }
 
-        let kind = match root_state {
-            VacantTarget::Absent => UnitKind::NewDir,
-            VacantTarget::Empty => UnitKind::ReplacesEmptyDir,
+        let root_unit = match root_state {
+            VacantTarget::Absent => self.add_unit(root.into(), UnitKind::NewDir),
+            VacantTarget::Empty => {
+                // If this is a symbolic link, the link stays and its target is replaced.
+                let dir_behind_symlinks =
+                    fs::canonicalize(root).map_err(IoError::at("find", root))?;
+                self.add_unit(dir_behind_symlinks, UnitKind::ReplacesEmptyDir)
+            }
             // A rename cannot replace it.
-            VacantTarget::Volume => {
-                return Ok(names
-                    .map(|name| self.add_unit(root.join(name), UnitKind::NewDir))
-                    .collect());
+            VacantTarget::FilesystemRoot => {
+                let unit_per_member =
+                    names.map(|name| self.add_unit(root.join(name), UnitKind::NewDir));
+                return Ok(unit_per_member.collect());
             }
         };
-
-        // If this is a symbolic link, the link stays and its target is replaced.
-        let root = match kind {
-            UnitKind::ReplacesEmptyDir => {
-                fs::canonicalize(root).map_err(IoError::at("find", root))?
-            }
-            _ => root.into(),
-        };
-        let root = self.add_unit(root, kind);
-        Ok(names.map(|name| root.join(name)).collect())
+        Ok(names.map(|name| root_unit.join(name)).collect())
     }
 }
 
@@ -243,14 +242,14 @@ enum VacantTarget {
     /// An empty directory.
     Empty,
     /// An empty mount point, or a directory with nothing but `lost+found`.
-    Volume,
+    FilesystemRoot,
 }
 
-/// Checks that `directory` is free. `staged_names` lists the files that a killed restore may have
-/// left in it.
-fn check_vacant(
+/// A killed restore may have left the temporary files of `names_with_allowed_leftovers` in
+/// `directory`.
+fn require_absent_or_empty(
     directory: &Path,
-    staged_names: &[&str],
+    names_with_allowed_leftovers: &[&str],
     occupied_error: impl Fn() -> Error,
 ) -> Result<VacantTarget, Error> {
     match fs::symlink_metadata(directory) {
@@ -267,14 +266,18 @@ fn check_vacant(
     for entry in fs::read_dir(directory).map_err(listing_error)? {
         let name = entry.map_err(listing_error)?.file_name();
         let name = name.as_encoded_bytes();
-        let is_leftover = staged_names.iter().any(|staged| {
-            name.strip_prefix(staged.as_bytes()).is_some_and(|rest| rest.starts_with(b".tmp-"))
+        let is_leftover_of_killed_restore = names_with_allowed_leftovers.iter().any(|final_name| {
+            name.strip_prefix(final_name.as_bytes()).is_some_and(|rest| rest.starts_with(b".tmp-"))
         });
-        if !is_leftover && name != LOST_AND_FOUND.as_bytes() {
+        if !is_leftover_of_killed_restore && name != LOST_AND_FOUND.as_bytes() {
             return Err(occupied_error());
         }
     }
-    Ok(if is_volume(directory) { VacantTarget::Volume } else { VacantTarget::Empty })
+    Ok(if is_filesystem_root(directory) {
+        VacantTarget::FilesystemRoot
+    } else {
+        VacantTarget::Empty
+    })
 }
 
 fn is_plain_file_name(name: &str) -> bool {
@@ -283,12 +286,12 @@ fn is_plain_file_name(name: &str) -> bool {
     component == name && components.next().is_none()
 }
 
-fn is_volume(directory: &Path) -> bool {
+fn is_filesystem_root(directory: &Path) -> bool {
     is_mount_point(directory) || directory.join(LOST_AND_FOUND).symlink_metadata().is_ok()
 }
 
-/// Names what is in the way, if `error` is about a target that is not empty.
-pub(crate) fn obstacle(error: &Error) -> Option<String> {
+/// Returns `None` unless `error` is about a target that is not empty.
+pub(crate) fn describe_files_in_the_way(error: &Error) -> Option<String> {
     const MAX_LISTED_ENTRIES: usize = 3;
     let (Error::DataDir { path } | Error::WalDir { path } | Error::Root { path }) = error else {
         return None;

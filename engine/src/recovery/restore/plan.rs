@@ -188,12 +188,15 @@ impl Plan {
             check_parent(&unit.target)?;
         }
 
+        let owner_of_existing_dir_if_run_as_root = || inherited(layout.existing_dirs().last()?);
+        let owner = options.owner.or_else(owner_of_existing_dir_if_run_as_root);
+
         Ok(Self {
             cluster,
             members,
             contents: options.contents.clone(),
             bump_revision: options.bump_revision,
-            owner: options.owner.or_else(|| inherited(layout.existing_dirs().last()?)),
+            owner,
             layout,
         })
     }

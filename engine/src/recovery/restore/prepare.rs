@@ -30,7 +30,7 @@ pub struct Prepared<'p, 'a> {
     /// The filesystem of each file, in the order of [`Prepared::planned_files`].
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
-    pub(super) adopted_file: Option<&'a File>,
+    pub(super) file_to_reuse_as_first_db: Option<&'a File>,
     /// The pages of `db` that are not free. They become known after the copy.
     pub(super) used_pages: OnceLock<PageSet>,
 }
@@ -86,10 +86,10 @@ impl<'p, 'a> Prepared<'p, 'a> {
     pub(crate) fn with_record_selection(
         plan: &'p Plan,
         db: &Db<'a>,
-        known_cut: Option<Cut<'a>>,
+        preselected_records: Option<Cut<'a>>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let edited = db::prepare_db(db, plan, known_cut, progress)?;
+        let edited = db::prepare_db(db, plan, preselected_records, progress)?;
         let (snapfile_name, snapfile_bytes) = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,
@@ -98,7 +98,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
             snapfile_name,
             snapfile_bytes,
             filesystems: Vec::new(),
-            adopted_file: None,
+            file_to_reuse_as_first_db: None,
             used_pages: OnceLock::new(),
         };
 
@@ -111,15 +111,15 @@ impl<'p, 'a> Prepared<'p, 'a> {
     }
 
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of
-    /// copying it. This changes its meta pages and its end. For an abridged input, the file has
-    /// only leaves.
+    /// copying it. This changes its meta pages and its end. If the values are still compressed, the
+    /// file has only leaves.
     pub(crate) fn reusing_file_as_db_of_first_member(mut self, file: Option<&'a File>) -> Self {
-        if let Some(file) = file {
+        if let Some(already_allocated_output) = file {
             for filesystem in &mut self.filesystems {
-                filesystem.count_as_free(file);
+                filesystem.count_as_free(already_allocated_output);
             }
         }
-        Self { adopted_file: file, ..self }
+        Self { file_to_reuse_as_first_db: file, ..self }
     }
 
     /// Takes the pages of the input that a check has found in use. A copy then needs no check of
@@ -137,8 +137,10 @@ impl<'p, 'a> Prepared<'p, 'a> {
         progress: &dyn Progress,
     ) -> Result<Patched, Error> {
         if self.used_pages.get().is_none() {
-            self.set_used_pages(used_pages(&self.db, progress)?);
+            let used_pages_if_db_is_intact = used_pages(&self.db, progress)?;
+            self.set_used_pages(used_pages_if_db_is_intact);
         }
+
         Ok(match self.used_pages.get() {
             Some(used) => patched.with_freelist(&self.db, used)?,
             None => patched.clone(),
@@ -181,7 +183,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
 
     pub(super) fn outcome_with_db(&self, db: Rewritten) -> Outcome {
         let edited = &self.edited;
-        let cut = match &edited.new_db {
+        let kept_and_dropped = match &edited.new_db {
             NewDb::Rewritten(rewrite) => rewrite.cut().map(|cut| cut.summary().clone()),
             NewDb::Patched(_) => None,
         };
@@ -203,7 +205,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
             source_revision: edited.source_revision,
             compact_revision: edited.compact_revision,
             records_removed: db.records_removed,
-            cut: cut.unwrap_or_default(),
+            cut: kept_and_dropped.unwrap_or_default(),
             alarms_cleared: edited.alarms_cleared,
             db_bytes: db.size_bytes,
             files,

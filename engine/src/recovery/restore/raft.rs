@@ -36,9 +36,12 @@ pub fn last_index(cluster: &Cluster) -> u64 {
 /// Returns the beginning of a restored WAL segment. Servers expect that the rest of the file is
 /// allocated with zeros, up to [`SEGMENT_BYTES`](crate::wal::SEGMENT_BYTES).
 pub fn wal_head(cluster: &Cluster, member_id: MemberId) -> Vec<u8> {
-    let mut encoder = Encoder::new(0);
+    const INITIAL_CRC: u32 = 0;
+
+    let mut encoder = Encoder::new(INITIAL_CRC);
     encoder.metadata(&Metadata { node_id: Some(member_id.0), cluster_id: Some(cluster.id.0) });
-    encoder.snapshot(&walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None });
+    let start_of_log = walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None };
+    encoder.snapshot(&start_of_log);
 
     for (index, member) in (1..).zip(&cluster.members) {
         let change = ConfChange {
@@ -55,11 +58,12 @@ pub fn wal_head(cluster: &Cluster, member_id: MemberId) -> Vec<u8> {
         });
     }
 
+    // The vote goes to the smallest id instead of the member's own, so that all members have the
+    // same hard state.
+    let same_vote_on_all_members = cluster.members.first().map(|member| member.id.0);
     encoder.state(&HardState {
         term: Some(TERM),
-        // The vote goes to the smallest id instead of the member's own, so that all members have
-        // the same hard state.
-        vote: cluster.members.first().map(|member| member.id.0),
+        vote: same_vote_on_all_members,
         commit: Some(last_index(cluster)),
     });
     encoder.snapshot(&walpb::Snapshot {

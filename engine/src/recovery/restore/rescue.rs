@@ -27,28 +27,35 @@ impl ReleaseLine {
         self.minor
     }
 
-    fn is_before(self, version: &str) -> bool {
+    fn is_older_than(self, version: &str) -> bool {
         Version::parse(version)
             .is_some_and(|version| (version.major, version.minor) > (3, self.minor))
     }
 
     /// Lowers the versions in `meta` to this line, as a downgrade does. No record changed its form
     /// between these lines. Source: etcd `server/storage/schema/schema.go`.
-    pub(super) fn lower(self, meta: &mut MetaRecords) {
+    pub(super) fn lower_versions(self, meta: &mut MetaRecords) {
+        const FIRST_MINOR_WITH_STORAGE_VERSION: u64 = 6;
+
         let target_version = format!("{self}.0");
-        if meta.storage_version.as_deref().is_some_and(|version| self.is_before(version)) {
-            meta.storage_version = (self.minor >= 6).then(|| target_version.clone());
+        if meta.storage_version.as_deref().is_some_and(|version| self.is_older_than(version)) {
+            meta.storage_version =
+                (self.minor >= FIRST_MINOR_WITH_STORAGE_VERSION).then(|| target_version.clone());
         }
-        if meta.cluster_version.as_deref().is_some_and(|version| self.is_before(version)) {
+        if meta.cluster_version.as_deref().is_some_and(|version| self.is_older_than(version)) {
             meta.cluster_version = Some(target_version);
         }
     }
 
     /// Refuses a store with anything that this line would ignore or misread.
-    pub(super) fn check(self, store: &Store<'_>, meta: &MetaRecords) -> Result<(), Error> {
+    pub(super) fn refuse_unsupported_data(
+        self,
+        store: &Store<'_>,
+        meta: &MetaRecords,
+    ) -> Result<(), Error> {
         let unsupported = |what: String| Err(Error::ReleaseLacks { release: self, what });
         let mut versions = meta.storage_version.iter().chain(&meta.cluster_version);
-        if let Some(version) = versions.find(|version| Self::NEWEST.is_before(version)) {
+        if let Some(version) = versions.find(|version| Self::NEWEST.is_older_than(version)) {
             return unsupported(format!("the format of etcd {version}"));
         }
 

@@ -19,6 +19,9 @@ use crate::{
     base::staging::{IoError, Owner, Stage, parent, sync_directory},
 };
 
+pub(super) const OWNER_ONLY_FILE_MODE: u32 = 0o600;
+const OWNER_ONLY_DIR_MODE: u32 = 0o700;
+
 pub(super) struct StagingArea<'s> {
     /// One for each unit, in the same order.
     pub stages: Vec<Stage>,
@@ -28,10 +31,10 @@ pub(super) struct StagingArea<'s> {
 
 impl StagingArea<'_> {
     /// Creates the temporary file or directory of a unit, and missing parent directories.
-    pub fn add_stage(&mut self, unit: &RenameUnit) -> Result<(), Error> {
+    pub fn create_under_temporary_name(&mut self, unit: &RenameUnit) -> Result<(), Error> {
         // A loss of power must not take a new parent away, and the unit with it.
-        for created in self.create_missing_dirs(parent(&unit.target))? {
-            sync_directory(parent(created))?;
+        for new_ancestor in self.create_missing_dirs(parent(&unit.target))? {
+            sync_directory(parent(new_ancestor))?;
         }
 
         self.progress.step(Step::Create, &unit.target);
@@ -68,7 +71,7 @@ impl StagingArea<'_> {
         for &directory in missing.iter().rev() {
             self.progress.step(Step::Create, directory);
             let create_error = |source| IoError::at("create", directory)(source);
-            match DirBuilder::new().mode(0o700).create(directory) {
+            match DirBuilder::new().mode(OWNER_ONLY_DIR_MODE).create(directory) {
                 // A path with `..` can refer to a directory that was just created.
                 Err(_) if directory.is_dir() => continue,
                 created => created.map_err(create_error)?,
@@ -98,7 +101,7 @@ impl StagingArea<'_> {
 
     /// Gives an unnamed `file` the name `path`. Returns `None` if the system refuses, as it does
     /// without `/proc`.
-    pub fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
+    pub fn try_link_unnamed_file(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
         self.create_missing_dirs(parent(path))?;
         self.progress.step(Step::Create, path);
         let file = file.try_clone().map_err(IoError::at("create", path))?;
@@ -132,7 +135,7 @@ impl StagingArea<'_> {
     }
 
     /// Writes a unit that is a single file.
-    pub fn write_and_sync_file_unit(
+    pub fn write_and_sync_staged_file(
         &self,
         location: &PathInUnit,
         write: impl FnOnce(&mut File) -> io::Result<()>,
@@ -155,7 +158,7 @@ impl StagingArea<'_> {
         const CHUNK_BYTES: u64 = 64 << 20;
         self.progress.begin("copy", size_bytes);
         let source = File::open(original).map_err(IoError::at("open", original))?;
-        let file = self.create_file(path, 0o600)?;
+        let file = self.create_file(path, OWNER_ONLY_FILE_MODE)?;
         self.progress.step(Step::Write, path);
 
         let mut copied_bytes = 0;
@@ -186,7 +189,8 @@ impl StagingArea<'_> {
             let mut directories = BTreeSet::new();
             collect_directories(stage.path(), &mut directories)
                 .map_err(IoError::at("list", stage.path()))?;
-            for directory in directories.iter().rev() {
+            let innermost_first = directories.iter().rev();
+            for directory in innermost_first {
                 self.progress.step(Step::Sync, directory);
                 sync_directory(directory)?;
             }

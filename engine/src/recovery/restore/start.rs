@@ -32,14 +32,14 @@ pub(crate) fn start_with_quota(
         peer_urls: member.peer_urls.clone(),
     };
     let nodes: Vec<Node> = plan.cluster.members.iter().map(to_node).collect();
-    let mut start = Start::new(&nodes, old_members, &options.initial_cluster);
-    start.token = Some(&options.initial_cluster_token);
-    start.db_bytes = outcome.db_bytes;
+    let mut command_builder = Start::new(&nodes, old_members, &options.initial_cluster);
+    command_builder.token = Some(&options.initial_cluster_token);
+    command_builder.db_bytes = outcome.db_bytes;
 
-    let members = plan.members.iter();
-    members
+    plan.members
+        .iter()
         .map(|restoring| {
-            start.with_quota(
+            command_builder.with_quota(
                 &to_node(&restoring.member),
                 &restoring.data_dir,
                 restoring.wal_dir.as_deref(),

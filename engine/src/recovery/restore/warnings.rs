@@ -43,18 +43,19 @@ pub fn warnings(
 }
 
 /// The same for a state that is not the newest: the old cluster may have reached the revision
-/// `highest`.
+/// `highest_old_revision`.
 pub(crate) fn warnings_given_old_cluster_revision(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,
     old_cluster_id: Option<ClusterId>,
-    highest: i64,
+    highest_old_revision: i64,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let (mut meta, _) = MetaRecords::read(store)?;
     let mut findings = Vec::new();
-    findings.extend(check_revision_drop(plan, outcome, highest));
-    if outcome.source_revision <= 1 {
+    findings.extend(check_revision_drop(plan, outcome, highest_old_revision));
+    const EMPTY_STORE_REVISION: i64 = 1;
+    if outcome.source_revision <= EMPTY_STORE_REVISION {
         findings.push(Finding::warning(
             Code::EmptyStore,
             Place::File,
@@ -77,7 +78,8 @@ pub(crate) fn warnings_given_old_cluster_revision(
     check_auth(store, plan, &mut findings)?;
     check_leases(store, outcome, &mut findings)?;
 
-    if meta.compaction_pending() && outcome.compact_revision == meta.compact_revision() {
+    let keeps_compact_revision = outcome.compact_revision == meta.compact_revision();
+    if meta.compaction_pending() && keeps_compact_revision {
         let message = format!(
             "the compaction at revision {} will resume when the member starts",
             meta.compact_revision()
@@ -86,7 +88,7 @@ pub(crate) fn warnings_given_old_cluster_revision(
     }
 
     if let Some(release) = plan.contents.for_etcd {
-        release.lower(&mut meta);
+        release.lower_versions(&mut meta);
     }
     if plan.contents.ends_downgrade() {
         meta.downgrade = None;
@@ -116,17 +118,25 @@ pub(crate) fn dropped_members(plan: &Plan, old: &NewMembership) -> Option<(Findi
 }
 
 /// Warns if the revision becomes lower, because clients then treat the store as corrupt.
-fn check_revision_drop(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Finding> {
-    let Outcome { revision, source_revision, .. } = *outcome;
-    let bound = if highest > source_revision { "up to " } else { "" };
-    let highest = highest.max(source_revision);
-    (revision < highest).then(|| {
-        let message = format!(
-            "the revision goes backwards from {bound}{highest} to {revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {} and mark it as compacted",
-            highest.abs_diff(revision).saturating_add(plan.bump_revision).saturating_add(1)
-        );
-        Finding::warning(Code::RevisionLower, Place::File, message)
-    })
+fn check_revision_drop(
+    plan: &Plan,
+    outcome: &Outcome,
+    highest_old_revision: i64,
+) -> Option<Finding> {
+    let Outcome { revision: new_revision, source_revision, .. } = *outcome;
+    let old_revision = highest_old_revision.max(source_revision);
+    if new_revision >= old_revision {
+        return None;
+    }
+
+    let is_old_revision_an_upper_bound = highest_old_revision > source_revision;
+    let qualifier = if is_old_revision_an_upper_bound { "up to " } else { "" };
+    let bump_to_exceed_old_revision =
+        old_revision.abs_diff(new_revision).saturating_add(plan.bump_revision).saturating_add(1);
+    let message = format!(
+        "the revision goes backwards from {qualifier}{old_revision} to {new_revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {bump_to_exceed_old_revision} and mark it as compacted"
+    );
+    Some(Finding::warning(Code::RevisionLower, Place::File, message))
 }
 
 /// Warns about removed keys, and about prefixes without keys.
@@ -178,7 +188,9 @@ fn reuses_cluster_id(
     if let Some(conf) = &meta.conf_state {
         old_member_ids.extend([&conf.voters, &conf.learners].into_iter().flatten());
     }
-    Ok(plan.cluster.members.iter().all(|member| old_member_ids.contains(&member.id.0)))
+
+    let has_old_peer_urls_and_token = |id: u64| old_member_ids.contains(&id);
+    Ok(plan.cluster.members.iter().all(|member| has_old_peer_urls_and_token(member.id.0)))
 }
 
 fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bolt::Error> {
@@ -273,16 +285,19 @@ fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Server>) ->
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }
 
-    let starts = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
+    let start_results = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
     let is_supported = |server: &Server| server.unsupported_downgrade(meta).is_none();
-    let accepting = starts.iter().filter(|(server, starts)| starts.is_ok() && is_supported(server));
-    let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
-    let refusing = servers::refusing(starts)?;
+    let working_releases =
+        start_results.iter().filter(|(server, result)| result.is_ok() && is_supported(server));
+    let working_releases: Vec<&str> =
+        working_releases.map(|(server, _)| server.version()).collect();
+    let failing_releases = servers::refusing(start_results)?;
 
-    let mut message =
-        format!("these tested etcd releases do not start with the restored data: {refusing}");
-    if !accepting.is_empty() {
-        message += &format!("; these do: {}", accepting.join(", "));
+    let mut message = format!(
+        "these tested etcd releases do not start with the restored data: {failing_releases}"
+    );
+    if !working_releases.is_empty() {
+        message += &format!("; these do: {}", working_releases.join(", "));
     }
     Some(Finding::note(Code::RefusingServers, Place::File, message))
 }
