@@ -128,12 +128,14 @@ impl HistoryCoverage {
     /// An intact db has every change since its compaction, up to the entry `applied_index`.
     fn fill_gaps_from_db(&mut self, db_revisions: CoveredRange<i64>, applied_index: u64) {
         let compact_revision = db_revisions.first - 1;
-        let mut first_covered_revision = 1;
+        const FIRST_REVISION: i64 = 1;
+        let mut first_covered_revision = FIRST_REVISION;
 
         for gap in &mut self.gaps {
             let is_before_wal = gap.cause == GapCause::BeforeWal;
             let is_applied_to_db = gap.last_entry.is_some_and(|index| index <= applied_index);
-            if !is_before_wal && !is_applied_to_db {
+            let can_db_fill_gap = is_before_wal || is_applied_to_db;
+            if !can_db_fill_gap {
                 continue;
             }
 

@@ -54,9 +54,10 @@ impl Input {
         let expects_more_queries =
             reading.builds_key_index_eagerly || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
         if expects_more_queries {
+            // The damaged record may be later than the revision of this query.
+            let may_not_affect_this_query = |error: &Error| error.kind() == ErrorKind::Damage;
             match self.index_of_all_key_versions(progress) {
-                // The damaged record may be later than the revision of this query.
-                Err(error) if error.kind() == ErrorKind::Damage => {}
+                Err(error) if may_not_affect_this_query(&error) => {}
                 result => return result,
             }
         }

@@ -195,9 +195,10 @@ pub(super) fn restore_with_adjusted_plan(
 fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
-    let filters_keys_or_revisions = plan.filters_keys_or_revisions();
+    let must_keep_omitted_data_off_output_disk = plan.filters_keys_or_revisions();
+    let can_temp_file_become_output_db = !plan.contents.compact && !options.dry_run;
     let may_unpack_on_output_disk =
-        !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
+        can_temp_file_become_output_db && !must_keep_omitted_data_off_output_disk;
     let temp_dir_override = match plan.output_db_path_of_first_member() {
         Some(output_db_path) if may_unpack_on_output_disk => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())

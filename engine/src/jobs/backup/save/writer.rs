@@ -211,11 +211,9 @@ impl SnapshotWriter<'_> {
         let db = &self.db;
 
         let bytes_after_snapshot = self.input.image().behind();
-        let reusable_trailer_digest = if bytes_after_snapshot == 0 {
-            self.input_trailer_if_output_is_identical()
-        } else {
-            None
-        };
+        let has_trailing_garbage = bytes_after_snapshot > 0;
+        let reusable_trailer_digest =
+            if has_trailing_garbage { None } else { self.input_trailer_if_output_is_identical() };
 
         let write = |progress: &dyn Progress| {
             snapshot::copy_to_file(
@@ -233,7 +231,8 @@ impl SnapshotWriter<'_> {
             self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
         // A copy that reuses the trailer is not hashed, because it equals the input.
-        let whole_file_digest = file_digest.or(verification.file_digest);
+        let digest_of_identical_input = verification.file_digest;
+        let whole_file_digest = file_digest.or(digest_of_identical_input);
         let trailer_digest = Some(copy.digest);
         Ok((
             WrittenSnapshot::uncompressed(copy.bytes, trailer_digest, whole_file_digest),

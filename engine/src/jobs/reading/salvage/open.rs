@@ -164,7 +164,8 @@ fn empty_replacement_db_if_needed(
     let is_other_file_type = input.db().is_err_and(|error| error.kind() == ErrorKind::NotEtcd);
     let has_wal = input.wal().is_some_and(|wal| wal.segments > 0);
     let is_db_already_replaced = input.rebuilt().is_some();
-    if is_db_already_replaced || (is_other_file_type && !has_wal) {
+    let is_not_etcd_data = is_other_file_type && !has_wal;
+    if is_db_already_replaced || is_not_etcd_data {
         return Ok(None);
     }
     if !has_wal {

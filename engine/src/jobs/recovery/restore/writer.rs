@@ -119,15 +119,22 @@ impl<'r> DataDirWriter<'r> {
         let image = self.image_to_verify();
         let has_checksum = matches!(image.trailer(), Trailer::Present(_));
         // Without a rewrite, the unpacked input may become the output and lose its checksum.
-        let can_hash_input_while_writing = self.plan.rewrites_db();
-        let defers_checksum =
-            has_checksum && self.earlier_verification.is_none() && can_hash_input_while_writing;
+        let does_input_stay_unmodified = self.plan.rewrites_db();
+        let verifies_checksum_while_writing =
+            has_checksum && self.earlier_verification.is_none() && does_input_stay_unmodified;
         let prefer_full_verification_error = |error| {
-            if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
+            if verifies_checksum_while_writing {
+                self.prefer_verification_error(&image, error)
+            } else {
+                error
+            }
         };
 
-        let first_pass_image =
-            if defers_checksum { Image::without_trailer(image.database()) } else { image };
+        let first_pass_image = if verifies_checksum_while_writing {
+            Image::without_trailer(image.database())
+        } else {
+            image
+        };
         let obsolete_record_collector = self.obsolete_record_collector_for_scan();
         let verification = self
             .verify(&first_pass_image, obsolete_record_collector.as_ref())
@@ -145,7 +152,7 @@ impl<'r> DataDirWriter<'r> {
             (!self.options.dry_run).then(|| new_db_contents.write_unverified_files(progress))
         };
         let verify_checksum = || {
-            if defers_checksum && !has_right_digest(&image, self.progress)? {
+            if verifies_checksum_while_writing && !has_right_digest(&image, self.progress)? {
                 // If a full verification now finds no damage, the input has changed meanwhile.
                 let input_changed_error = rewrite::Error::Changed.into();
                 return Err(prefer_full_verification_error(input_changed_error));
