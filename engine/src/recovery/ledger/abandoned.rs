@@ -174,10 +174,10 @@ impl UnusedFileChecker<'_> {
 
             // A restore clears the list of removed members. If the backup has an old member there,
             // it may simply continue the old copy.
-            let may_continue_old_copy_without_restore =
+            let has_removals_that_restore_would_clear =
                 !old_copy.facts.members.is_disjoint(&backup_db.removed_members);
             if self.is_written_after_backup(&old_copy, opened_backup, backup_facts.time)
-                || may_continue_old_copy_without_restore
+                || has_removals_that_restore_would_clear
             {
                 continue;
             }
@@ -318,7 +318,8 @@ impl UnusedFileChecker<'_> {
         backup_db: &IntactDb<'_>,
     ) -> bool {
         let old_revision = old_copy.facts.revision.unwrap_or(UNKNOWN_REVISION);
-        if old_revision <= UNKNOWN_REVISION {
+        let can_compare_only_members = old_revision <= UNKNOWN_REVISION;
+        if can_compare_only_members {
             let is_old_from_replaced_cluster = old_copy.was_moved_aside_by_admin
                 && old_copy.facts.members.is_disjoint(&backup_db.members);
             let is_backup_from_current_cluster =
@@ -400,8 +401,7 @@ pub fn last_write_time(opened: &Opened, options: &Options) -> Option<Time> {
     let file_or_enclosing_tar =
         path.ancestors().find_map(|path| path.metadata().ok()).filter(Metadata::is_file)?;
     let modified_on_disk = Time::from(file_or_enclosing_tar.modified().ok()?);
-    match modified {
-        Some(modified) if modified.seconds() > 0 => Some(modified.min(modified_on_disk)),
-        _ => Some(modified_on_disk),
-    }
+    let is_set = |time: &Time| time.seconds() > 0;
+    let recorded_time = modified.filter(is_set);
+    Some(recorded_time.map_or(modified_on_disk, |time| time.min(modified_on_disk)))
 }

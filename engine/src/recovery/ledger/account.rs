@@ -118,15 +118,16 @@ impl DataLossLedger {
         progress: &dyn Progress,
     ) -> Result<Self, LedgerError> {
         let needs_entries_to_compare_inputs = given_inputs.len() > 1;
-        let mut extra_files = Vec::new();
+        let mut archived_wals_and_damaged_dbs = Vec::new();
         for input in given_inputs {
-            extra_files.push(ArchivedWalAndDamagedDb::read(
+            archived_wals_and_damaged_dbs.push(ArchivedWalAndDamagedDb::read(
                 input,
                 needs_entries_to_compare_inputs,
                 options,
             )?);
         }
-        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &extra_files)?;
+        let dbs_and_wals =
+            read_dbs_and_wals(recovered, given_inputs, &archived_wals_and_damaged_dbs)?;
 
         let recovered_db = IntactDb::from_opened(recovered.opened)?;
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
@@ -190,7 +191,7 @@ impl DataLossLedger {
             }
         }
 
-        ensure_damaged_dbs_unchanged(given_inputs, &extra_files)?;
+        ensure_damaged_dbs_unchanged(given_inputs, &archived_wals_and_damaged_dbs)?;
         Ok(ledger)
     }
 
@@ -282,10 +283,12 @@ impl DataLossLedger {
 fn read_dbs_and_wals<'a>(
     recovered: &RecoveredData<'a>,
     given_inputs: &[RecoveryInput<'a>],
-    extra_files: &'a [ArchivedWalAndDamagedDb],
+    archived_wals_and_damaged_dbs: &'a [ArchivedWalAndDamagedDb],
 ) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
-    for ((input_index, input), files) in given_inputs.with_input_indexes().zip(extra_files) {
+    for ((input_index, input), files) in
+        given_inputs.with_input_indexes().zip(archived_wals_and_damaged_dbs)
+    {
         let mut db_and_wal = DbAndWal::read(input, files.archived_wal.as_ref())?;
         db_and_wal.input_index = input_index;
         if let Some(db_file) = &files.damaged_db {
@@ -309,9 +312,9 @@ fn read_dbs_and_wals<'a>(
 /// The results are void if a file has changed while it was read.
 fn ensure_damaged_dbs_unchanged(
     given_inputs: &[RecoveryInput<'_>],
-    extra_files: &[ArchivedWalAndDamagedDb],
+    archived_wals_and_damaged_dbs: &[ArchivedWalAndDamagedDb],
 ) -> Result<(), LedgerError> {
-    for (input, files) in given_inputs.iter().zip(extra_files) {
+    for (input, files) in given_inputs.iter().zip(archived_wals_and_damaged_dbs) {
         if let Ok(opened) = input.opened
             && let Some(db_file) = &files.damaged_db
         {

@@ -124,8 +124,10 @@ impl DataLossLedger {
             self.has_mismatched_wal |= wal_match == WalMatch::Contradicted;
             // Without a confirmed match, the real cluster may have had any revision.
             self.is_highest_served_revision_unknown |= wal_match != WalMatch::Confirmed;
-            let began_with_restore = wal.restore_index.is_some();
-            if wal_match != WalMatch::Confirmed || began_with_restore {
+            let restore_may_have_bumped_revision = wal.restore_index.is_some();
+            let may_clients_have_seen_higher_revisions =
+                wal_match != WalMatch::Confirmed || restore_may_have_bumped_revision;
+            if may_clients_have_seen_higher_revisions {
                 self.raise_highest_revision(highest_revision_named_in_requests(wal));
             }
             evidence.record_applied_wal(replay.input_index, replay.last_index);
@@ -159,9 +161,9 @@ fn index_up_to_which_merged_entries_are_applied(
         let commit_index = input_with_newest_db
             .and_then(|input| input.wal.as_ref())
             .map_or(0, |wal| wal.commit_index);
-        let last_found_index = find_last_applied_write(recovered_db, merged_entries)?
+        let last_index_matched_to_record = find_last_applied_write(recovered_db, merged_entries)?
             .map_or(0, |write| write.raft_index);
-        let last_surely_kept_index = last_found_index.max(commit_index);
+        let last_surely_kept_index = last_index_matched_to_record.max(commit_index);
         return Ok(Some(last_surely_kept_index.min(applied_index)));
     }
 
@@ -174,6 +176,13 @@ fn index_up_to_which_merged_entries_are_applied(
         && has_put
         && find_last_applied_write(recovered_db, merged_entries)?.is_none();
     Ok((!is_db_from_other_cluster).then_some(applied_index))
+}
+
+fn starts_at_plausible_bump_from(backup: &IntactDb<'_>, replay: AppliedWal) -> bool {
+    let is_plausible_bump_from =
+        |revision: i64| looks_like_bump_chosen_by_admin(replay.revision_bump_from(revision));
+    is_plausible_bump_from(backup.revision)
+        || is_plausible_bump_from(backup.key_space.revision_of_last_record())
 }
 
 /// A restore keeps the revision, or people add a round number to it. Any other distance suggests
@@ -263,9 +272,9 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         }
 
         let entries_before_replay = wal.up_to(replay.consistent_index_before);
+        let wal_begins_with_new_cluster = wal.has_entry(1) && wal.restore_index.is_none();
         let starts_on_empty_db = replay.revision_before <= EMPTY_DB_REVISION
-            && wal.has_entry(1)
-            && wal.restore_index.is_none()
+            && wal_begins_with_new_cluster
             && !has_write(entries_before_replay);
         if starts_on_empty_db || self.shares_entries_with_recovered_log(wal) {
             return Ok(WalMatch::Confirmed);
@@ -274,12 +283,8 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         // The WAL of a restored cluster has no entry from before the restore that could be compared
         // with the db.
         if replay.starts_at_snapshot_restore_in(wal) {
-            let may_be_restored_backup = db_before_replay.is_none_or(|db| {
-                looks_like_bump_chosen_by_admin(replay.revision_bump_from(db.revision))
-                    || looks_like_bump_chosen_by_admin(
-                        replay.revision_bump_from(db.key_space.revision_of_last_record()),
-                    )
-            });
+            let may_be_restored_backup =
+                db_before_replay.is_none_or(|db| starts_at_plausible_bump_from(db, replay));
             let is_proven = has_user_confirmed_restore
                 || (may_be_restored_backup
                     && self.txn_compares_confirm_replayed_revisions(wal, replay)?);

@@ -90,7 +90,7 @@ impl<'a> DamagedDbScan<'a> {
                 let revision = key.revision.main;
                 page_scan.highest_revision = page_scan.highest_revision.max(Some(revision));
 
-                let follows_previous_record =
+                let continues_previous_revision =
                     previous_revision.is_none_or(|previous| revision - previous <= 1);
                 previous_revision = Some(revision);
 
@@ -98,7 +98,7 @@ impl<'a> DamagedDbScan<'a> {
                 // confirm it.
                 let Ok(kv) = KeyValueRef::decode(item.value) else { continue };
                 let is_revision_plausible =
-                    kv.mod_revision == revision || (key.tombstone && follows_previous_record);
+                    kv.mod_revision == revision || (key.tombstone && continues_previous_revision);
                 if is_revision_plausible {
                     page_scan.compare_record(
                         evidence.recovered_db,

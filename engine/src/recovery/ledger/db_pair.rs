@@ -53,8 +53,10 @@ impl OldAndNewDb<'_> {
     fn revision_of_last_old_write(&self) -> Result<i64, Error> {
         let revision = self.old_db_position.revision;
         let Some(key_bucket) = self.old_db.key_space.bucket() else { return Ok(revision) };
-        let newest_first = key_bucket.last_items(2)?;
-        let [last_item, previous_item] = newest_first.as_slice() else { return Ok(revision) };
+        let last_two_newest_first = key_bucket.last_items(2)?;
+        let [last_item, previous_item] = last_two_newest_first.as_slice() else {
+            return Ok(revision);
+        };
 
         let ends_with_bump = is_revision_bump_marker(last_item)
             && self.old_db.key_space.revision_of_last_record() == revision;
@@ -104,7 +106,7 @@ impl OldAndNewDb<'_> {
 
         // A difference that remains here is damage in the old db, which other copies have outvoted.
         let has_corrupt_records_in_old_db = comparison.first_differing_revision.is_some();
-        let has_conflict = self.has_old_db_applied_entry_conflicting_with_new_log();
+        let has_conflicting_wal_entry = self.has_old_db_applied_entry_conflicting_with_new_log();
         let is_same_raft_log_unless_restored = match self.old_wal_prefix_in_new_db {
             Some(shared_prefix) if self.new_has_all_entries_of_old() => {
                 shared_prefix.is_same_raft_log
@@ -115,14 +117,15 @@ impl OldAndNewDb<'_> {
                     && !has_corrupt_records_in_old_db;
                 metadata_allows_same_raft_log
                     && !does_new_log_contradict_intact_records
-                    && !has_conflict
+                    && !has_conflicting_wal_entry
             }
         };
 
         let simulation_verdict = if has_corrupt_records_in_old_db {
             WalSimulationVerdict::Inconclusive
         } else {
-            let can_new_log_continue_old_db = is_same_raft_log_unless_restored && !has_conflict;
+            let can_new_log_continue_old_db =
+                is_same_raft_log_unless_restored && !has_conflicting_wal_entry;
             let old_db_match_with_new_log = if can_new_log_continue_old_db {
                 old_db_match_with_new_log
             } else {
@@ -141,25 +144,21 @@ impl OldAndNewDb<'_> {
         let is_same_raft_log = is_same_raft_log_unless_restored
             && !is_restored_from_old
             && !matches!(simulation_verdict, WalSimulationVerdict::NewDoesNotContinueOld);
-        let has_last_write = match simulation_verdict {
+        let new_has_last_old_write = match simulation_verdict {
             WalSimulationVerdict::NewDbHasWrongKeys(report) => return Ok(*report),
             WalSimulationVerdict::NewContinuesOld | WalSimulationVerdict::NewRestoredFromOld => {
                 true
             }
             WalSimulationVerdict::Inconclusive | WalSimulationVerdict::NewDoesNotContinueOld => {
-                let is_same_cluster = || {
-                    old_db_match_with_new_log == WalMatch::Confirmed
-                        || self.shares_record_written_by_old_cluster(&comparison)
-                };
-                self.new_has_all_entries_of_old()
-                    || self.records_show_new_db_has_last_old_write(
-                        &comparison,
-                        last_old_write_revision,
-                    )
-                    || (is_same_raft_log && is_same_cluster())
+                self.is_last_old_write_confirmed_without_simulation(
+                    &comparison,
+                    last_old_write_revision,
+                    old_db_match_with_new_log,
+                    is_same_raft_log,
+                )
             }
         };
-        if !has_last_write
+        if !new_has_last_old_write
             && let Some(reason) = self.reason_for_unconfirmed_last_write(
                 &comparison,
                 last_old_write_revision,
@@ -171,19 +170,12 @@ impl OldAndNewDb<'_> {
 
         // Leases and users have no revisions, so their comparison needs what the keys have shown
         // about the order of both dbs.
-        let has_writes_after_bump =
-            comparison.new_db_bumped_to_revision.is_none_or(|bumped| bumped < new_db.revision);
-        let relation = OldToNewRelation {
-            is_same_raft_log: is_same_raft_log && has_last_write,
-            is_old_proven_to_precede_new: has_last_write
-                && (self.old_db_predates_backup_restored_into_new_db(
-                    &comparison,
-                    last_old_write_revision,
-                ) || self.new_has_all_entries_of_old()),
-            is_new_restored_from_old_and_written_to: comparison.new_db_restored_from_revision
-                == Some(last_old_write_revision)
-                && has_writes_after_bump,
-        };
+        let relation = self.relation_shown_by_keys(
+            &comparison,
+            last_old_write_revision,
+            is_same_raft_log,
+            new_has_last_old_write,
+        );
         let report = match self.find_loss_in_leases_and_auth(relation)? {
             Some(report) => report,
             None => LedgerLine::new(reason_why_old_db_is_fully_recovered(
@@ -199,6 +191,47 @@ impl OldAndNewDb<'_> {
             RelationToRecoveredData::Unknown
         };
         Ok(LedgerLine { timeline, ..report })
+    }
+
+    fn is_last_old_write_confirmed_without_simulation(
+        &self,
+        comparison: &RecordComparison<'_>,
+        last_old_write_revision: i64,
+        old_db_match_with_new_log: WalMatch,
+        is_same_raft_log: bool,
+    ) -> bool {
+        let is_same_cluster = || {
+            old_db_match_with_new_log == WalMatch::Confirmed
+                || self.shares_record_written_by_old_cluster(comparison)
+        };
+        self.new_has_all_entries_of_old()
+            || self.records_show_new_db_has_last_old_write(comparison, last_old_write_revision)
+            || (is_same_raft_log && is_same_cluster())
+    }
+
+    fn relation_shown_by_keys(
+        &self,
+        comparison: &RecordComparison<'_>,
+        last_old_write_revision: i64,
+        is_same_raft_log: bool,
+        new_has_last_old_write: bool,
+    ) -> OldToNewRelation {
+        let is_old_proven_to_precede_new = new_has_last_old_write
+            && (self
+                .old_db_predates_backup_restored_into_new_db(comparison, last_old_write_revision)
+                || self.new_has_all_entries_of_old());
+
+        let is_new_restored_from_old =
+            comparison.new_db_restored_from_revision == Some(last_old_write_revision);
+        let has_writes_after_bump =
+            comparison.new_db_bumped_to_revision.is_none_or(|bumped| bumped < self.new_db.revision);
+
+        OldToNewRelation {
+            is_same_raft_log: is_same_raft_log && new_has_last_old_write,
+            is_old_proven_to_precede_new,
+            is_new_restored_from_old_and_written_to: is_new_restored_from_old
+                && has_writes_after_bump,
+        }
     }
 
     /// Whether the indexes, terms and members of both dbs allow that one raft log led from the old
@@ -277,8 +310,9 @@ impl OldAndNewDb<'_> {
             .map_or(0, |wal| count_entries_without_revision(wal.up_to(old_db.applied_index)));
         let entries_without_revision = startup_entries.max(logged_entries_without_revision);
 
-        let own_revisions = old_db.applied_index.saturating_sub(entries_without_revision as u64);
-        old_db.revision.saturating_sub_unsigned(own_revisions)
+        let max_revisions_since_restore =
+            old_db.applied_index.saturating_sub(entries_without_revision as u64);
+        old_db.revision.saturating_sub_unsigned(max_revisions_since_restore)
     }
 
     /// The compared records neither show nor contradict that the new db has the old db's

@@ -63,19 +63,10 @@ impl OldAndNewDb<'_> {
     ) -> BTreeSet<RecordId> {
         let old_db = self.old_db;
         let mut differences = old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
+        self.remove_differences_from_uncommitted_old_entries(&mut differences);
 
-        // The old db may have applied uncommitted entries. They are judged with its WAL, and not
-        // here.
-        let last_compared_index = self.old_db_position.applied_index;
-        let last_replayed_index = old_db.applied_index;
-        let uncommitted_entries =
-            self.old_input.wal.iter().flat_map(|wal| wal.after(last_compared_index));
-        for entry in uncommitted_entries.take_while(|entry| entry.index <= last_replayed_index) {
-            remove_differences_explained_by(&mut differences, entry);
-        }
-
-        // No later change explains anything then.
-        if self.has_old_db_auth_changes_that_new_lacks() {
+        let may_later_changes_explain_differences = !self.has_old_db_auth_changes_that_new_lacks();
+        if !may_later_changes_explain_differences {
             return differences;
         }
 
@@ -95,15 +86,27 @@ impl OldAndNewDb<'_> {
             });
         }
 
-        // If both dbs are on one raft log, the unknown entries are the gaps in it. If they are not,
-        // and the old db is the earlier one, a restore lies between them, and the entries up to
-        // that restore are unknown.
-        let unknown_entries_may_explain_all = if relation.is_same_raft_log {
-            !has_all_later_entries
-        } else {
-            relation.is_old_proven_to_precede_new
-        };
+        // The entries between the old db and a later restore are unknown too.
+        let has_gap_in_shared_raft_log = relation.is_same_raft_log && !has_all_later_entries;
+        let is_old_from_before_restore =
+            !relation.is_same_raft_log && relation.is_old_proven_to_precede_new;
+        let unknown_entries_may_explain_all =
+            has_gap_in_shared_raft_log || is_old_from_before_restore;
         if unknown_entries_may_explain_all { BTreeSet::new() } else { differences }
+    }
+
+    /// Such entries are judged with the old db's WAL, and not with the db.
+    fn remove_differences_from_uncommitted_old_entries(
+        &self,
+        differences: &mut BTreeSet<RecordId>,
+    ) {
+        let last_compared_index = self.old_db_position.applied_index;
+        let last_replayed_index = self.old_db.applied_index;
+        let uncommitted_entries =
+            self.old_input.wal.iter().flat_map(|wal| wal.after(last_compared_index));
+        for entry in uncommitted_entries.take_while(|entry| entry.index <= last_replayed_index) {
+            remove_differences_explained_by(differences, entry);
+        }
     }
 
     /// etcd counts the changes of users and roles. The count says nothing if it includes

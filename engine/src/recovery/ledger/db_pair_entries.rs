@@ -79,16 +79,12 @@ impl OldAndNewDb<'_> {
                 return Ok(start.how_new_derives_from_old);
             }
 
-            // No write can prove that the restore itself created the old db, but its raft index
-            // then lies before the first write in the restored cluster's WAL.
-            let is_old_freshly_restored = start.raft_index == old_db_position.applied_index
-                && old_db_match_with_new_log == WalMatch::Unknown
-                && new_db_evidence.is_before_first_write_since_restore(start.raft_index);
-            let has_new_db_lost_revisions = simulation.final_revision > new_db.revision;
             let is_start_index_confirmed =
                 old_db_match_with_new_log == WalMatch::Confirmed || matches_except_for_missing_keys;
+            let is_old_freshly_restored =
+                self.is_old_db_freshly_restored(&start, old_db_match_with_new_log);
             let has_lost_writes_since_restore =
-                is_old_freshly_restored && has_new_db_lost_revisions;
+                is_old_freshly_restored && simulation.final_revision > new_db.revision;
             let is_new_db_at_fault = is_start_index_confirmed || has_lost_writes_since_restore;
             if simulation.is_sure_to_match_etcd && is_new_db_at_fault {
                 return Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(
@@ -107,6 +103,20 @@ impl OldAndNewDb<'_> {
             Some(report) => Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(report))),
             None => Ok(verdict),
         }
+    }
+
+    /// No write can prove that the restore itself created the old db, but its raft index then lies
+    /// before the first write in the restored cluster's WAL.
+    fn is_old_db_freshly_restored(
+        &self,
+        start: &WalSimulationStart,
+        old_db_match_with_new_log: WalMatch,
+    ) -> bool {
+        let starts_at_end_of_old_db = start.raft_index == self.old_db_position.applied_index;
+        let is_match_undecided = old_db_match_with_new_log == WalMatch::Unknown;
+        starts_at_end_of_old_db
+            && is_match_undecided
+            && self.new_db_evidence.is_before_first_write_since_restore(start.raft_index)
     }
 
     /// The beginning of a restored raft log, in case the old db is the restored backup, and the old
@@ -175,15 +185,17 @@ impl OldAndNewDb<'_> {
 
         // All entries between both dbs can only be known if they are proven to have one raft log.
         let is_same_raft_log = old_db_match_with_new_log == WalMatch::Confirmed;
-        let start_index = if is_same_raft_log { old_db_position.applied_index } else { 0 };
+        let index_before_first_entry = 0;
+        let start_index =
+            if is_same_raft_log { old_db_position.applied_index } else { index_before_first_entry };
         let later = new_db_evidence.entries_after(start_index);
-        let has_all_entries = later.is_complete && is_same_raft_log;
+        let are_all_deletions_known = later.is_complete && is_same_raft_log;
 
         let vanished_keys = find_vanished_keys(
             old_db,
             last_old_write_revision,
             &later.entries,
-            has_all_entries,
+            are_all_deletions_known,
             new_db,
             new_db_evidence.progress,
         )?;

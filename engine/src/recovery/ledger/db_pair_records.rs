@@ -68,36 +68,45 @@ impl OldAndNewDb<'_> {
         let has_equal_records_after_difference =
             differing_revision < comparison.newest_matching_revision;
         let has_same_index = self.old_db.applied_index == self.new_db.applied_index;
-        let is_same_raft_log = self.new_has_all_entries_of_old()
-            || (may_dbs_share_raft_log
-                && differs_in_one_value
-                && (has_equal_records_after_difference || has_same_index));
+        let do_dbs_agree_otherwise =
+            differs_in_one_value && (has_equal_records_after_difference || has_same_index);
+        let is_same_raft_log =
+            self.new_has_all_entries_of_old() || (may_dbs_share_raft_log && do_dbs_agree_otherwise);
         if is_same_raft_log
             && self.do_other_sources_confirm_new_records(&comparison.differing_records)?
         {
             return Ok(None);
         }
 
-        let is_damage =
-            is_same_raft_log || (differs_in_one_value && has_equal_records_after_difference);
+        let is_isolated_difference = differs_in_one_value && has_equal_records_after_difference;
+        let is_damage = is_same_raft_log || is_isolated_difference;
         if is_damage {
             return self
                 .describe_damaged_record(comparison, differing_revision, is_same_raft_log)
                 .map(Some);
         }
 
-        // The timelines have diverged after the last equal record before the difference. At least
-        // the old db's last write is its own.
-        let last_equal_revision = if comparison.newest_matching_revision < differing_revision {
-            comparison.newest_matching_revision.max(EMPTY_DB_REVISION)
-        } else {
-            differing_revision - 1
-        };
-        let latest_possible_fork_revision = self.old_db.revision - 1;
-        let diverged_after = last_equal_revision.min(latest_possible_fork_revision);
+        let diverged_after = self.last_revision_before_divergence(comparison, differing_revision);
         let report =
             self.describe_old_writes_after(diverged_after, LossCheckOutcome::DivergedTimeline)?;
         Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }))
+    }
+
+    /// The revision of the last equal record before the difference. At least the old db's last
+    /// write is its own.
+    fn last_revision_before_divergence(
+        &self,
+        comparison: &RecordComparison<'_>,
+        first_differing_revision: i64,
+    ) -> i64 {
+        let last_equal_revision = if comparison.newest_matching_revision < first_differing_revision
+        {
+            comparison.newest_matching_revision.max(EMPTY_DB_REVISION)
+        } else {
+            first_differing_revision - 1
+        };
+        let revision_before_last_old_write = self.old_db.revision - 1;
+        last_equal_revision.min(revision_before_last_old_write)
     }
 
     /// Whether the new db has the right copy of every disputed record, in which it differs from the

@@ -120,6 +120,20 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(report);
         };
 
+        let against_later_db = self.check_against_later_db(pair, &later)?;
+        Ok(combine_direct_and_indirect_loss_reports(
+            report,
+            against_later_db,
+            later.input.path.display().to_string(),
+        ))
+    }
+
+    /// Compares the old db of `pair` with `later` instead of the recovered db.
+    fn check_against_later_db(
+        &self,
+        pair: OldAndNewDb<'_>,
+        later: &InputWithDb<'_, '_>,
+    ) -> Result<LedgerLine, Error> {
         // Without the WALs of the later db, a db from another raft log could pass as an earlier
         // state of it.
         let is_rebuilt_from_wal = false;
@@ -136,12 +150,7 @@ impl RecoveryEvidence<'_, '_> {
             old_wal_prefix_in_new_db: None,
             ..pair
         };
-        let against_later_db = pair_with_later_db.check_for_unrecovered_writes()?;
-        Ok(combine_direct_and_indirect_loss_reports(
-            report,
-            against_later_db,
-            later.input.path.display().to_string(),
-        ))
+        pair_with_later_db.check_for_unrecovered_writes()
     }
 
     /// A copy of the recovered db itself does not count.

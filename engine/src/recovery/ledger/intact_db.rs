@@ -133,7 +133,8 @@ impl<'a> IntactDb<'a> {
             return false;
         };
         let revisions_between = later.revision.abs_diff(position.revision);
-        if revisions_between > entries_between {
+        let has_entry_for_each_revision = revisions_between <= entries_between;
+        if !has_entry_for_each_revision {
             return false;
         }
 

@@ -91,8 +91,9 @@ pub fn is_difference_from_disk_damage(pages: &Pages<'_>, value: &[u8], expected:
 
     let page = sector_start / pages.page_size();
     let is_overflow_page = page > value_start / pages.page_size();
-    let is_page_reused = is_overflow_page
-        && pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
+    let has_own_page_header =
+        || pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
+    let is_page_reused = is_overflow_page && has_own_page_header();
 
     is_sector_zeroed
         || is_page_reused

@@ -126,9 +126,9 @@ impl DataLossLedger {
             )?;
             // The input may also have usable data, such as a db that was rebuilt from its WAL. A
             // possible loss in that must stay in the ledger.
-            let loss_in_fallback_db =
+            let loss_in_replacement_db =
                 finished_checks.intact_db_report.filter(LedgerLine::is_possible_loss);
-            match loss_in_fallback_db {
+            match loss_in_replacement_db {
                 Some(loss) => {
                     if damaged_file_report.is_possible_loss() {
                         self.add_report(&input.path, ReportedFileKind::Db, damaged_file_report);
@@ -165,14 +165,14 @@ impl DataLossLedger {
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
-        let is_whole_wal_recovered =
+        let result_unless_files_changed =
             self.read_and_report_input(evidence, input, archived_wal, options);
 
         // If the files changed, another error may only be a consequence of that.
         if let Ok(opened) = input.opened {
             opened.check_files_unchanged()?;
         }
-        is_whole_wal_recovered
+        result_unless_files_changed
     }
 
     fn read_and_report_input(
@@ -227,12 +227,11 @@ impl DataLossLedger {
                 },
             };
 
-            // Each entry has made at most one revision.
-            let max_later_revisions =
+            let later_entry_count =
                 last_missing_index.saturating_sub(position_to_count_from.applied_index);
-            self.raise_highest_revision(
-                position_to_count_from.revision.saturating_add_unsigned(max_later_revisions),
-            );
+            let revision_if_each_entry_made_one =
+                position_to_count_from.revision.saturating_add_unsigned(later_entry_count);
+            self.raise_highest_revision(revision_if_each_entry_made_one);
             self.raise_highest_revision(highest_revision_named_in_requests(wal));
         }
 

@@ -159,7 +159,9 @@ impl RecoveryEvidence<'_, '_> {
                 }
 
                 if let KeyWrite::Put(put) = write {
-                    if put.ignore_value || self.recovered_db.value_equals(&kv, &put.value) {
+                    let is_consistent_with_current_value =
+                        put.ignore_value || self.recovered_db.value_equals(&kv, &put.value);
+                    if is_consistent_with_current_value {
                         up_to_date_keys.insert(kv.key);
                         continue;
                     }

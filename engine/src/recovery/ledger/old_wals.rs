@@ -112,7 +112,7 @@ impl RecoveryEvidence<'_, '_> {
             let may_bump_marker_be_compacted = revision <= self.recovered_db.compact_revision;
             if is_gap_as_large_as_a_bump
                 && may_bump_marker_be_compacted
-                && self.has_overwritten_last_writes_of(wal, previous_revision..revision)?
+                && self.are_last_writes_superseded_after_bump(wal, previous_revision..revision)?
             {
                 return Ok(Some(whole_wal_was_in_restored_backup(
                     WalEvidence::RestoredAndOverwritten,
@@ -126,7 +126,7 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether `wal` made the recovered data's revisions before the gap of
     /// a revision bump, and the recovered data would be the same with and without its remaining
     /// writes.
-    fn has_overwritten_last_writes_of(
+    fn are_last_writes_superseded_after_bump(
         &self,
         wal: &WalEntries<'_>,
         gap_between_records: Range<i64>,
@@ -141,7 +141,8 @@ impl RecoveryEvidence<'_, '_> {
         };
         let remaining_requests =
             Vec::from_iter(wal.after(last_matched_index).iter().filter_map(decode_request));
-        if remaining_requests.iter().any(changes_auth) {
+        let has_changes_that_no_revision_can_confirm = remaining_requests.iter().any(changes_auth);
+        if has_changes_that_no_revision_can_confirm {
             return Ok(false);
         }
 
@@ -151,8 +152,10 @@ impl RecoveryEvidence<'_, '_> {
         let gap_end_without_bump =
             backup_revision_assuming_round_bump(last_revision_before_gap, first_revision_after_gap);
         let max_compacted_writes_in_gap = gap_end_without_bump - last_revision_before_gap - 1;
-        let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
-        if plain_puts as i64 > max_compacted_writes_in_gap {
+        let puts_outside_txns =
+            remaining_requests.iter().filter(|request| request.put.is_some()).count();
+        let do_puts_fit_into_gap = puts_outside_txns as i64 <= max_compacted_writes_in_gap;
+        if !do_puts_fit_into_gap {
             return Ok(false);
         }
 
@@ -162,23 +165,38 @@ impl RecoveryEvidence<'_, '_> {
             let is_written_after_restore = record.key.revision.main >= first_revision_after_gap;
             if is_written_after_restore {
                 unexplained_changes.put_keys.remove(record.kv.key);
-            } else if unexplained_changes.would_replace(&record.kv) {
-                // The compaction would have removed this record if the write had been applied.
+                continue;
+            }
+
+            // The compaction would have removed this record if the write had been applied.
+            let proves_write_was_not_applied = unexplained_changes.would_replace(&record.kv);
+            if proves_write_was_not_applied {
                 return Ok(false);
             }
         }
 
-        // The compaction has also removed the tombstones of keys that the restored cluster deleted.
-        if let Some(restored_wal) =
-            self.find_restored_wal_with_revision(first_revision_after_gap)?
-        {
-            for request in restored_wal.entries.iter().filter_map(decode_request) {
-                if let Some(delete) = &request.delete_range {
-                    unexplained_changes.put_keys.retain(|key| !deletes_key(delete, key));
-                }
+        self.remove_keys_deleted_after_restore(&mut unexplained_changes, first_revision_after_gap)?;
+        Ok(unexplained_changes.put_keys.is_empty())
+    }
+
+    /// The compaction has removed the tombstones of keys that the restored cluster deleted, so only
+    /// its WAL shows them.
+    fn remove_keys_deleted_after_restore(
+        &self,
+        changes: &mut KeyChanges<'_>,
+        revision_after_restore: i64,
+    ) -> Result<(), Error> {
+        let Some(restored_wal) = self.find_restored_wal_with_revision(revision_after_restore)?
+        else {
+            return Ok(());
+        };
+
+        for request in restored_wal.entries.iter().filter_map(decode_request) {
+            if let Some(delete) = &request.delete_range {
+                changes.put_keys.retain(|key| !deletes_key(delete, key));
             }
         }
-        Ok(unexplained_changes.put_keys.is_empty())
+        Ok(())
     }
 
     /// Finds the input whose WAL began with a restore, and has the put of the recovered data's
@@ -228,7 +246,8 @@ impl RecoveryEvidence<'_, '_> {
 
         // Without a write after the bump, nothing shows that the restored cluster was ever used.
         let was_restored_cluster_used = bumped_revision < self.recovered_db.revision;
-        if !gap_between_records.contains(&restored_revision) || !was_restored_cluster_used {
+        let does_round_bump_explain_gap = gap_between_records.contains(&restored_revision);
+        if !does_round_bump_explain_gap || !was_restored_cluster_used {
             return Ok(false);
         }
 
@@ -259,13 +278,17 @@ fn estimate_final_revision(wal: &WalEntries<'_>) -> Option<RevisionRange> {
     let mut later_lease_revokes = 0;
 
     for request in last_contiguous_entries.iter().rev().filter_map(decode_request) {
-        let revision_of_request = request.writes().find_map(|write| match write {
+        let put_revision_from_later_compare = request.writes().find_map(|write| match write {
             KeyWrite::Put(put) => revisions_seen_by_clients.get(&put.key),
             KeyWrite::Delete(_) => None,
         });
-        if let Some(revision) = revision_of_request {
-            let lowest = revision + later_writes;
-            return Some(RevisionRange { first: lowest, last: lowest + later_lease_revokes });
+        if let Some(revision) = put_revision_from_later_compare {
+            let if_no_revoked_lease_had_keys = revision + later_writes;
+            let if_all_revoked_leases_had_keys = if_no_revoked_lease_had_keys + later_lease_revokes;
+            return Some(RevisionRange {
+                first: if_no_revoked_lease_had_keys,
+                last: if_all_revoked_leases_had_keys,
+            });
         }
 
         later_writes += i64::from(may_write_keys(&request));

@@ -124,25 +124,16 @@ impl<'a> DbAndWal<'a> {
         if is_intact && let Ok(bolt_db) = opened.database() {
             let db = IntactDb::from_opened(opened)?;
 
-            // Keep the raw pages of a member's db, to tell later whether a differing value was
-            // overwritten by another page. That is needless for a snapshot, which has a checksum,
-            // and impossible if the keys are inline in the root page, or if a compressed snapshot
-            // was opened without unpacking all of it.
-            let key_bucket_root = db.key_space.bucket().map(|key_bucket| key_bucket.root());
-            let is_key_bucket_inline_or_missing =
-                !matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
-            let is_fully_unpacked = opened.still_compressed_db().is_none();
-            let has_file_checksum = || opened.is_snapshot();
-            if !is_key_bucket_inline_or_missing && is_fully_unpacked && !has_file_checksum() {
+            if should_check_pages_for_damage(opened, &db) {
                 self.db_bytes_for_page_damage_check = Some(opened.bytes());
             }
             self.db = Some(db);
 
             // A lost meta page may have been that of the last transaction. A WAL would have that
             // too.
-            let lacks_meta_page = bolt_db.metas().slots.iter().any(Result::is_err);
+            let may_have_lost_last_bolt_commit = bolt_db.metas().slots.iter().any(Result::is_err);
             may_have_writes_on_unreachable_pages =
-                lacks_meta_page && !self.is_wal_replayed && !opened.is_snapshot();
+                may_have_lost_last_bolt_commit && !self.is_wal_replayed && !opened.is_snapshot();
         }
 
         let has_db_file = !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank));
@@ -264,4 +255,15 @@ impl<'a> DbAndWal<'a> {
     pub fn member_id(&self) -> Option<MemberId> {
         self.wal.as_ref()?.owner
     }
+}
+
+/// The raw pages of a member's db tell whether a differing value was overwritten by another page.
+/// That is needless for a snapshot, which has a checksum, and impossible if the keys are inline in
+/// the root page, or if a compressed snapshot was opened without unpacking all of it.
+fn should_check_pages_for_damage(opened: &Opened, db: &IntactDb<'_>) -> bool {
+    let key_bucket_root = db.key_space.bucket().map(|key_bucket| key_bucket.root());
+    let has_own_pages_for_keys = matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
+    let is_fully_unpacked = opened.still_compressed_db().is_none();
+    let has_file_checksum = || opened.is_snapshot();
+    has_own_pages_for_keys && is_fully_unpacked && !has_file_checksum()
 }

@@ -60,10 +60,13 @@ impl UnusedFileChecker<'_> {
 
             // A truncated backup may have lost all its later records, and still have the root page
             // that names its last compaction.
+            let only_compaction_shows_newer_backup = |compact_revision: i64| {
+                file.kind == EntryKind::Backup
+                    && compact_revision > self.evidence.recovered_db.revision
+                    && !page_scan.has_records_newer_than_recovered_db()
+            };
             if let Some(compact_revision) = page_scan.compact_revision
-                && file.kind == EntryKind::Backup
-                && compact_revision > self.evidence.recovered_db.revision
-                && !page_scan.has_records_newer_than_recovered_db()
+                && only_compaction_shows_newer_backup(compact_revision)
             {
                 ledger.raise_highest_revision(compact_revision);
                 ledger.is_highest_served_revision_unknown = true;
@@ -86,13 +89,13 @@ impl UnusedFileChecker<'_> {
                     reason_for_file_without_records(file),
                 );
             } else {
-                // This may be a server's text log, which grows meanwhile. So a change of it is no
-                // error.
                 ledger.add_report_with_reason(
                     path,
                     ReportedFileKind::File,
                     LossCheckOutcome::HasNoRecordsOrEntries,
                 );
+                // This may be a server's text log, which grows meanwhile. So a change of it is no
+                // error.
                 return Ok(());
             }
         }
@@ -150,14 +153,10 @@ impl UnusedFileChecker<'_> {
             DbAndReplayChecks { recovered_wal_prefix, ..DbAndReplayChecks::default() };
         let seems_recovered = ledger.report_db_and_wal(self.evidence, &input, finished_checks)?;
 
-        let are_earlier_entries_proven = recovered_wal_prefix.is_some();
-        if seems_recovered
-            && !are_earlier_entries_proven
-            && let Some(wal) = &input.wal
-        {
-            // Only the last writes were matched. Check the earlier ones too: first as `verify`
-            // compares a db with its WAL, and then for a db that has gone on since the segment
-            // ended.
+        let were_only_last_writes_matched = seems_recovered && recovered_wal_prefix.is_none();
+        if were_only_last_writes_matched && let Some(wal) = &input.wal {
+            // Check the earlier writes too: first as `verify` compares a db with its WAL, and then
+            // for a db that has gone on since the segment ended.
             let recovered_db = self.evidence.recovered_db;
             let lacks_earlier_write = member::db_lacks_writes_of_wal(
                 recovered_db.bolt_db,
@@ -197,7 +196,7 @@ impl UnusedFileChecker<'_> {
 
         let is_from_this_member = path.parent() == Some(&member_files.wal_dir)
             && segment.metadata.is_some_and(|ids| Some(ids) == member_wal.metadata);
-        let needed_repair = !matches!(segment.end, LogEnd::Clean(_));
+        let has_torn_end = !matches!(segment.end, LogEnd::Clean(_));
 
         let (oldest_segment, _path) = member_files.segments.first()?;
         let has_member_run_past_segment = original_name.sequence < oldest_segment.sequence
@@ -206,7 +205,7 @@ impl UnusedFileChecker<'_> {
 
         let are_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
             && is_from_this_member
-            && needed_repair
+            && has_torn_end
             && has_member_run_past_segment;
         are_entries_recovered.then(|| {
             WalPrefixInRecoveredData::in_same_raft_log(

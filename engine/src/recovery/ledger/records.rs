@@ -105,9 +105,9 @@ impl<'a> RecordComparison<'a> {
             self.first_differing_revision = Some(revision);
         }
 
-        let may_be_corrupted_value = counterpart
+        let differs_only_in_value = counterpart
             .is_some_and(|other| KeyValueRef { value: other.value, ..record.kv } == other);
-        self.differs_in_more_than_values |= !may_be_corrupted_value;
+        self.differs_in_more_than_values |= !differs_only_in_value;
 
         // Keep the first few differing records, to look up later which version the other dbs have.
         if self.differing_records.len() < MAX_LISTED {
@@ -146,6 +146,8 @@ impl<'a> RecordComparison<'a> {
             }
 
             if revision <= old_revision {
+                let may_be_compacted_in_old = revision <= old_db.compact_revision;
+                let may_be_compacted_in_new = revision <= new_db.compact_revision;
                 match (in_old, in_new) {
                     (Some(_), Some(_)) if are_equal => {
                         self.equal_records += 1;
@@ -156,10 +158,10 @@ impl<'a> RecordComparison<'a> {
                         let new_record = Record::decode(&new_item)?;
                         self.add_difference(&old_record, Some(new_record.kv));
                     }
-                    (Some(_only_in_old), None) if revision <= new_db.compact_revision => {
+                    (Some(_only_in_old), None) if may_be_compacted_in_new => {
                         has_compared_everything = false
                     }
-                    (None, Some(_only_in_new)) if revision <= old_db.compact_revision => {
+                    (None, Some(_only_in_new)) if may_be_compacted_in_old => {
                         has_compared_everything = false
                     }
                     _ => self.add_record_of_only_one_db(&Record::decode(&item)?),
@@ -200,7 +202,8 @@ impl<'a> RecordComparison<'a> {
 
         for_each_live_key(&new_keys, |new_record| {
             let new_kv = new_record.kv;
-            if new_kv.create_revision > old_revision {
+            let was_created_later = new_kv.create_revision > old_revision;
+            if was_created_later {
                 return Ok(());
             }
             let Some(Record { kv: old_kv, .. }) = old_keys.get(new_kv.key)? else {
@@ -241,7 +244,8 @@ impl<'a> RecordComparison<'a> {
         new_db: &IntactDb<'_>,
         new_keys: &KeyIndex<'_>,
     ) -> Result<bool, Error> {
-        if new_db.compact_revision <= old_revision {
+        let has_all_later_tombstones = new_db.compact_revision <= old_revision;
+        if has_all_later_tombstones {
             return Ok(false);
         }
 

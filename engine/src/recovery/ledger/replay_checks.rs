@@ -132,18 +132,18 @@ impl DataLossLedger {
     }
 }
 
-/// Whether the revisions of `db` up to `db_end_revision` match the writes of `wal` up to some entry
-/// after `consistent_index`. The db then had applied more than that index says.
+/// Whether the revisions of `db` up to `revision_before_replay` match the writes of `wal`
+/// up to some entry after `consistent_index`. The db then had applied more than that index says.
 fn has_db_applied_entries_beyond_its_index(
     db: &IntactDb<'_>,
-    db_end_revision: i64,
+    revision_before_replay: i64,
     wal: &WalEntries<'_>,
     consistent_index: u64,
 ) -> Result<bool, LedgerError> {
     /// How many of the last entries are tried as the true end of the db.
     const MAX_TRIED_ENTRIES: usize = 256;
     for last_applied_entry in wal.after(consistent_index).iter().rev().take(MAX_TRIED_ENTRIES) {
-        if match_wal_with_db(db, db_end_revision, wal.up_to(last_applied_entry.index))?
+        if match_wal_with_db(db, revision_before_replay, wal.up_to(last_applied_entry.index))?
             == WalMatch::Confirmed
         {
             return Ok(true);

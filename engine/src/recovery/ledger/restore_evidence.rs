@@ -48,8 +48,7 @@ impl RecoveryEvidence<'_, '_> {
     /// from after it. Both must have a common past, and `old_db` must have nothing that the
     /// recovered data's cluster wrote since its last restore.
     pub fn may_db_predate_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
-        let shares_write_after_restore =
-            self.shares_newest_record_or_one_after_last_restore(old_db)?;
+        let shares_write_after_restore = self.shares_record_written_after_last_restore(old_db)?;
         let comparison =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
 
@@ -65,13 +64,13 @@ impl RecoveryEvidence<'_, '_> {
 
     /// A revision bump shows where the last restore was. Without one, only the very last recovered
     /// record is sure to be from after it.
-    fn shares_newest_record_or_one_after_last_restore(
+    fn shares_record_written_after_last_restore(
         &self,
         old_db: &IntactDb<'_>,
     ) -> Result<bool, LedgerError> {
         let mut is_after_last_restore = false;
         let mut shares_record_after_bump = false;
-        let mut shares_newest_recovered_record = false;
+        let mut shares_current_record = false;
 
         for item in self.recovered_db.raw_records() {
             let item = item?;
@@ -80,16 +79,18 @@ impl RecoveryEvidence<'_, '_> {
                     revision_of(&item)? < self.recovered_db.min_revision_at_raft_log_start();
                 is_after_last_restore = !is_bump_of_earlier_restore;
                 shares_record_after_bump = false;
-                shares_newest_recovered_record = false;
+                shares_current_record = false;
                 continue;
             }
 
             let old_item = old_db.raw_record(item.key)?;
-            shares_newest_recovered_record = old_item
+            shares_current_record = old_item
                 .is_some_and(|old_item| self.recovered_db.record_equals(&item, old_db, &old_item));
-            shares_record_after_bump |= is_after_last_restore && shares_newest_recovered_record;
+            shares_record_after_bump |= is_after_last_restore && shares_current_record;
         }
-        Ok(shares_record_after_bump || shares_newest_recovered_record)
+
+        let is_newest_record_shared = shares_current_record;
+        Ok(shares_record_after_bump || is_newest_record_shared)
     }
 
     /// Whether `old_db` and the recovered data had already diverged before the recovered data's

@@ -1,5 +1,7 @@
 //! The reports on the other files in a folder of backups.
 
+use std::cmp::Reverse;
+
 use super::{
     abandoned::{UNKNOWN_REVISION, last_write_time},
     account::DataLossLedger,
@@ -230,7 +232,9 @@ impl UnusedFileChecker<'_> {
                 report.cause.is_only_assumed_harmless(),
             )
         };
-        let Some(worst_report) = scratch_ledger.reports.into_iter().rev().max_by_key(severity)
+        let highest_severity_first = |report: &LedgerLine| Reverse(severity(report));
+        let Some(worst_report) =
+            scratch_ledger.reports.into_iter().min_by_key(highest_severity_first)
         else {
             return Ok(None);
         };
@@ -279,13 +283,14 @@ impl UnusedFileChecker<'_> {
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.
-        let ends_within_recovered_db = backup
-            .index
-            .map_or(revision < recovered_db.revision, |index| index <= recovered_db.applied_index);
+        let rules_out_later_lease_or_auth_changes = match backup.index {
+            Some(index) => index <= recovered_db.applied_index,
+            None => revision < recovered_db.revision,
+        };
         let is_not_older_than_chosen_backup = chosen_backup_revision <= Some(revision);
         is_not_older_than_chosen_backup
             && revision <= recovered_db.revision
-            && ends_within_recovered_db
+            && rules_out_later_lease_or_auth_changes
     }
 
     /// Whether `unchosen_file`, an unreadable file in a folder of backups, cannot hold writes that
@@ -294,12 +299,12 @@ impl UnusedFileChecker<'_> {
     /// key or a permission would open it.
     fn do_member_wals_make_file_redundant(&self, unchosen_file: &UnchosenBackupFile) -> bool {
         let UnchosenBackupFile { entry, why_not_chosen } = unchosen_file;
-        let may_be_more_than_debris = match why_not_chosen {
+        let may_have_writes_beyond_wals = match why_not_chosen {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.
             WhyNotChosen::Unusable(facts) => {
-                let is_revision_known = facts.revision.is_some();
-                is_revision_known
+                let names_unrecovered_revision = facts.revision.is_some();
+                names_unrecovered_revision
                     || (entry.kind == EntryKind::Backup && self.is_later_than_member_wals(facts))
             }
             // Nothing is known about it, so it may be later. A single file or a broken link is
@@ -313,7 +318,7 @@ impl UnusedFileChecker<'_> {
         };
 
         self.evidence.has_complete_wals_of_half_the_voters()
-            && !may_be_more_than_debris
+            && !may_have_writes_beyond_wals
             && !entry.is_inaccessible_backup()
     }
 

@@ -350,7 +350,7 @@ impl SimulatedKeys<'_, '_> {
                 Some(Request::Put(put)) => writes.push(KeyWrite::Put(put)),
                 Some(Request::DeleteRange(delete)) => writes.push(KeyWrite::Delete(delete)),
                 Some(Request::Range(range)) if range.revision == READ_LATEST_REVISION => {}
-                _ => self.is_sure_to_match_etcd = false,
+                _unsimulated_operation => self.is_sure_to_match_etcd = false,
             }
         }
         Ok(writes)

@@ -31,7 +31,7 @@ impl DataLossLedger {
         file_checker.report_files_in_data_dir_and_backup_folder(self)?;
 
         let first_report_index = self.reports.len();
-        self.report_unused_wal_archive_dirs(file_checker)?;
+        self.report_unused_archiver_runs(file_checker)?;
         for unapplied_file in &input_being_checked.ignored_data_files {
             let is_checked_elsewhere = given_inputs.iter().any(|input| {
                 is_read_by_other_input(input, &unapplied_file.path, input_being_checked)
@@ -48,7 +48,7 @@ impl DataLossLedger {
         Ok(())
     }
 
-    fn report_unused_wal_archive_dirs(
+    fn report_unused_archiver_runs(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
@@ -71,7 +71,7 @@ impl DataLossLedger {
                     LossCheckOutcome::UserChoseOtherArchiverRun,
                 );
             } else {
-                self.report_unused_wal_archive_dir(file_checker, run)?;
+                self.report_unused_archiver_run(file_checker, run)?;
             }
         }
         Ok(())
@@ -83,7 +83,7 @@ impl DataLossLedger {
     ///
     /// A run from before a deliberate restore is only noted. If the revision goes backwards after
     /// it without a restore, that is a possible loss.
-    fn report_unused_wal_archive_dir(
+    fn report_unused_archiver_run(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
         run: &WalArchiverRun,
@@ -107,14 +107,7 @@ impl DataLossLedger {
 
         // Without final data, none of the snapshots in the run can be read.
         let Some(final_data) = final_data else {
-            // Raft indexes cannot order two timelines, because each counts from 1.
-            let is_later_timeline = archive
-                .opened_archiver_run()
-                .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
-            let has_entries = archived_wal.last_archived_index > 0;
-            let has_base_snapshot = archived_wal.has_base_snapshot;
-            let has_entries_newer_than_used_run = is_later_timeline && has_entries;
-            let may_have_writes = has_base_snapshot || has_entries_newer_than_used_run;
+            let may_have_writes = may_unreadable_run_have_writes(run, &archived_wal, archive);
             if !is_whole_wal_recovered && may_have_writes {
                 self.add_report_with_reason(
                     &run.path,
@@ -125,8 +118,9 @@ impl DataLossLedger {
             return Ok(());
         };
 
+        let is_followed_by_restore = || archive.is_restored_after(run, options);
         if self.may_restore_explain_reports_since(first_report_index)
-            && archive.is_restored_after(run, options)
+            && is_followed_by_restore()
             && evidence.may_db_predate_last_restore(&IntactDb::from_opened(&final_data)?)?
         {
             self.replace_reports_from(
@@ -146,7 +140,7 @@ impl DataLossLedger {
             && !self.has_possible_loss_in_reports_since(first_report_index)
             && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)
             && next_run_revision < final_revision
-            && !archive.is_restored_after(run, options)
+            && !is_followed_by_restore()
         {
             let reason = LossCheckOutcome::RevisionDropsInArchive {
                 from: final_revision,
@@ -214,4 +208,19 @@ fn is_read_by_other_input(
     input.path == path
         || opened.applied_deltas().iter().any(|delta_path| delta_path == path)
         || archiver_runs.any(|run| path.starts_with(&run.path))
+}
+
+/// None of the base snapshots of `run`, an unused run of `archive`, can be read.
+fn may_unreadable_run_have_writes(
+    run: &WalArchiverRun,
+    archived_wal: &ArchivedWal,
+    archive: &Opened,
+) -> bool {
+    // Raft indexes cannot order two timelines, because each counts from 1.
+    let is_later_timeline = archive
+        .opened_archiver_run()
+        .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
+    let has_entries = archived_wal.last_archived_index > 0;
+    let has_entries_newer_than_used_run = is_later_timeline && has_entries;
+    archived_wal.has_base_snapshot || has_entries_newer_than_used_run
 }

@@ -133,28 +133,28 @@ fn last_contiguous_writes_newest_first(
 ) -> Vec<WalWrite> {
     let last_index = entries.last().map_or(0, |entry| entry.index);
     let expected_indexes = (0..=last_index).rev();
-    let mut may_refuse_writes = db.has_auth_or_alarm;
+    let mut may_auth_or_alarm_refuse_writes = db.has_auth_or_alarm;
     let mut writes = Vec::new();
 
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
-        if writes.len() == MAX_COMPARED_WRITES
-            || entry.index != expected_index
-            || is_force_new_cluster_entry(entry)
-        {
+        let may_lack_applied_entries_here =
+            entry.index != expected_index || is_force_new_cluster_entry(entry);
+        if writes.len() == MAX_COMPARED_WRITES || may_lack_applied_entries_here {
             break;
         }
         let Some(request) = decode_request(entry) else { continue };
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.
-        may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
+        may_auth_or_alarm_refuse_writes |=
+            changes_alarm(&request) || request.auth_disable.is_some();
 
         if may_create_revision(&request) {
             let is_unconditional_put = request
                 .put
                 .as_ref()
                 .is_some_and(|put| put.lease == NO_LEASE && !put.ignore_value && !put.ignore_lease);
-            let must_create_revision = is_unconditional_put && !may_refuse_writes;
+            let must_create_revision = is_unconditional_put && !may_auth_or_alarm_refuse_writes;
             writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
         }
     }
@@ -185,12 +185,12 @@ fn match_writes_backwards(
     writes_newest_first: &[WalWrite],
 ) -> Result<WalMatch, Error> {
     // An alignment in which more than half of the puts have failed is no evidence.
-    let may_half_of_puts_have_succeeded =
+    let has_revisions_for_half_of_puts =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
     let is_one_put_enough = required_evidence == RequiredEvidence::OneEqualPut;
     // Has each revision that the db may have had before the writes so far.
-    let mut scores_by_revision =
+    let mut alignments_by_revision =
         map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
     let mut records_newest_first = Vec::new();
     let mut put_count = 0;
@@ -200,10 +200,15 @@ fn match_writes_backwards(
         records_newest_first.push(db.first_record_at(next_unread_revision)?);
         put_count += u64::from(may_put_key(&write.request));
 
-        let mut scores_before_write =
-            if write.must_create_revision { BTreeMap::new() } else { scores_by_revision.clone() };
-        for (revision, mut score) in scores_by_revision {
-            if revision <= EMPTY_DB_REVISION {
+        let alignments_if_write_changed_nothing = if write.must_create_revision {
+            BTreeMap::new()
+        } else {
+            alignments_by_revision.clone()
+        };
+        let mut alignments_before_write = alignments_if_write_changed_nothing;
+        for (revision, mut score) in alignments_by_revision {
+            let can_write_have_created_revision = revision > EMPTY_DB_REVISION;
+            if !can_write_have_created_revision {
                 continue;
             }
 
@@ -219,23 +224,23 @@ fn match_writes_backwards(
                 None => continue,
             }
             if score.equal_puts >= CONCLUSIVE_PUTS
-                && may_half_of_puts_have_succeeded(revision_before_write, put_count)
+                && has_revisions_for_half_of_puts(revision_before_write, put_count)
             {
                 return Ok(WalMatch::Confirmed);
             }
 
-            let best_score = scores_before_write.entry(revision_before_write).or_insert(score);
+            let best_score = alignments_before_write.entry(revision_before_write).or_insert(score);
             *best_score = score.max(*best_score);
         }
 
-        if scores_before_write.is_empty() {
+        if alignments_before_write.is_empty() {
             return Ok(WalMatch::Contradicted);
         }
-        scores_by_revision = scores_before_write;
+        alignments_by_revision = alignments_before_write;
     }
 
-    for (revision, score) in scores_by_revision {
-        if may_half_of_puts_have_succeeded(revision, put_count) && score.has_enough_equal_puts() {
+    for (revision, score) in alignments_by_revision {
+        if has_revisions_for_half_of_puts(revision, put_count) && score.has_enough_equal_puts() {
             return Ok(WalMatch::Confirmed);
         }
     }
@@ -329,7 +334,8 @@ fn pair_writes_with_possible_revisions(
             let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
                 continue;
             };
-            if later_revisions <= later_entries && write.may_have_produced(db, &record) {
+            let has_entry_for_each_later_revision = later_revisions <= later_entries;
+            if has_entry_for_each_later_revision && write.may_have_produced(db, &record) {
                 pairs_newest_write_first.insert(WriteRevisionPair { write_position, revision });
             }
         }

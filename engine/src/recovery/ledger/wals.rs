@@ -265,12 +265,13 @@ impl RecoveryEvidence<'_, '_> {
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
         // A single voter may come from a forced start, whose higher term proves no election.
-        let may_have_forced_new_cluster =
-            tail.may_be_discarded_by_force_new_cluster || self.recovered_db.voters.len() <= 1;
+        let is_single_voter = self.recovered_db.voters.len() <= 1;
+        let may_term_come_from_force_new_cluster =
+            tail.may_be_discarded_by_force_new_cluster || is_single_voter;
         tail.shares_prefix_with_recovered_log
             && has_later_leader
             && may_be_uncommitted
-            && !may_have_forced_new_cluster
+            && !may_term_come_from_force_new_cluster
     }
 
     /// Why the recovered data lacks, or may lack, the entries of `tail`, the end of some member's
@@ -350,13 +351,14 @@ impl RecoveryEvidence<'_, '_> {
         // The recovered leases and users show directly whether a change to them was applied.
         let entries_since_force_new_cluster = wal.after(last_kept_index);
         let mut missing_entries = wal_before_force_new_cluster.after(last_applied_index).to_vec();
-        missing_entries.retain(|entry| {
-            let Some(request) = decode_request(entry) else { return true };
-            !self
-                .recovered_db
-                .leases_and_auth
-                .has_effect_of(&request, entries_since_force_new_cluster)
-        });
+        let is_recovered_lease_or_auth_change = |entry: &EntryRef<'_>| {
+            decode_request(entry).is_some_and(|request| {
+                self.recovered_db
+                    .leases_and_auth
+                    .has_effect_of(&request, entries_since_force_new_cluster)
+            })
+        };
+        missing_entries.retain(|entry| !is_recovered_lease_or_auth_change(entry));
         if self.would_leave_recovered_db_unchanged(&missing_entries) {
             return Ok(Some(LedgerLine::new(LossCheckOutcome::DiscardedButRecovered)));
         }
