@@ -1,12 +1,13 @@
 //! What an entry can have written, in a key space that is only partly known.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{
     partial_keys::PartialKeySpace,
     slot::{HistoryItem, ItemContent, UnverifiedReason},
 };
 use crate::{
+    base::collections::set_of,
     formats::pb::{
         kvpb::{Compare, PutRequest},
         requestpb::{InternalRaftRequest, KeyWrite},
@@ -79,8 +80,7 @@ pub(super) fn possible_effects<'a>(
             encoded_request,
             revision,
             effect: RequestEffect::default(),
-            keys_put_by_request: BTreeSet::new(),
-            keys_deleted_by_request: BTreeSet::new(),
+            last_write_by_key: BTreeMap::new(),
         };
         for write in writes {
             match write {
@@ -170,15 +170,20 @@ fn concat_each_pair<'r>(
     sequences
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WriteKind {
+    Put,
+    Delete,
+}
+
 struct RequestEffectBuilder<'k, 'a> {
     keys: &'k PartialKeySpace<'a>,
     encoded_request: &'a [u8],
     revision: i64,
     effect: RequestEffect<'a>,
-    /// A key is only in the set for its last write so far. etcd's check for duplicate keys lets
-    /// some requests both put and delete a key, for example with a range that has no upper limit.
-    keys_put_by_request: BTreeSet<&'a [u8]>,
-    keys_deleted_by_request: BTreeSet<&'a [u8]>,
+    /// etcd's check for duplicate keys lets some requests both put and delete a key, for example
+    /// with a range that has no upper limit.
+    last_write_by_key: BTreeMap<&'a [u8], WriteKind>,
 }
 
 impl<'a> RequestEffectBuilder<'_, 'a> {
@@ -203,22 +208,21 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.effect.puts_or_deletes_live_key |=
             is_put || self.keys.look_up_before(key, self.revision).live_record.is_some();
 
-        if is_put {
-            self.keys_deleted_by_request.remove(key);
-            self.keys_put_by_request.insert(key);
-        } else {
-            self.keys_put_by_request.remove(key);
-            let is_already_deleted = !self.keys_deleted_by_request.insert(key);
-            if is_already_deleted {
-                return;
-            }
+        let write = if is_put { WriteKind::Put } else { WriteKind::Delete };
+        let previous_write = self.last_write_by_key.insert(key, write);
+        let is_repeated_deletion = !is_put && previous_write == Some(WriteKind::Delete);
+        if !is_repeated_deletion {
+            self.effect.records.push(record);
         }
-        self.effect.records.push(record);
+    }
+
+    fn last_write_in_request(&self, key: &[u8]) -> Option<WriteKind> {
+        self.last_write_by_key.get(key).copied()
     }
 
     fn put(&mut self, put: &PutRequest) -> Result<(), UnpredictableRequest> {
         let lookup = self.keys.look_up_before(&put.key, self.revision);
-        let is_deleted_by_request = self.keys_deleted_by_request.contains(put.key.as_slice());
+        let is_deleted_by_request = self.last_write_in_request(&put.key) == Some(WriteKind::Delete);
         let old_record = if is_deleted_by_request {
             None
         } else {
@@ -280,10 +284,13 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
         self.effect.may_delete_unknown_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
         let first_key = self.borrow_same_bytes_from_wal_entry(range.from())?;
-        let mut keys_in_range = BTreeSet::<&[u8]>::new();
-        keys_in_range.extend(keys.keys_from(first_key).take_while(|key| range.contains(key)));
-        keys_in_range
-            .extend(self.keys_put_by_request.iter().copied().filter(|key| range.contains(key)));
+        let stored_keys = keys.keys_from(first_key).take_while(|key| range.contains(key));
+        let keys_put_by_request = self
+            .last_write_by_key
+            .iter()
+            .filter(|&(key, write)| *write == WriteKind::Put && range.contains(key))
+            .map(|(key, _)| *key);
+        let keys_in_range = set_of(stored_keys.chain(keys_put_by_request));
         for key in keys_in_range {
             self.delete_key(key);
         }
@@ -292,7 +299,7 @@ impl<'a> RequestEffectBuilder<'_, 'a> {
 
     fn delete_key(&mut self, key: &'a [u8]) {
         let lookup = self.keys.look_up_before(key, self.revision);
-        let is_put_by_request = self.keys_put_by_request.contains(key);
+        let is_put_by_request = self.last_write_in_request(key) == Some(WriteKind::Put);
         let may_exist =
             is_put_by_request || lookup.live_record.is_some() || !lookup.is_certain_despite_gaps;
         if may_exist {
