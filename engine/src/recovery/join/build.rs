@@ -216,7 +216,8 @@ pub(super) fn replay_joined_wal(
 
         let revision = state.keys().revision();
         let is_already_in_key_bucket = entry.index <= start.index;
-        did_keys_outlive_their_lease |= is_already_in_key_bucket && revision != start.revision;
+        let has_lease_revoke_deleted_keys = is_already_in_key_bucket && revision != start.revision;
+        did_keys_outlive_their_lease |= has_lease_revoke_deleted_keys;
         if entry.index <= commit_index {
             committed_revision = revision;
         }

@@ -131,9 +131,9 @@ impl<'a> RecordSelection<'a> {
             );
 
             let belongs_in_db = self.belongs_in_compacted_db(item, next);
-            let is_unverified_old_put =
+            let is_unverified_superseded_put =
                 next.is_some() && !item.tombstone && item.unverified_reason.is_some();
-            let is_selected = belongs_in_db && !is_unverified_old_put;
+            let is_selected = belongs_in_db && !is_unverified_superseded_put;
             let is_after_compaction = mod_revision > self.compact_revision;
             let is_needed_for_full_history = belongs_in_db || is_after_compaction;
             if is_needed_for_full_history && !is_selected {
@@ -156,18 +156,19 @@ impl<'a> RecordSelection<'a> {
             if is_selected {
                 self.history_positions.push(position);
             }
-            if let Some(unverified_reason) = self.why_current_key_is_unverified(item, next) {
-                self.unverified_keys_by_reason.entry(unverified_reason).or_default().insert(kv.key);
+            if let Some(reason) = self.why_current_key_is_unverified(item, next) {
+                self.mark_key_as_unverified(kv.key, reason);
             }
             if may_be_outdated {
-                self.unverified_keys_by_reason
-                    .entry(UnverifiedReason::LaterWriteMayBeLost)
-                    .or_default()
-                    .insert(kv.key);
+                self.mark_key_as_unverified(kv.key, UnverifiedReason::LaterWriteMayBeLost);
             }
         }
 
         self.history_positions.reverse();
+    }
+
+    fn mark_key_as_unverified(&mut self, key: &'a [u8], reason: UnverifiedReason) {
+        self.unverified_keys_by_reason.entry(reason).or_default().insert(key);
     }
 
     fn may_later_write_be_missing(&self, item: &HistoryItem<'_>) -> bool {
@@ -225,11 +226,11 @@ impl<'a> RecordSelection<'a> {
         }
 
         let Some(next) = next else { return !is_compacted };
-        let is_superseded = next.mod_revision <= self.compact_revision;
-        let is_deletion_missing_before_next = next.create_revision > mod_revision;
+        let is_superseded_at_compaction = next.mod_revision <= self.compact_revision;
+        let was_deleted_by_lost_tombstone = next.create_revision > mod_revision;
         let survives_compaction =
             !is_compacted || item.compacted_no_later_than > self.compact_revision;
-        !is_superseded && !is_deletion_missing_before_next && survives_compaction
+        !is_superseded_at_compaction && !was_deleted_by_lost_tombstone && survives_compaction
     }
 
     fn why_current_key_is_unverified(

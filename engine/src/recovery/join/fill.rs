@@ -296,12 +296,12 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         let mut txn_sequence = Vec::new();
         let mut current = from;
         loop {
-            let is_viable = wal_part.can_writes_explain_revisions_between(current, to);
-            if is_viable && current.applied_write_count == to.applied_write_count {
+            let can_reach_end = wal_part.can_writes_explain_revisions_between(current, to);
+            if can_reach_end && current.applied_write_count == to.applied_write_count {
                 result.add_next_likeliest(&txn_sequence);
                 let comparison_cost = txn_sequence.len() / TXNS_COMPARED_PER_STEP;
                 steps_left = steps_left.saturating_sub(comparison_cost);
-            } else if is_viable {
+            } else if can_reach_end {
                 if steps_left == 0 {
                     break;
                 }
@@ -412,15 +412,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         }
 
         self.copy_and_edit_db_history_up_to(self.last_rebuilt_revision + 1, |items| {
-            // The WAL's value is likelier than one that is visibly damaged.
-            for item in items.iter_mut() {
-                if item.unverified_reason == Some(UnverifiedReason::ValueDamagedInAllCopies)
-                    && let Some(guess) =
-                        guesses.iter().find(|guess| guess.revision == item.revision)
-                {
-                    item.content = guess.content.clone();
-                }
-            }
+            replace_damaged_values_with_guesses(items, &guesses);
             items.extend(guesses);
             sort_and_dedup(items);
         });
@@ -486,5 +478,19 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
 
         self.key_space.push(HistoryItem::sentinel_to_hold_gap_at_start_of_txn(last_revision + 1));
         self.last_rebuilt_revision = last_revision;
+    }
+}
+
+/// The WAL's value is likelier than one that is visibly damaged.
+fn replace_damaged_values_with_guesses<'a>(
+    items: &mut [HistoryItem<'a>],
+    guesses: &[HistoryItem<'a>],
+) {
+    for item in items {
+        if item.unverified_reason == Some(UnverifiedReason::ValueDamagedInAllCopies)
+            && let Some(guess) = guesses.iter().find(|guess| guess.revision == item.revision)
+        {
+            item.content = guess.content.clone();
+        }
     }
 }

@@ -139,7 +139,7 @@ impl<'a> RecordMerger<'a> {
         let last_revision_of_common_history = source.last_revision_of_common_history();
         let range_end =
             range.revisions.end.min(sentinel_before_txn(last_revision_of_common_history + 1));
-        let compacted_at_most_to = self.known_upper_bound_of_compact_revision(range, source);
+        let compact_revision_bound = self.known_upper_bound_of_compact_revision(range, source);
         let superseded_records_removed_up_to =
             last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
@@ -157,7 +157,7 @@ impl<'a> RecordMerger<'a> {
             let item = &mut self.history[history_position];
             if let Some(next_revision) = next_revision
                 && next_revision <= range_end
-                && let Some(compact_revision) = compacted_at_most_to
+                && let Some(compact_revision) = compact_revision_bound
             {
                 mark_gap_as_compacted_or_empty(item, next_revision, compact_revision);
             }
@@ -177,7 +177,7 @@ impl<'a> RecordMerger<'a> {
                     found_in,
                 };
                 self.add_record(history_position, variant);
-            } else if let Some(compact_revision) = compacted_at_most_to
+            } else if let Some(compact_revision) = compact_revision_bound
                 && item.revision.main <= compact_revision
             {
                 item.compacted_no_later_than = item.compacted_no_later_than.min(compact_revision);
@@ -278,22 +278,22 @@ fn mark_gap_as_compacted_or_empty(
     }
 }
 
+fn sort_most_trusted_first(variants: &mut [RecordVariant<'_>], inputs: &SameHistoryCopies<'_>) {
+    variants.sort_by_key(|variant| {
+        let is_unverified = variant.unverified_reason(inputs).is_some();
+        let damage = variant.sector_damage_of_best_copy;
+        let verified_first_then_least_damaged = is_unverified.then_some(damage);
+        let most_members_first = Reverse(variant.count_members_that_have_it(inputs));
+        (verified_first_then_least_damaged, most_members_first, damage)
+    });
+}
+
 fn store_best_variant<'a>(
     item: &mut HistoryItem<'a>,
     mut variants: Vec<RecordVariant<'a>>,
     inputs: &SameHistoryCopies<'_>,
 ) {
-    variants.sort_by_key(|variant| {
-        let damage_sign_if_unverified = variant
-            .unverified_reason(inputs)
-            .is_some()
-            .then_some(variant.sector_damage_of_best_copy);
-        (
-            damage_sign_if_unverified,
-            Reverse(variant.count_members_that_have_it(inputs)),
-            variant.sector_damage_of_best_copy,
-        )
-    });
+    sort_most_trusted_first(&mut variants, inputs);
     let [best, runner_up, ..] = variants.as_slice() else { return };
 
     let is_runner_up_intact = runner_up.unverified_reason(inputs).is_none();
@@ -323,18 +323,19 @@ pub(super) fn fill_gaps_with_unverified_db_records<'a>(
             continue;
         }
         let db = &source.copy.db;
-        let not_proven_common = db
+        let after_common_history = db
             .records
             .iter()
             .filter(|record| record.revision().main > source.last_revision_of_common_history());
 
-        for record in
-            not_proven_common.clone().filter(|record| record.damage_sign == SectorDamageSign::None)
-        {
+        let intact_records = after_common_history
+            .clone()
+            .filter(|record| record.damage_sign == SectorDamageSign::None);
+        for record in intact_records {
             guess_content_if_damaged(history, record);
         }
 
-        for record in not_proven_common.chain(&db.puts_carved_from_broken_pages) {
+        for record in after_common_history.chain(&db.puts_carved_from_broken_pages) {
             let revision = record.revision();
             let fills_gap = revision.main >= FIRST_WRITE_REVISION
                 && gap_after_revision(history, revision) == GapKind::POSSIBLE_DATA_LOSS;

@@ -47,11 +47,11 @@ impl<'a> SameHistoryCopies<'a> {
         }
 
         // An earlier start can avoid unverified records, because the replay creates them anew.
-        let mut plans = merged.plans_that_yield_complete_state();
-        plans.stable_sort_by_key(|plan| {
+        let mut fallback_plans = merged.plans_that_yield_complete_state();
+        fallback_plans.stable_sort_by_key(|plan| {
             Reverse((plan.last_index, plan.yields_verified_state(), plan.records.has_full_history))
         });
-        for plan in plans {
+        for plan in fallback_plans {
             let lacks_newest_entries = plan.last_index < newest_index;
             let Some(db) = build_and_verify(&merged, plan, progress)? else { continue };
             if db.join_report.found_no_loss_or_contradiction() {
@@ -106,14 +106,18 @@ fn build_and_verify<'a>(
             }));
         }
 
-        // One record for each key cannot contradict another.
-        let can_retry_fully_compacted = plan.records.compact_revision < start.revision
-            && !report.found_no_loss_or_contradiction();
-        if !can_retry_fully_compacted {
+        let keeps_several_records_per_key = plan.records.compact_revision < start.revision;
+        let may_old_records_contradict_newer =
+            keeps_several_records_per_key && !report.found_no_loss_or_contradiction();
+        if !may_old_records_contradict_newer {
             return Ok(None);
         }
-        let min_compact_revision = start.revision;
-        plan.records = merged.select_records_at(start, min_compact_revision, &plan.non_key_buckets);
+        let compact_revision_without_history = start.revision;
+        plan.records = merged.select_records_at(
+            start,
+            compact_revision_without_history,
+            &plan.non_key_buckets,
+        );
     }
 }
 

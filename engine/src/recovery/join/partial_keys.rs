@@ -113,9 +113,8 @@ impl<'a> PartialKeySpace<'a> {
 
     pub fn evaluate_compare(&self, compare: &Compare, txn_revision: i64) -> CompareOutcome {
         let single_key = Interval::new(&compare.key, &compare.range_end).single();
-        let Some(key) = single_key else {
-            return CompareOutcome { likely_holds: true, is_certain: false };
-        };
+        let guess_for_key_range = CompareOutcome { likely_holds: true, is_certain: false };
+        let Some(key) = single_key else { return guess_for_key_range };
 
         let condition = Condition::new(compare);
         let lookup = self.look_up_before(key, txn_revision);
@@ -134,28 +133,45 @@ impl<'a> PartialKeySpace<'a> {
             };
         }
 
-        let Some(expected_revision @ 1..) = operand_of_mod_revision_equals(compare) else {
-            return CompareOutcome { likely_holds, is_certain: false };
-        };
+        let expects_existing_key = |mod_revision: &i64| *mod_revision > 0;
+        match operand_of_mod_revision_equals(compare).filter(expects_existing_key) {
+            Some(expected_revision) => self.evaluate_mod_revision_if_records_may_be_lost(
+                key,
+                expected_revision,
+                txn_revision,
+                likely_holds,
+            ),
+            None => CompareOutcome { likely_holds, is_certain: false },
+        }
+    }
+
+    fn evaluate_mod_revision_if_records_may_be_lost(
+        &self,
+        key: &[u8],
+        expected_revision: i64,
+        txn_revision: i64,
+        holds_for_known_records: bool,
+    ) -> CompareOutcome {
         let can_lost_record_match =
             (FIRST_WRITE_REVISION..txn_revision).contains(&expected_revision);
         if !can_lost_record_match {
-            return CompareOutcome { likely_holds, is_certain: true };
+            return CompareOutcome { likely_holds: holds_for_known_records, is_certain: true };
         }
 
-        // The client may have read a missing record, but none before the key's last known one.
-        if let Some(last_known) = self.latest_record(key)
-            && last_known.revision.main > expected_revision
-        {
+        let later_record_of_key =
+            self.latest_record(key).filter(|record| record.revision.main > expected_revision);
+        if let Some(later_record) = later_record_of_key {
+            let is_expected_record_superseded = later_record.are_key_and_revision_certain();
             return CompareOutcome {
-                likely_holds,
-                is_certain: last_known.are_key_and_revision_certain(),
+                likely_holds: holds_for_known_records,
+                is_certain: is_expected_record_superseded,
             };
         }
+
         let may_client_have_read_lost_record =
             !history_of_txn(&self.history, expected_revision).iter().any(HistoryItem::is_record);
         CompareOutcome {
-            likely_holds: likely_holds || may_client_have_read_lost_record,
+            likely_holds: holds_for_known_records || may_client_have_read_lost_record,
             is_certain: false,
         }
     }

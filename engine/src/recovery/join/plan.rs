@@ -89,8 +89,8 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
 
         let db_compact_revision =
             bbolt_commits.iter().map(scheduled_compact_revision).fold(0, i64::max);
-        let max_compact_revision = wal
-            .entries_between(applied_index, u64::MAX)
+        let unapplied_entries = wal.entries_between(applied_index, u64::MAX);
+        let max_compact_revision = unapplied_entries
             .iter()
             .filter_map(|entry| Some(decode_request(entry)?.compaction?.revision))
             .fold(db_compact_revision, i64::max);
@@ -164,31 +164,36 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         const FROM_THE_START: u64 = 0;
         const NEVER: u64 = u64::MAX;
 
-        let mut restricted_indexes = Vec::new();
-        let mut unrestricted_indexes = Vec::new();
+        let mut indexes_with_auth_or_alarm = Vec::new();
+        let mut indexes_without_either = Vec::new();
         for commit in self.bbolt_commits.iter() {
             match has_auth_or_alarm(commit) {
-                Some(true) => restricted_indexes.push(commit.index),
-                Some(false) => unrestricted_indexes.push(commit.index),
+                Some(true) => indexes_with_auth_or_alarm.push(commit.index),
+                Some(false) => indexes_without_either.push(commit.index),
                 None => {}
             }
         }
         if self.bbolt_commits.cluster_began_empty {
-            unrestricted_indexes.push(EMPTY_STORE_INDEX);
+            indexes_without_either.push(EMPTY_STORE_INDEX);
         }
         if let Some(entry) = self.wal.entries.iter().find(|entry| switches_auth_or_alarm(entry)) {
-            restricted_indexes.push(entry.index);
+            indexes_with_auth_or_alarm.push(entry.index);
         }
 
-        let Some(first_restricted) = restricted_indexes.into_iter().min() else {
-            let is_nothing_known = unrestricted_indexes.is_empty();
+        let Some(first_with_auth_or_alarm) = indexes_with_auth_or_alarm.into_iter().min() else {
+            let is_nothing_known = indexes_without_either.is_empty();
             return if is_nothing_known { FROM_THE_START } else { NEVER };
         };
 
-        let last_unrestricted =
-            unrestricted_indexes.into_iter().filter(|index| *index < first_restricted).max();
-        match last_unrestricted {
-            Some(index) => self.wal.last_index_reachable_from(index).min(first_restricted),
+        let last_without_either = indexes_without_either
+            .into_iter()
+            .filter(|index| *index < first_with_auth_or_alarm)
+            .max();
+        match last_without_either {
+            Some(index) => {
+                let last_index_before_wal_gap = self.wal.last_index_reachable_from(index);
+                last_index_before_wal_gap.min(first_with_auth_or_alarm)
+            }
             None => FROM_THE_START,
         }
     }

@@ -149,13 +149,17 @@ impl CopyRelation {
             }
 
             // Each member writes the entries of term 1 itself.
-            let are_both_written_locally = left.entry.term.max(right.entry.term) <= BOOTSTRAP_TERM;
-            if !are_both_written_locally && left.is_checksum_verified && right.is_checksum_verified
+            let are_both_bootstrap_entries =
+                left.entry.term.max(right.entry.term) <= BOOTSTRAP_TERM;
+            if !are_both_bootstrap_entries
+                && left.is_checksum_verified
+                && right.is_checksum_verified
             {
                 let are_both_known_committed = Some(left.entry.index) <= committed_in_both
                     && !left_copy.may_damage_hide_overwrite_of(left)
                     && !right_copy.may_damage_hide_overwrite_of(right);
-                self.has_diverged |= is_same_term || are_both_known_committed;
+                let can_be_overwrite_by_later_leader = !is_same_term && !are_both_known_committed;
+                self.has_diverged |= !can_be_overwrite_by_later_leader;
             }
         }
     }

@@ -127,7 +127,7 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
         let newest_index = indexes.last().copied().unwrap_or_default();
         let can_catch_up_from = |index| wal.last_index_reachable_from(index) >= newest_index;
 
-        let mut fallback = None;
+        let mut newest_complete = None;
         for index in indexes.into_iter().rev().chain([EMPTY_STORE_INDEX]) {
             let buckets = self.merge_buckets_at(group, index);
             if !buckets.is_complete {
@@ -136,12 +136,13 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             if !buckets.copies_differ && can_catch_up_from(index) {
                 return buckets;
             }
-            if fallback.is_none() && (index != EMPTY_STORE_INDEX || can_catch_up_from(index)) {
-                fallback = Some(buckets);
+            let would_lose_all_records = || index == EMPTY_STORE_INDEX && !can_catch_up_from(index);
+            if newest_complete.is_none() && !would_lose_all_records() {
+                newest_complete = Some(buckets);
             }
         }
 
-        fallback.unwrap_or_else(|| self.merge_buckets_at(group, newest_index))
+        newest_complete.unwrap_or_else(|| self.merge_buckets_at(group, newest_index))
     }
 
     fn merge_buckets_at(&self, group: NonKeyBucketGroup, applied_index: u64) -> MergedBucketCopies {

@@ -57,9 +57,9 @@ impl<'a> TxnReconciler<'_, 'a> {
         keys: &PartialKeySpace<'a>,
     ) -> Option<RebuiltTxn<'a>> {
         let txn_items = history_of_txn(self.db_history, self.revision);
-        let records_missing_in_txn = self.gap_least_explained_by_compaction(txn_items);
+        let gap_in_txn = self.gap_least_explained_by_compaction(txn_items);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
-        let mut unmatched_by_key =
+        let mut unmatched_db_records =
             map_of(txn_items.iter().filter_map(|item| Some((item.key_value()?.key, item))));
         let mut unused_sub_revisions = txn_items.last().map_or(0, |last| last.revision.sub + 1)..;
 
@@ -69,35 +69,38 @@ impl<'a> TxnReconciler<'_, 'a> {
             let at_same_revision =
                 position_of(txn_items, from_wal.revision).map(|position| &txn_items[position]);
 
-            let mut from_db = unmatched_by_key.remove(key);
+            let mut from_db = unmatched_db_records.remove(key);
             if from_db.is_none() && are_sub_revisions_known {
                 // Damage can change the key too.
                 let with_possibly_damaged_key =
                     at_same_revision.filter(|item| item.is_unverified_or_disputed());
                 from_db = with_possibly_damaged_key
-                    .and_then(|item| unmatched_by_key.remove(item.key_value()?.key));
+                    .and_then(|item| unmatched_db_records.remove(item.key_value()?.key));
             }
             if let Some(from_db) = from_db {
-                if are_sub_revisions_known && from_db.revision != from_wal.revision {
+                let has_wrong_sub_revision =
+                    are_sub_revisions_known && from_db.revision != from_wal.revision;
+                if has_wrong_sub_revision {
                     return None;
                 }
                 records.push(self.merge_if_same_write(from_db, &from_wal)?);
                 continue;
             }
 
-            let records_missing_in_dbs = if are_sub_revisions_known {
+            let gap_at_record = if are_sub_revisions_known {
                 gap_after_revision(self.db_history, from_wal.revision)
             } else {
-                records_missing_in_txn
+                gap_in_txn
             };
-            from_wal.compacted_no_later_than = records_missing_in_dbs.compacted_no_later_than;
+            from_wal.compacted_no_later_than = gap_at_record.compacted_no_later_than;
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
-            let may_dbs_lack_record = records_missing_in_dbs.may_hide_record_at(self.revision);
+            let may_dbs_lack_record = gap_at_record.may_hide_record_at(self.revision);
             let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
             let do_dbs_show_key_unchanged = keys
                 .latest_record(key)
                 .is_some_and(|old| old.are_later_writes_known_up_to(self.revision));
-            if fits_into_gap && !do_dbs_show_key_unchanged {
+            let may_be_lost_or_compacted = fits_into_gap && !do_dbs_show_key_unchanged;
+            if may_be_lost_or_compacted {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
                 }
@@ -107,20 +110,23 @@ impl<'a> TxnReconciler<'_, 'a> {
             }
         }
 
-        for from_db in unmatched_by_key.into_values() {
-            if !effect.may_delete_unknown_keys || !is_deletion_by(request, from_db) {
+        for from_db in unmatched_db_records.into_values() {
+            let is_deletion_of_unknown_key =
+                effect.may_delete_unknown_keys && is_deletion_by(request, from_db);
+            if !is_deletion_of_unknown_key {
                 return None;
             }
             records.push(from_db.clone_with_nothing_missing_after());
         }
-        if records.is_empty() && !effect.may_delete_unknown_keys {
+        let cannot_have_created_revision = records.is_empty() && !effect.may_delete_unknown_keys;
+        if cannot_have_created_revision {
             return None;
         }
 
         records.sort_by_key(|item| item.revision);
         // Nothing else leaves the sub revisions unknown.
         let deletes_keys_that_may_not_exist = !are_sub_revisions_known;
-        let dbs_have_whole_txn = records_missing_in_txn == GapKind::NO_GAP;
+        let dbs_have_whole_txn = gap_in_txn == GapKind::NO_GAP;
         let has_guessed_tombstones = deletes_keys_that_may_not_exist && !dbs_have_whole_txn;
         Some(RebuiltTxn { records, has_guessed_tombstones })
     }
