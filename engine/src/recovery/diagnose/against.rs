@@ -202,10 +202,12 @@ fn compare_with_complete_wal(
         )?;
     }
 
-    let db_may_have_extra_writes = opened.known_current_revision()
-        > rebuilt.known_current_revision()
-        || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
-    if db_may_have_extra_writes && force_new_cluster_position(opened, replay).is_some() {
+    let is_db_ahead_of_wal = opened.known_current_revision() > rebuilt.known_current_revision();
+    let db_may_have_extra_writes =
+        is_db_ahead_of_wal || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
+    let may_force_new_cluster_have_discarded_writes =
+        db_may_have_extra_writes && force_new_cluster_position(opened, replay).is_some();
+    if may_force_new_cluster_have_discarded_writes {
         return check_db_has_writes_in_wal(opened, replay);
     }
     Ok(comparison)
@@ -259,9 +261,9 @@ fn can_any_outcome_of_entries_reproduce_db(
         are_leases_comparable: are_leases_comparable(replay),
     };
 
-    let outcome =
+    let comparison_if_wal_is_usable =
         none_if_wal_unusable(ReplayMismatch::find(replay_from_scratch, &checked_db, progress))?;
-    Ok(outcome.is_some_and(|mismatch| mismatch.is_none()))
+    Ok(comparison_if_wal_is_usable.is_some_and(|mismatch| mismatch.is_none()))
 }
 
 fn applied_entries<'o>(opened: &'o Opened, replay: &Report) -> Vec<EntryRef<'o>> {
@@ -288,20 +290,23 @@ fn did_db_apply_entries_discarded_by_force_new_cluster(
     let first_forced_index = first_forced.entry.index;
 
     let old_cluster_entries = &wal_entries[..new_cluster_start];
-    let first_overridden = old_cluster_entries
+    let first_discarded = old_cluster_entries
         .iter()
         .rposition(|logged| logged.entry.index <= first_forced_index)
         .unwrap_or_default();
-    let overridden = Vec::from_iter(
-        old_cluster_entries.iter().skip(first_overridden).map(|logged| logged.entry),
-    );
-    let current = applied_entries(opened, replay);
+    let discarded =
+        Vec::from_iter(old_cluster_entries.iter().skip(first_discarded).map(|logged| logged.entry));
+    let kept = applied_entries(opened, replay);
 
-    for last_applied in overridden.iter().rev().take(MAX_REPLAYS) {
-        let mut entries: Vec<EntryRef<'_>> = Vec::new();
-        entries.extend(current.iter().take_while(|entry| entry.index < first_forced_index));
-        entries.extend(overridden.iter().take_while(|entry| entry.index <= last_applied.index));
-        entries.extend(current.iter().skip_while(|entry| entry.index <= last_applied.index));
+    for last_applied in discarded.iter().rev().take(MAX_REPLAYS) {
+        let common_prefix = kept.iter().take_while(|entry| entry.index < first_forced_index);
+        let applied_before_discard =
+            discarded.iter().take_while(|entry| entry.index <= last_applied.index);
+        let applied_by_new_cluster =
+            kept.iter().skip_while(|entry| entry.index <= last_applied.index);
+        let entries = Vec::from_iter(
+            common_prefix.chain(applied_before_discard).chain(applied_by_new_cluster).copied(),
+        );
 
         if can_any_outcome_of_entries_reproduce_db(&entries, opened, replay, progress)? {
             return Ok(true);

@@ -96,9 +96,9 @@ fn check_members_against_raft(
 ) {
     let Some(replay) = opened.wal_replay() else { return };
     let raft_members = raft_members_after_replay(opened, replay);
-    // The lost entries may have changed the membership.
-    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| damage.missing > 0);
-    if has_lost_entries || raft_members.is_empty() {
+    let may_have_lost_member_changes =
+        replay.broken.as_ref().is_some_and(|damage| damage.missing > 0);
+    if may_have_lost_member_changes || raft_members.is_empty() {
         return;
     }
 

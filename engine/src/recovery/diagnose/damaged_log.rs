@@ -54,8 +54,11 @@ fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
     }
 
     let indexes = wal.effective().into_iter().map(|logged| logged.entry.index);
-    let (last_before_gap, _) =
-        indexes.zip(1..).take_while(|(index, expected)| index == expected).last()?;
+    let indexes_without_gap = 1..;
+    let (last_before_gap, _) = indexes
+        .zip(indexes_without_gap)
+        .take_while(|(index, expected)| index == expected)
+        .last()?;
     Some(last_before_gap.min(replay.consistent_index).min(wal.hard_state.commit?))
 }
 
@@ -70,7 +73,7 @@ fn compare_common_records(
     let Some(wal_bucket) = wal_keys.bucket() else { return Ok(Vec::new()) };
 
     let mut changed = Vec::new();
-    let mut confirmed_changes = 0;
+    let mut confirmed_change_count = 0;
     let mut mismatches_not_outweighed_by_later_matches = 0_usize;
     for from_wal in wal_bucket.items() {
         let from_wal = from_wal?;
@@ -99,12 +102,12 @@ fn compare_common_records(
         } else {
             mismatches_not_outweighed_by_later_matches += 1;
         }
-        let do_db_and_wal_number_writes_alike = mismatches_not_outweighed_by_later_matches == 0;
-        if do_db_and_wal_number_writes_alike {
-            confirmed_changes = changed.len();
+        let is_revision_shift_ruled_out = mismatches_not_outweighed_by_later_matches == 0;
+        if is_revision_shift_ruled_out {
+            confirmed_change_count = changed.len();
         }
     }
 
-    changed.truncate(confirmed_changes);
+    changed.truncate(confirmed_change_count);
     Ok(changed)
 }

@@ -34,7 +34,8 @@ pub(super) fn recent_bootstrap_finding(
 /// Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
 fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
     let wal = opened.wal()?;
-    if !wal.can_rebuild_db() || wal.segments != 1 {
+    let is_whole_history_in_one_segment = wal.can_rebuild_db() && wal.segments == 1;
+    if !is_whole_history_in_one_segment {
         return None;
     }
 

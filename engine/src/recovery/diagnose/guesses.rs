@@ -115,7 +115,8 @@ impl RequestOutcomeSearch {
             self.suspected_indexes.extend(possibly_misguessed);
         }
 
-        if self.suspected_indexes.is_empty() {
+        let can_wrong_guess_explain_difference = !self.suspected_indexes.is_empty();
+        if !can_wrong_guess_explain_difference {
             return None;
         }
         self.tried.insert(failed);

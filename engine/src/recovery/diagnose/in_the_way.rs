@@ -24,13 +24,16 @@ pub fn files_to_move_if_start_is_possible(
     let replay = opened.wal_replay()?;
 
     // Only later releases start on such a WAL, and it is unknown which one will.
-    let has_oversized_record = opened.wal().is_some_and(|wal| wal.oversized.is_some());
+    let is_record_too_large_for_etcd_3_4 = opened.wal().is_some_and(|wal| wal.oversized.is_some());
     let lacks_raft_snapshot = replay.without_snapfile.is_some();
     // Tested: etcd 3.5.35, 3.6.16 and 3.7.3 use a db that a leader sent only in place of one that
     // they can open.
     let fails_on_own_db_before_using_leader_db =
         uses_db_from_leader(opened) && !is_own_db_intact(opened);
-    if has_oversized_record || lacks_raft_snapshot || fails_on_own_db_before_using_leader_db {
+    if is_record_too_large_for_etcd_3_4
+        || lacks_raft_snapshot
+        || fails_on_own_db_before_using_leader_db
+    {
         return None;
     }
 
@@ -38,7 +41,9 @@ pub fn files_to_move_if_start_is_possible(
     let mut files_to_move = files_from_another_history.to_vec();
     let must_rebuild_db = replay.base == Base::Empty || should_etcd_rebuild_db;
     // A server refuses a symlink without a target, too.
-    if must_rebuild_db && (opened.db_state() != Some(DbState::Missing) || files.db.is_symlink()) {
+    let is_db_path_occupied =
+        || opened.db_state() != Some(DbState::Missing) || files.db.is_symlink();
+    if must_rebuild_db && is_db_path_occupied() {
         files_to_move.push(files.db.clone());
     }
 
@@ -49,7 +54,9 @@ pub fn files_to_move_if_start_is_possible(
         let wal = opened.raft_files()?.as_log();
         let wal_has_later_snapshot =
             wal.valid_snapshots().any(|snapshot| snapshot.index() > db_index);
-        if is_db_behind_snapshot || (must_rebuild_db && wal_has_later_snapshot) {
+        let does_snapshot_in_wal_block_start =
+            is_db_behind_snapshot || (must_rebuild_db && wal_has_later_snapshot);
+        if does_snapshot_in_wal_block_start {
             return None;
         }
     } else if is_db_behind_snapshot || must_rebuild_db {

@@ -57,9 +57,9 @@ fn describe_difference(
     let db_compaction = compact_revision_or_zero(db_keys);
     let wal_compaction = compact_revision_or_zero(wal_keys);
 
-    // After the same compaction, both also have the same records from before it, unless one was
-    // interrupted.
-    if db_compaction == wal_compaction
+    // An interrupted compaction may still have left other records.
+    let are_compacted_revisions_comparable = db_compaction == wal_compaction;
+    if are_compacted_revisions_comparable
         && let Some(changed) =
             changed_values_if_revisions_match(db_keys, wal_keys, 0..=last_revision)?
         && changed.count > 0

@@ -213,7 +213,9 @@ pub(super) struct LeftoverFile {
 /// Says who left the file at `path`, by its name.
 pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> LeftoverFile {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_in_temporary_wal_dir = path.ancestors().take(2).any(|dir| dir.ends_with("wal.tmp"));
+    let is_temporary_wal_dir = |dir: &Path| dir.ends_with("wal.tmp");
+    let belongs_to_temporary_wal =
+        is_temporary_wal_dir(path) || path.parent().is_some_and(is_temporary_wal_dir);
 
     let (code, origin) = if name.starts_with("db.tmp.") {
         (
@@ -222,7 +224,7 @@ pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> LeftoverFi
         )
     } else if name.contains(".broken") {
         (Code::BrokenFile, "etcd renamed this file because it was damaged")
-    } else if name.starts_with("tmp") || is_in_temporary_wal_dir {
+    } else if name.starts_with("tmp") || belongs_to_temporary_wal {
         (Code::PartialFile, "left by an interrupted operation")
     } else {
         (Code::UnknownFile, "etcd does not read it")

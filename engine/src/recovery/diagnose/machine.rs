@@ -25,7 +25,8 @@ pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
     for name in preallocated_segment_names {
         let path = wal_dir.join(name);
         let Some(size) = opened.size_of(&path) else { continue };
-        if size >= SEGMENT_BYTES {
+        let has_preallocation_succeeded = size >= SEGMENT_BYTES;
+        if has_preallocation_succeeded {
             return None;
         }
         first_undersized.get_or_insert(path);

@@ -110,9 +110,10 @@ impl ReplayMismatch {
             };
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
             mismatch.find_live_keys_only_in_db(replay, &replayed, &db_keys, progress)?;
-            // Hashing the passwords of a replay takes long.
-            let is_first_attempt = mismatch_with_default_guesses.is_none();
-            if is_first_attempt || mismatch.differing_keys.is_empty() {
+            let is_reported_if_all_attempts_fail = mismatch_with_default_guesses.is_none();
+            let may_match_db = mismatch.differing_keys.is_empty();
+            let is_worth_hashing_passwords = is_reported_if_all_attempts_fail || may_match_db;
+            if is_worth_hashing_passwords {
                 mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
             if mismatch.is_empty() {
@@ -218,8 +219,9 @@ impl ReplayMismatch {
                             && !stored_value_equals(&db_keys, stored.value, expected.value))
                 }
                 (Some(expected), None) => {
-                    revision.main > db_keys.compact_revision()
-                        || is_live_after_replay(replayed, expected, revision.main)?
+                    let can_db_have_compacted_record = revision.main <= db_keys.compact_revision()
+                        && !is_live_after_replay(replayed, expected, revision.main)?;
+                    !can_db_have_compacted_record
                 }
                 (None, _) => !is_compacted_in_base,
             };
@@ -431,7 +433,8 @@ pub(super) fn has_emptied_leaf(store: &Store<'_>) -> Result<bool, mvcc::Error> {
         leaf_count += 1;
         has_empty_leaf |= leaf?.count() == 0;
     }
-    Ok(has_empty_leaf && leaf_count > 1)
+    let may_be_root_of_empty_bucket = leaf_count <= 1;
+    Ok(has_empty_leaf && !may_be_root_of_empty_bucket)
 }
 
 /// Returns `None` for a log that cannot be applied. Other findings say why.

@@ -79,7 +79,7 @@ pub(crate) fn diagnose_and_choose_state(
 ) -> Result<RecoveryOutcome, AgainstError> {
     let mut inputs = RecoveryInputs::new(examined, settings, progress);
     let decision = compare_and_choose(&mut inputs)?;
-    let checked = assess_recovery_decision(&inputs, &decision)?;
+    let assessment = assess_recovery_decision(&inputs, &decision)?;
 
     let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
     if let Some(rebuilt_state) =
@@ -88,23 +88,23 @@ pub(crate) fn diagnose_and_choose_state(
         fail_if_files_changed(&rebuilt_state.opened)?;
     }
 
-    let annotated = add_findings_about_unused_files(&inputs, &decision, &checked)?;
-    let gathered = Gathered {
+    let annotated = add_findings_about_unused_files(&inputs, &decision, &assessment)?;
+    let advice_context = Gathered {
         facts: &annotated.inputs,
         survey: &decision.log_comparison,
         contents: &decision.dirs_grouped_by_data,
-        alone: &checked.missing_entries,
+        alone: &assessment.missing_entries,
         paired: annotated.rebuilt_state.as_ref(),
         files: &decision.backup_comparisons,
         command: render_command,
     };
     let members_in_wals: Vec<Member> =
         examined.iter().flat_map(Examined::members_in_wal_if_own_name_is_unknown).collect();
-    let mut answer = build_answer(&gathered, &checked, settings, &members_in_wals);
+    let mut answer = build_answer(&advice_context, &assessment, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
 
-    let new_roster = MemberRoster::decide_new_cluster_members(&gathered, &checked).roster;
-    let chosen_facts = gathered.recovery_source();
+    let new_roster = MemberRoster::decide_new_cluster_members(&advice_context, &assessment).roster;
+    let chosen_facts = advice_context.recovery_source();
     let first_known_cluster = inputs.facts.iter().find_map(|facts| facts.cluster);
 
     Ok(RecoveryOutcome {
@@ -112,7 +112,8 @@ pub(crate) fn diagnose_and_choose_state(
         unselected_backups: settings.unselected_backups.concat(),
         cluster: chosen_facts.and_then(|facts| facts.cluster).or(first_known_cluster),
         // The evidence on which of the old members voted and ran.
-        voter_evidence: MemberRoster::new(&gathered).collect_old_membership(&gathered, &checked),
+        voter_evidence: MemberRoster::new(&advice_context)
+            .collect_old_membership(&advice_context, &assessment),
         members: new_roster.members_with_unique_names().collect(),
         name_of_member_with_newest_log: chosen_facts
             .and_then(|facts| facts.member)
