@@ -82,12 +82,12 @@ fn verdict_after_comparison(
 ) -> Option<Verdict> {
     let verdict_on_own_files = input.facts.verdict()?;
 
-    let is_lost_db_replaced_from_other_input = gathered
+    let is_wal_replayed_on_other_db = gathered
         .wal_and_db_from_different_inputs()
         .is_some_and(|pair| pair.wal_input() == input.index);
-    if is_lost_db_replaced_from_other_input {
-        let verdict_with_replacement_db = gathered.recovery_source().and_then(Facts::verdict);
-        return Some(verdict_with_replacement_db.unwrap_or(Verdict::Recoverable));
+    if is_wal_replayed_on_other_db {
+        let verdict_with_other_db = gathered.recovery_source().and_then(Facts::verdict);
+        return Some(verdict_with_other_db.unwrap_or(Verdict::Recoverable));
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
@@ -169,15 +169,15 @@ pub(super) fn key_difference_rows(
         Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
     };
-    let is_in_keyspace_comparison = |one, other| is_reported_as_divergence(checked, one, other);
-    let further_snapshot_differences = gathered
+    let is_already_listed = |one, other| is_reported_as_divergence(checked, one, other);
+    let unlisted_snapshot_differences = gathered
         .snapshot_comparisons()
         .iter()
         .filter_map(|snapshot| snapshot.differing.as_ref())
-        .filter(|pair| !is_in_keyspace_comparison(pair.one, pair.other));
+        .filter(|pair| !is_already_listed(pair.one, pair.other));
 
     let mut rows = Vec::new();
-    for pair in keyspace_comparison.differences.iter().chain(further_snapshot_differences) {
+    for pair in keyspace_comparison.differences.iter().chain(unlisted_snapshot_differences) {
         let mut reference = InputIndex::new(pair.one);
         let mut deviating = InputIndex::new(pair.other);
         if correct_inputs.contains(&deviating) {

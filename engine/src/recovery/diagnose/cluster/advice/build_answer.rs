@@ -103,22 +103,20 @@ pub(crate) fn build_answer(
     let command_with_paths_as_typed = |task: &Task| {
         gathered.command_line(&user_options.with_paths_as_typed(task, gathered.facts))
     };
-    let context_with_paths_as_typed =
-        Gathered { command: &command_with_paths_as_typed, ..*gathered };
-    let context_with_selected_files = gathered;
+    let with_typed_paths = Gathered { command: &command_with_paths_as_typed, ..*gathered };
     // If one backup of a folder has every write, commands can name it instead of the folder.
-    let can_commands_ignore_rest_of_typed_folder =
+    let single_input_has_every_write =
         is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
-    let step_context = if can_commands_ignore_rest_of_typed_folder {
-        context_with_selected_files
+    let next = if single_input_has_every_write {
+        plan_next_steps(gathered, checked, user_options, members_named_in_wals)
     } else {
-        &context_with_paths_as_typed
+        plan_next_steps(&with_typed_paths, checked, user_options, members_named_in_wals)
     };
-    let next = plan_next_steps(step_context, checked, user_options, members_named_in_wals);
 
     let new_cluster = MemberRoster::decide_new_cluster_members(gathered, checked);
     let initial_cluster = new_cluster.roster.initial_cluster(&new_cluster.voters);
-    let state = recovery_source_or_only_input(gathered).and_then(|input| input.state.as_ref());
+    let source_state =
+        recovery_source_or_only_input(gathered).and_then(|input| input.state.as_ref());
     Answer {
         verdict: verdict.as_str(),
         typed_verdict: verdict,
@@ -139,13 +137,13 @@ pub(crate) fn build_answer(
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,
         next_short: short_advice(&next.steps),
-        next_for_copy: steps_for_copied_data_dir(&context_with_paths_as_typed, &next.steps),
+        next_for_copy: steps_for_copied_data_dir(&with_typed_paths, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,
         members: member_rows(gathered, checked),
         differences: key_difference_rows(gathered, checked),
-        entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
-        revision_committed: state.and_then(|state| state.revision_committed),
+        entries_uncommitted: source_state.map_or(0, |state| state.entries_uncommitted),
+        revision_committed: source_state.and_then(|state| state.revision_committed),
         lacking: missing_write_rows(gathered, checked),
         sound: is_everything_intact,
     }

@@ -86,6 +86,7 @@ pub(super) fn snapshot_findings(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
+    let was_checked_for_lost_writes = checked.recovery.is_some();
     let mut findings = Vec::new();
     for snapshot in gathered.snapshot_comparisons() {
         let snapshot_input = snapshot.place;
@@ -109,10 +110,9 @@ pub(super) fn snapshot_findings(
                 &at_shared_revisions.difference,
                 may_be_unrelated,
             )),
+            None if may_be_unrelated && was_checked_for_lost_writes => {}
             None if may_be_unrelated => {
-                if checked.recovery.is_none() {
-                    findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
-                }
+                findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
             }
             None => {
                 findings.extend(newer_or_older_snapshot_findings(&path, &reference_path, snapshot))

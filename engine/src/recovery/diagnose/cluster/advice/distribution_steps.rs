@@ -178,7 +178,8 @@ fn has_k3s_member_names(input: &Facts) -> bool {
     let file_name = input.path.file_name().unwrap_or_default().to_string_lossy();
     let is_named_like_k3s_snapshot =
         file_name.starts_with("etcd-snapshot-") || file_name.starts_with("on-demand-");
-    let may_be_date = |suffix: &str| suffix.parse::<u32>().is_ok();
-    suffixes.iter().all(is_eight_hex_digits)
-        && suffixes.iter().any(|suffix| is_named_like_k3s_snapshot || !may_be_date(suffix))
+    let may_all_be_dates = suffixes.iter().all(|suffix| suffix.parse::<u32>().is_ok());
+    !suffixes.is_empty()
+        && suffixes.iter().all(is_eight_hex_digits)
+        && (is_named_like_k3s_snapshot || !may_all_be_dates)
 }

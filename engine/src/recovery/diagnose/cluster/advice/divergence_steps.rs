@@ -74,13 +74,15 @@ pub(super) fn may_be_running(gathered: &Gathered<'_>, id: MemberId) -> bool {
 /// Returns a file name for a backup of the member `id`, made of its name and the highest raft index
 /// of any input. A later `doctor` run recognizes the member by this name. It differs from the names
 /// of all inputs, so none is overwritten.
-fn unused_snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
+fn new_snapshot_file_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
     let name = MemberRoster::new(gathered).name(id);
     let states = gathered.facts.iter().filter_map(|input| input.state.as_ref());
     let highest_index = states.map(applied_index).max().unwrap_or(0);
 
+    let would_overwrite_input =
+        |file_name: &Path| gathered.facts.iter().any(|input| input.path.ends_with(file_name));
     let mut path = PathBuf::from(format!("{name}-i{highest_index}.db"));
-    while gathered.facts.iter().any(|input| input.path.ends_with(&path)) {
+    while would_overwrite_input(&path) {
         path.set_extension("new.db");
     }
     path
@@ -115,7 +117,7 @@ pub(super) fn back_up_diverged_members_steps(
                 nodes,
                 id,
                 &why,
-                &unused_snapshot_name(gathered, id),
+                &new_snapshot_file_name(gathered, id),
             ));
         }
     }
@@ -180,7 +182,7 @@ pub(super) fn back_up_each_voter_steps(
     let mut has_new_input = false;
     for id in voters {
         let display_name = member_name_list(gathered, &[id]);
-        let output = unused_snapshot_name(gathered, id);
+        let output = new_snapshot_file_name(gathered, id);
         match data_dir_of(gathered, id) {
             None => {
                 let why = format!(

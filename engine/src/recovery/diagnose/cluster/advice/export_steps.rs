@@ -42,9 +42,8 @@ pub(super) fn add_steps_for_db_contradicting_wal(
     let output_name = recovery_output_name(gathered, recovery_source);
     let mut outputs = Vec::new();
     for (number, method) in (1..).zip(recovery_source.recovery_methods()) {
-        // The default method applies the WAL, and refuses a db that differs from it.
-        let would_be_refused_for_mismatch = *method == Way::Plain;
-        let method = if would_be_refused_for_mismatch { &Way::NoWal } else { method };
+        let requires_db_to_match_wal = *method == Way::Plain;
+        let method = if requires_db_to_match_wal { &Way::NoWal } else { method };
         let output = PathBuf::from(format!("{output_name}-{number}.db"));
         let wal_since_restore = recovery_source.log.as_ref().filter(|log| log.restored.is_some());
         let why = match (method, wal_since_restore) {

@@ -209,8 +209,8 @@ fn precondition_for_replaying_wal_on_other_db(gathered: &Gathered<'_>) -> Option
     let db_input = gathered.facts.get(wal_and_db.db)?;
 
     let restore_index = wal_input.log.as_ref()?.restored?;
-    let keeps_own_wal_of_db_input = wal_and_db.after_own;
-    let last_index_of_db_input = if keeps_own_wal_of_db_input {
+    let replays_wal_of_db_input_first = wal_and_db.after_own;
+    let last_index_of_db_input = if replays_wal_of_db_input_first {
         db_input.last_recoverable_entry()?.index
     } else {
         db_input.state.as_ref()?.consistent_index()
@@ -285,12 +285,9 @@ impl NewClusterPlan<'_> {
         let command_prints_start_steps = self.nodes.is_unit_or_manifest_known();
         if !command_prints_start_steps {
             steps.extend(self.manual_start_steps(&output_name));
-            replace_in_advice_for_unknown_node(
-                &mut steps,
-                self.recover_and_follow_output_steps(&command),
-            );
+            replace_in_advice_for_unknown_node(&mut steps, self.steps_for_unknown_node(&command));
         }
-        if let Some(short_steps) = self.steps_without_manual_start(task, &command) {
+        if let Some(short_steps) = self.short_advice_steps(task, &command) {
             replace_in_short_advice(&mut steps, short_steps);
         }
         steps
@@ -310,14 +307,10 @@ impl NewClusterPlan<'_> {
     }
 
     fn describe_data(&self) -> String {
-        let user_must_weigh_against_salvaged_data =
-            self.checked.newer_recovery_with_missing_data.is_some();
-        let keys = if user_must_weigh_against_salvaged_data {
-            key_count_clause(self.recovery)
-        } else {
-            String::new()
-        };
-        format!("the data at revision {}{keys}", self.recovery.revision)
+        let is_salvage_offered_too = self.checked.newer_recovery_with_missing_data.is_some();
+        let key_count_for_comparison =
+            if is_salvage_offered_too { key_count_clause(self.recovery) } else { String::new() };
+        format!("the data at revision {}{key_count_for_comparison}", self.recovery.revision)
     }
 
     fn describe_completeness(&self) -> String {
@@ -374,7 +367,7 @@ impl NewClusterPlan<'_> {
         }
     }
 
-    fn recover_and_follow_output_steps(&self, recover_command: &str) -> Vec<Step> {
+    fn steps_for_unknown_node(&self, recover_command: &str) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let why_recover = format!(
             "recover {} for a new cluster. {}",
@@ -392,15 +385,15 @@ impl NewClusterPlan<'_> {
         ]
     }
 
-    /// Returns the steps for the short advice, or `None` if it needs the manual steps too.
-    fn steps_without_manual_start(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
+    /// Returns `None` if the short advice needs the manual steps too.
+    fn short_advice_steps(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
         let data = self.describe_data();
         let completeness = self.describe_completeness();
 
         let command_prints_all_remaining_steps =
             self.nodes.is_unit_or_manifest_known() && self.members.voters.len() <= 1;
-        let is_only_a_fallback = self.old_cluster == OldCluster::CanStart;
-        if is_only_a_fallback || command_prints_all_remaining_steps {
+        let is_new_cluster_only_a_fallback = self.old_cluster == OldCluster::CanStart;
+        if is_new_cluster_only_a_fallback || command_prints_all_remaining_steps {
             // The output of the command tells the user how to continue.
             let why = format!(
                 "recover {data} for a new cluster. {completeness}{}",
@@ -499,14 +492,15 @@ impl NewClusterPlan<'_> {
         start_command.db_bytes = self.recovery.db_bytes;
 
         let mut first_step_preparations = preparations_for_first_start(gathered);
-        let mut changes = describe_membership_changes(gathered, self.checked);
+        let mut first_step_membership_note = describe_membership_changes(gathered, self.checked);
         let mut steps = Vec::new();
         for node in &nodes {
             let data_dir = Path::new(output_dir).join(&node.name);
             let display_name = roster.display_name(node.id);
+            let membership_note = std::mem::take(&mut first_step_membership_note);
             let why = format!(
                 "start {display_name} on its node, with a copy of {} as its data dir. Use the \
-                 node's own unit or manifest, or this command{changes}",
+                 node's own unit or manifest, or this command{membership_note}",
                 data_dir.display()
             );
             let separate_wal_dir = None;
@@ -520,7 +514,6 @@ impl NewClusterPlan<'_> {
                 step(why, shell::line(arguments))
                     .with_preparations(std::mem::take(&mut first_step_preparations)),
             );
-            changes.clear();
         }
         steps
     }

@@ -200,16 +200,16 @@ pub(super) fn steps_for_copied_data_dir(
 
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again
     // without a new cluster.
-    let needs_other_voter = gathered.quorum().is_some_and(|quorum| {
+    let is_one_intact_voter_of_two = gathered.quorum().is_some_and(|quorum| {
         let voters_among_inputs = quorum.here.len();
         quorum.conf.voters.len() == 2 && voters_among_inputs == 1 && quorum.intact.len() == 1
     });
-    let would_need_other_wal_dir_too = gathered.has_separate_wal_dir();
-    let has_mandatory_step = steps.iter().any(|step| step.only_if.is_none());
-    if needs_other_voter
+    let can_name_other_voter_by_one_path = !gathered.has_separate_wal_dir();
+    let are_all_steps_conditional = steps.iter().all(|step| step.only_if.is_some());
+    if is_one_intact_voter_of_two
         && !gathered.has_running_member()
-        && !would_need_other_wal_dir_too
-        && !has_mandatory_step
+        && can_name_other_voter_by_one_path
+        && are_all_steps_conditional
     {
         mark_as_fallback(&mut steps, "the other voter is lost for good");
         let why = "check both voters together, because the cluster needs both for quorum. Replace \

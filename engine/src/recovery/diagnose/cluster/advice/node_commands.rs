@@ -60,12 +60,13 @@ impl<'n> ClusterNodes<'n> {
     /// `member_names`. A path in a system directory is assumed to exist on every node, while any
     /// other file only describes its own member. With `None`, the suggested command must find the
     /// settings itself.
-    pub fn manifest(&self, member_names: &[String]) -> Option<PathBuf> {
+    pub fn manifest_valid_for(&self, member_names: &[String]) -> Option<PathBuf> {
         let NodeLaunchSettings { manifest, member_name: manifest_member, .. } =
             self.launch_settings?;
         let is_system_path_on_every_node =
             ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
-        let describes_these_members = self.gathered.membership().voters.len() <= 1
+        let has_no_other_voter = self.gathered.membership().voters.len() <= 1;
+        let describes_these_members = has_no_other_voter
             || member_names.iter().all(|name| Some(name) == manifest_member.as_ref());
         (is_system_path_on_every_node || describes_these_members).then(|| manifest.clone())
     }
@@ -78,7 +79,7 @@ impl<'n> ClusterNodes<'n> {
         action: NodeAction,
         member_names: &[String],
     ) -> Step {
-        let task = Task::Node { action, manifest: self.manifest(member_names) };
+        let task = Task::Node { action, manifest: self.manifest_valid_for(member_names) };
         step(why, self.gathered.command_line(&task)).on_node()
     }
 

@@ -13,10 +13,10 @@ use crate::recovery::diagnose::cluster::choice::final_checks::CheckedRecoveryDec
 const LONG_TIMEOUT_FLAG: &str = "--command-timeout=10m";
 
 /// Adds the steps that compact, defragment and disarm the NOSPACE alarm, if that is active in the
-/// data chosen for recovery. `urls` has the client URLs of each voter that is running by then.
+/// data chosen for recovery. `urls_by_voter` has the client URLs of those running by then.
 pub(super) fn add_clear_nospace_steps(
     nodes: &ClusterNodes<'_>,
-    urls: &[Vec<String>],
+    urls_by_voter: &[Vec<String>],
     steps: &mut Vec<Step>,
 ) {
     let gathered = nodes.gathered;
@@ -24,12 +24,13 @@ pub(super) fn add_clear_nospace_steps(
     let Some(state) = state.filter(|state| state.nospace) else { return };
 
     // Each member must be defragmented once.
-    let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
-    let all_members = EtcdctlCommands::new(nodes, &urls);
+    let one_url_per_voter: Vec<String> =
+        urls_by_voter.iter().filter_map(|urls| urls.first().cloned()).collect();
+    let all_members = EtcdctlCommands::new(nodes, &one_url_per_voter);
     let are_all_members_running =
         gathered.facts.iter().all(|input| input.running || input.is_backup_file());
     let timing = if are_all_members_running { "" } else { " once the members are running" };
-    let mut introduction = format!(
+    let mut note_for_first_step = format!(
         "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \
          the alarm{}",
         all_members.password_hint()
@@ -38,21 +39,22 @@ pub(super) fn add_clear_nospace_steps(
     // A server refuses to compact the same revision twice.
     let has_uncompacted_revisions = state.compact_revision < state.revision;
     if has_uncompacted_revisions {
-        let first_member = EtcdctlCommands::new(nodes, urls.get(..1).unwrap_or_default());
+        let first_url = one_url_per_voter.get(..1).unwrap_or_default();
+        let first_member = EtcdctlCommands::new(nodes, first_url);
         let status = first_member.line(&["endpoint", "status", "--write-out=json"]);
         let print_revision =
             format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
         let compact = first_member.line(&[LONG_TIMEOUT_FLAG, "compact", "--physical"]);
         steps.push(step(
-            format!("compact the history up to the current revision{introduction}"),
+            format!("compact the history up to the current revision{note_for_first_step}"),
             with_retries(&format!("{compact} $({print_revision})")),
         ));
-        introduction.clear();
+        note_for_first_step.clear();
     }
     steps.push(step(
         format!(
-            "defragment each member to free the space{introduction}. A member does not answer \
-             requests during defragmentation"
+            "defragment each member to free the space{note_for_first_step}. A member does not \
+             answer requests during defragmentation"
         ),
         with_retries(&all_members.line(&[LONG_TIMEOUT_FLAG, "defrag"])),
     ));

@@ -93,9 +93,9 @@ impl<'r> ClusterToRejoin<'r> {
             .filter(|id| !never_joined.contains(id) && !is_stopped(*id));
 
         let not_known_stopped = self.roster.sorted_by_name(candidates);
-        let (among_inputs, unexamined): (Vec<_>, Vec<_>) =
+        let (known_to_run, unexamined): (Vec<_>, Vec<_>) =
             not_known_stopped.into_iter().partition(|id| self.gathered.has_input_of(*id));
-        [among_inputs, unexamined].concat()
+        [known_to_run, unexamined].concat()
     }
 
     /// Adds the steps that end the alarm NOSPACE of running members.
@@ -130,8 +130,9 @@ impl<'r> ClusterToRejoin<'r> {
             running_voters
                 .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
         }
-        let is_nospace_left_to_running_member_advice = self.gathered.has_running_member();
-        if !is_nospace_left_to_running_member_advice {
+        let are_all_inputs_stopped = !self.gathered.has_running_member();
+        if are_all_inputs_stopped {
+            // With a running member, `should_clear_nospace_first` decides about these steps.
             add_clear_nospace_steps(
                 self.nodes,
                 &self.roster.client_urls(&running_voters),
@@ -139,9 +140,9 @@ impl<'r> ClusterToRejoin<'r> {
             );
         }
 
-        let is_replacement_the_only_repair = main_steps.len() == 1;
+        let has_only_leader_check = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
-        if is_replacement_the_only_repair && let [damaged] = plan.dirs_to_replace.as_slice() {
+        if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
             replace_in_advice_for_unknown_node(
                 &mut main_steps,
                 self.replace_member_with_etcdsnap_steps(damaged),
@@ -216,7 +217,8 @@ impl<'r> ClusterToRejoin<'r> {
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         // A new member gets the same versions and the same log from its leader.
-        data_dirs.retain(|dir| !needs_other_etcd_version(dir));
+        let would_replacement_help = |dir: &&Facts| !needs_other_etcd_version(dir);
+        data_dirs.retain(would_replacement_help);
 
         let mut steps = self.replacement_steps(&data_dirs, etcdctl);
         let only_if = format!(

@@ -125,10 +125,10 @@ impl<'r> MemberReplacement<'r> {
 
     fn add_removal_steps(&self, steps: &mut Vec<Step>) {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
-        let is_removed_by_rejoin_command =
-            self.join_method_for_voters().works_with_rejoin_command(nodes)
-                && self.damaged_learners.is_empty()
-                && matches!(self.lost_voters[..], [only] if roster.member(only).is_some());
+        let replaces_only_one_known_voter = self.damaged_learners.is_empty()
+            && matches!(self.lost_voters[..], [only] if roster.member(only).is_some());
+        let is_removed_by_rejoin_command = replaces_only_one_known_voter
+            && self.join_method_for_voters().works_with_rejoin_command(nodes);
 
         for id in self.lost_voters.iter().chain(&self.damaged_learners) {
             let when_to_replace = self.when_to_replace(*id);

@@ -132,24 +132,24 @@ impl MemberRoster {
         gathered: &Gathered<'_>,
         checked: &CheckedRecoveryDecision,
     ) -> OldMembership {
-        let raft_voters = self.voters_from_wal_if_reliable(gathered, checked);
+        let voters_in_wal = self.voters_from_wal_if_reliable(gathered, checked);
         let db_members = gathered
             .recovery_source_state()
             .into_iter()
             .flat_map(|state| &state.members)
             .map(|member| member.id);
-        let only_in_db = db_members.filter(|id| !raft_voters.contains(id));
-        let ids = raft_voters.iter().copied().chain(only_in_db);
+        let only_in_db = db_members.filter(|id| !voters_in_wal.contains(id));
+        let ids = voters_in_wal.iter().copied().chain(only_in_db);
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
 
         let mut old_membership = OldMembership::of_db(members, &checked.meta);
-        if !raft_voters.is_empty() {
-            old_membership.voters = Some(raft_voters.iter().map(|id| id.0).collect());
+        if !voters_in_wal.is_empty() {
+            old_membership.voters = Some(voters_in_wal.iter().map(|id| id.0).collect());
         }
         let known_to_have_run = &mut old_membership.members_known_to_have_run;
         known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
         for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
-            let proposers = raft_voters.iter().filter(|id| has_proposed_entry(wal, **id));
+            let proposers = voters_in_wal.iter().filter(|id| has_proposed_entry(wal, **id));
             old_membership.members_known_to_have_run.extend(proposers);
             // A starting member proposes its name and URLs, after the entry that added it.
             old_membership
@@ -166,11 +166,11 @@ impl MemberRoster {
     ) -> Vec<MemberId> {
         let Some(quorum) = gathered.quorum() else { return Vec::new() };
         // Each damaged WAL shows the voters only up to its first gap.
-        let is_db_more_complete_than_wals = checked.recovery.as_ref().is_some_and(|recovery| {
+        let is_db_complete_despite_wal_gaps = checked.recovery.as_ref().is_some_and(|recovery| {
             let is_merged_from_damaged_copies = recovery.is_joined();
             is_merged_from_damaged_copies && recovery.holes.is_empty()
         });
-        if is_db_more_complete_than_wals {
+        if is_db_complete_despite_wal_gaps {
             return Vec::new();
         }
 
@@ -189,9 +189,12 @@ impl MemberRoster {
         let voters: Vec<MemberId> = new_membership.members.iter().map(|member| member.id).collect();
 
         // A former member must not take the name of its successor.
-        let is_name_taken =
+        let is_name_of_voter =
             |name: &str| new_membership.members.iter().any(|member| member.name == name);
-        roster.members.retain(|id, member| voters.contains(id) || !is_name_taken(&member.name));
+        roster.members.retain(|id, member| {
+            let is_superseded = !voters.contains(id) && is_name_of_voter(&member.name);
+            !is_superseded
+        });
         (roster.names, roster.duplicate_names) = assign_unique_names(&roster.members);
         NewClusterMembers { roster, voters }
     }

@@ -68,9 +68,9 @@ fn salvage_hot_copy_without_wal_step(
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let [input] = gathered.facts else { return None };
-    let is_data_dir_without_wal = input.is_data_dir() && input.member.is_none();
-    let is_salvaged_only_on_request = is_data_dir_without_wal && input.has(Code::HotCopy);
-    if !is_salvaged_only_on_request {
+    let has_no_wal_to_identify_member = input.is_data_dir() && input.member.is_none();
+    let was_copied_while_etcd_wrote = input.has(Code::HotCopy);
+    if !(has_no_wal_to_identify_member && was_copied_while_etcd_wrote) {
         return None;
     }
 

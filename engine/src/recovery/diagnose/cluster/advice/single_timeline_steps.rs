@@ -62,12 +62,12 @@ pub(super) fn add_single_timeline_steps(
         );
     }
 
+    let must_compare_snapshots_first = || {
+        let divergence = checked.divergence.as_ref();
+        divergence.is_some_and(|divergence| needs_snapshot_of_each_member(gathered, divergence))
+    };
     match gathered.recovery_source() {
-        None if checked
-            .divergence
-            .as_ref()
-            .is_some_and(|divergence| needs_snapshot_of_each_member(gathered, divergence)) =>
-        {
+        None if must_compare_snapshots_first() => {
             let mut steps = check_each_recovery_alternative_steps(gathered, checked);
             set_condition(&mut steps, "only if no quorum agrees and you know which data to keep");
             next.steps.extend(steps);
@@ -108,12 +108,12 @@ fn add_old_cluster_steps(
     let diverged_members =
         divergence.and_then(|divergence| identify_diverged_members(gathered, divergence));
 
-    if let Some(voters) =
-        voters_that_may_continue_old_cluster(gathered, divergence, diverged_members.as_deref())
+    if let Some(quorum) =
+        candidate_quorum_for_old_cluster(gathered, divergence, diverged_members.as_deref())
     {
-        let intact = IntactMembers::new(gathered, &voters, &diverged_members.unwrap_or_default());
-        if intact.is_majority(&voters) {
-            add_intact_quorum_steps(nodes, checked, &voters, &intact, cluster_to_rejoin, next);
+        let intact = IntactMembers::new(gathered, &quorum, &diverged_members.unwrap_or_default());
+        if intact.is_majority(&quorum) {
+            add_intact_quorum_steps(nodes, checked, &quorum, &intact, cluster_to_rejoin, next);
             return OldCluster::CanStart;
         }
     }
@@ -151,7 +151,8 @@ fn add_intact_quorum_steps(
         &format!("save the data of {diverged_names}"),
         back_up_diverged_members_steps(nodes, diverged_members),
     );
-    if intact.has_stopped_member(gathered) {
+    let could_diverged_member_win_election = intact.has_stopped_member(gathered);
+    if could_diverged_member_win_election {
         next.steps.extend(stop_diverged_members_steps(nodes, diverged_members));
     }
 
@@ -169,16 +170,17 @@ fn add_intact_quorum_steps(
             let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
             require_user_to_confirm_snapshot_origins(gathered, divergence, added_steps);
         }
-        // No backup precedes the replacement then, so the headline must not suggest a deletion.
-        let is_replacement_the_first_action = next.headline_actions.is_empty();
+        // Without a backup, the headline must not suggest a deletion.
+        let headline_mentions_no_backup = next.headline_actions.is_empty();
         let keep_data_hint =
-            if is_replacement_the_first_action { ", and keep the old data" } else { "" };
+            if headline_mentions_no_backup { ", and keep the old data" } else { "" };
         next.headline_actions.push(format!("replace {diverged_names}{keep_data_hint}"));
     }
 
     let urls = intact.client_urls(gathered).concat();
     let removed_names = cluster_to_rejoin.add_removed_member_steps(&urls, &mut next.steps);
-    if !next.headline_actions.is_empty() && !removed_names.is_empty() {
+    let has_headline_to_extend = !next.headline_actions.is_empty();
+    if has_headline_to_extend && !removed_names.is_empty() {
         next.headline_actions.push(format!("add {} again", joined_with_and(&removed_names)));
     }
 }
@@ -194,7 +196,8 @@ fn add_replacement_and_alarm_steps(
     let urls = intact.client_urls(gathered);
     let has_corrupt_alarm = is_corrupt_alarm_active(gathered);
     let is_nospace_cleared_earlier = should_clear_nospace_first(gathered, checked);
-    if !is_nospace_cleared_earlier && !has_corrupt_alarm {
+    let can_compact_before_replacement = !has_corrupt_alarm;
+    if !is_nospace_cleared_earlier && can_compact_before_replacement {
         add_clear_nospace_steps(nodes, &urls, steps);
     }
 
@@ -228,7 +231,7 @@ fn stop_and_check_again_step(
 /// Returns the voters with which the existing cluster may continue, or `None` if the inputs do not
 /// show that it can. `diverged_members` are those with wrong data, if they are identified. The
 /// caller must still check that a quorum remains without them.
-fn voters_that_may_continue_old_cluster(
+fn candidate_quorum_for_old_cluster(
     gathered: &Gathered<'_>,
     divergence: Option<&DataDivergence>,
     diverged_members: Option<&[MemberId]>,
@@ -246,11 +249,11 @@ fn voters_that_may_continue_old_cluster(
         // Otherwise, snapshot files do not show which voters to keep, and neither does a running
         // cluster whose diverged members are unknown.
         let is_correct_data_unknown = evidence == DivergenceEvidence::CorrectDataUnknown;
-        let runs_with_unidentified_members =
+        let runs_with_unknown_diverged_members =
             gathered.has_running_member() && diverged_members.is_none();
         let are_voters_to_keep_unknown = is_correct_data_unknown
             || divergence.involves_snapshot_files()
-            || runs_with_unidentified_members;
+            || runs_with_unknown_diverged_members;
         if are_voters_to_keep_unknown {
             return None;
         }

@@ -62,8 +62,12 @@ pub(super) fn add_start_steps(
         ),
     };
 
-    let mut action_summaries =
-        Vec::from_iter(builder.plan_and_summarize_preparation(&stopped_members).map(str::to_owned));
+    let mut action_summaries = Vec::new();
+    if let Some(preparation) = builder.most_urgent_preparation(&stopped_members) {
+        builder.plan_preparation(preparation);
+        action_summaries.push(preparation.summary().to_owned());
+    }
+
     let mut repairs_permissions = false;
     for (position, &id) in stopped_members.iter().enumerate() {
         if let Some(repair) = builder.repair_permissions_step(id) {
@@ -87,6 +91,26 @@ pub(super) fn add_start_steps(
     action_summaries
 }
 
+/// What the user must do before starting the members.
+#[derive(Clone, Copy)]
+enum StartPreparation<'f> {
+    FreeDiskSpace { data_dir: &'f Facts },
+    MoveDamagedFiles,
+    TurnOffDisasterRecovery,
+    CheckTornWal,
+}
+
+impl StartPreparation<'_> {
+    fn summary(self) -> &'static str {
+        match self {
+            Self::FreeDiskSpace { .. } => "free 64 MB or more",
+            Self::MoveDamagedFiles => "move the damaged files away",
+            Self::TurnOffDisasterRecovery => "turn ETCD_DISASTER_RECOVERY off",
+            Self::CheckTornWal => "check that the WAL is complete",
+        }
+    }
+}
+
 struct StartStepBuilder<'b> {
     nodes: &'b ClusterNodes<'b>,
     roster: MemberRoster,
@@ -97,29 +121,35 @@ struct StartStepBuilder<'b> {
     data_loss_note_to_show_once: String,
 }
 
-impl StartStepBuilder<'_> {
-    /// Returns what the user must do before starting `members`, for the summary. Only a full disk
-    /// gets its step here.
-    fn plan_and_summarize_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
+impl<'b> StartStepBuilder<'b> {
+    fn most_urgent_preparation(&self, members: &[MemberId]) -> Option<StartPreparation<'b>> {
         let gathered = self.nodes.gathered;
         let data_dirs = || members.iter().filter_map(|id| startable_data_dir(gathered, *id));
 
-        if let Some(dir_on_full_disk) = data_dirs().find(|dir| dir.has(Code::DiskFull)) {
-            self.add_free_disk_space_step(dir_on_full_disk);
-            Some("free 64 MB or more")
+        if let Some(data_dir) = data_dirs().find(|dir| dir.has(Code::DiskFull)) {
+            Some(StartPreparation::FreeDiskSpace { data_dir })
         } else if data_dirs().any(|dir| !files_to_move_before_start(dir).is_empty()) {
-            // The summary of a single voter with damaged files says "no data is lost" itself.
-            let does_summary_already_say_no_data_is_lost = self.is_single_voter && self.is_lossless;
-            if does_summary_already_say_no_data_is_lost {
-                self.data_loss_note_to_show_once.clear();
-            }
-            Some("move the damaged files away")
+            Some(StartPreparation::MoveDamagedFiles)
         } else if self.nodes.are_bitnami_containers {
-            Some("turn ETCD_DISASTER_RECOVERY off")
+            Some(StartPreparation::TurnOffDisasterRecovery)
         } else if self.is_single_voter && data_dirs().any(|dir| has_warning(dir, Code::TornWal)) {
-            Some("check that the WAL is complete")
+            Some(StartPreparation::CheckTornWal)
         } else {
             None
+        }
+    }
+
+    /// Only a full disk gets its step here. Damaged files are moved before each member's start.
+    fn plan_preparation(&mut self, preparation: StartPreparation<'_>) {
+        let does_verdict_summary_say_no_data_is_lost = self.is_single_voter && self.is_lossless;
+        match preparation {
+            StartPreparation::FreeDiskSpace { data_dir } => self.add_free_disk_space_step(data_dir),
+            StartPreparation::MoveDamagedFiles if does_verdict_summary_say_no_data_is_lost => {
+                self.data_loss_note_to_show_once.clear();
+            }
+            StartPreparation::MoveDamagedFiles
+            | StartPreparation::TurnOffDisasterRecovery
+            | StartPreparation::CheckTornWal => {}
         }
     }
 

@@ -170,25 +170,22 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_unneeded: bool) -
     let leftover = leftovers::describe_leftover_file(opened, path);
     let mut message = format!("{} ({})", leftover.description, report.reason);
 
-    // A link leads out of the data dir, and an entry of an archive has no path.
-    let exists_without_symlinks = || {
-        path.exists()
-            && !path
-                .ancestors()
-                .take_while(|ancestor| *ancestor != opened.root_dir())
-                .any(Path::is_symlink)
-    };
-    // A server reads this log unless it gets the WAL dir that the caller gave.
-    let etcd_reads_it_without_wal_dir_flag = opened.member_files().is_some_and(|files| {
-        files.wal_dir != files.member.join("wal") && path.starts_with(files.member.join("wal"))
-    });
-    if is_unneeded
-        && !etcd_reads_it_without_wal_dir_flag
-        && is_among_member_files
-        && exists_without_symlinks()
-    {
+    if is_unneeded && is_among_member_files && is_safe_to_remove(opened, path) {
         message +=
             &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &report.path]));
     }
     Some(Finding::note(leftover.code, Place::File, message))
+}
+
+fn is_safe_to_remove(opened: &Opened, path: &Path) -> bool {
+    // A server reads the default WAL dir unless it gets the WAL dir that the caller gave.
+    let is_read_if_wal_dir_flag_is_dropped = opened.member_files().is_some_and(|files| {
+        let default_wal_dir = files.member.join("wal");
+        files.wal_dir != default_wal_dir && path.starts_with(&default_wal_dir)
+    });
+    let may_link_out_of_data_dir = || {
+        path.ancestors().take_while(|ancestor| *ancestor != opened.root_dir()).any(Path::is_symlink)
+    };
+    // An entry of an archive does not exist on disk.
+    !is_read_if_wal_dir_flag_is_dropped && path.exists() && !may_link_out_of_data_dir()
 }

@@ -99,8 +99,9 @@ pub(super) fn summarize_diagnosis(
     let mut sentences = Vec::from_iter(wiped_voters_sentence(gathered));
     sentences.extend(data_sentence(gathered, checked));
     sentences.extend(start_blocker_or_alarm_sentence(gathered, checked).map(str::to_owned));
+    let is_quorum_in_question = || !is_running || lacks_majority(gathered);
     if let Some(quorum) = quorum_with_known_voters(gathered)
-        && (!is_running || lacks_majority(gathered))
+        && is_quorum_in_question()
     {
         sentences.push(quorum_sentence(gathered, checked, quorum));
     }
@@ -345,7 +346,7 @@ fn most_trusted_dir_of<'g>(
 fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.is_proven_loss());
     let parts_without_intact_copy = &recovery.holes;
-    let has_no_other_loss = parts_without_intact_copy.is_empty()
+    let are_all_losses_in_unused_files = parts_without_intact_copy.is_empty()
         && losses().all(|report| {
             matches!(
                 report.origin,
@@ -354,7 +355,7 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
             )
         });
     let first_loss = losses().next()?;
-    has_no_other_loss.then_some(first_loss.path.as_str())
+    are_all_losses_in_unused_files.then_some(first_loss.path.as_str())
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.

@@ -162,19 +162,20 @@ impl RecoverySettings {
     pub(super) fn with_paths_as_typed(&self, task: &Task, inputs: &[Facts]) -> Task {
         let mut task = task.clone();
         let is_input = |path: &std::path::Path| inputs.iter().any(|input| input.path == path);
-        let user_paths = self.paths_as_given(inputs);
+        let typed_arguments = self.paths_as_given(inputs);
 
         if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
             && inputs.iter().all(|input| paths.contains(&input.path))
         {
-            paths.retain(|path| !is_input(path));
-            let at_front = 0..0;
-            paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
-            // Such a backup does not carry the WAL dirs of the paths that it was built from.
-            let were_typed_paths_merged_into_one_backup = self.earlier_recovery.is_some();
-            if were_typed_paths_merged_into_one_backup {
+            let typed_paths = typed_arguments.iter().map(|argument| argument.path.clone());
+            let additional_paths = paths.iter().filter(|path| !is_input(path)).cloned();
+            *paths = typed_paths.chain(additional_paths).collect();
+
+            // A backup that an earlier recovery built from the typed paths has no WAL dirs.
+            let inputs_lack_typed_wal_dirs = self.earlier_recovery.is_some();
+            if inputs_lack_typed_wal_dirs {
                 *wal_dirs =
-                    user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
+                    typed_arguments.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }
         }
         task

@@ -160,9 +160,10 @@ fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> T
     let mut paths = Vec::new();
     let mut wal_dirs = Vec::new();
     for input in selected.iter().filter_map(|index| gathered.facts.for_input(*index)) {
-        // A rejected input may lie in a chosen data dir, beside `member`.
         let member_dir = input.path.join("member");
-        if member_dir.is_dir() && contains_rejected_input(&input.path) {
+        let has_rejected_input_beside_member_dir =
+            member_dir.is_dir() && contains_rejected_input(&input.path);
+        if has_rejected_input_beside_member_dir {
             paths.push(member_dir);
         } else {
             paths.push(input.path.clone());
@@ -205,8 +206,9 @@ fn add_writes_since_restore_step(
 /// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.
 fn salvage_output_name(input: &Path) -> PathBuf {
     let name = input.file_name().map_or("member".into(), |name| name.to_string_lossy());
+    let may_imply_compression_or_encryption = || !input.is_dir() && !name.ends_with(".db");
     match name.split_once('.') {
-        Some((stem, _extensions)) if !input.is_dir() && !name.ends_with(".db") => {
+        Some((stem, _extensions)) if may_imply_compression_or_encryption() => {
             format!("salvaged-{stem}.db").into()
         }
         _ => format!("salvaged-{name}").into(),

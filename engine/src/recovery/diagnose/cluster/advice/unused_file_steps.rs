@@ -41,14 +41,13 @@ struct UnusedFileAdvisor<'a> {
 
 impl UnusedFileAdvisor<'_> {
     fn was_already_examined(&self, unused_file: &Stray) -> bool {
-        // The choice of a backup has weighed the others in its folder.
-        let was_selected_over_it_from_same_folder = |input: &Facts| {
-            matches!(unused_file.kind, StrayKind::Db(_))
-                && input.has(Code::BackupChosen)
-                && input.path.parent() == unused_file.path.parent()
+        let is_db = matches!(unused_file.kind, StrayKind::Db(_));
+        let is_chosen_backup_of_same_folder = |input: &Facts| {
+            input.has(Code::BackupChosen) && input.path.parent() == unused_file.path.parent()
         };
         self.gathered.facts.iter().any(|input| {
-            input.path == unused_file.path || was_selected_over_it_from_same_folder(input)
+            let was_compared_with_chosen_backup = is_db && is_chosen_backup_of_same_folder(input);
+            input.path == unused_file.path || was_compared_with_chosen_backup
         })
     }
 
@@ -108,8 +107,9 @@ impl UnusedFileAdvisor<'_> {
     fn add_wal_segment_steps(&self, segment: &Path, original_name: &str, steps: &mut Vec<Step>) {
         let other_wal_dir =
             segment.parent().filter(|dir| Some(*dir) != self.data_dir.wal_dir.as_deref());
+        let has_original_name = segment.ends_with(original_name);
         if let Some(wal_dir) = other_wal_dir
-            && segment.ends_with(original_name)
+            && has_original_name
         {
             let why = format!(
                 "check the WAL in {}, because it contains entries missing from the member's WAL",

@@ -14,8 +14,9 @@ pub(super) const QUORUM_IS_LOST: &str = "quorum is lost for good";
 /// Appends `sentence` to `text` after a full stop, and capitalizes it unless it begins with "etcd",
 /// which is always lower case. It must not begin with a path or another name.
 pub(super) fn append_sentence(text: &str, sentence: &str) -> String {
+    let begins_with_lower_case_name = sentence.starts_with("etcd");
     match sentence.split_at_checked(1) {
-        Some((first_letter, rest)) if !sentence.starts_with("etcd") => {
+        Some((first_letter, rest)) if !begins_with_lower_case_name => {
             format!("{text}. {}{rest}", first_letter.to_uppercase())
         }
         _ => format!("{text}. {sentence}"),
