@@ -100,10 +100,10 @@ pub(super) fn apply_wal(
 fn ignore_raft_snapshots_of_lost_wal(
     recreated_wal: &Log<'_>,
     raft_snapshots: &mut Vec<ReadSnapfile>,
-    unexpected_files: &mut Vec<PathBuf>,
+    files_to_report: &mut Vec<PathBuf>,
 ) {
-    let is_expected_after_wal_loss = |path: &Path| path.extension() == Some("snap".as_ref());
-    unexpected_files.retain(|path| !is_expected_after_wal_loss(path));
+    let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
+    files_to_report.retain(|path| !is_raft_snapshot(path));
 
     let belongs_to_lost_wal =
         |snapshot: &ReadSnapfile| snapshot.covers_entries_lost_from(recreated_wal);
@@ -157,7 +157,8 @@ impl BuiltState {
     }
 
     fn without_replay(db_file: Option<Source>, db_check: DbCheck, error: BootError) -> Self {
-        let db_file = if db_check.state == DbState::Blank { None } else { db_file };
+        let is_db_empty_or_zeroed = db_check.state == DbState::Blank;
+        let db_file = if is_db_empty_or_zeroed { None } else { db_file };
         let is_db_damaged = matches!(db_check.state, DbState::Unreadable | DbState::Damaged);
         let has_wal_to_replay = !matches!(error, BootError::NoLog { .. });
         let has_db_damage_prevented_replay =
@@ -316,16 +317,15 @@ impl<'wal> StateBuilder<'_, 'wal> {
             return Boot::from_log(member_files, wal, readable_db_meta, raft_snapshots);
         }
 
-        if intact_db_meta.is_none() {
+        let must_rebuild_db = intact_db_meta.is_none();
+        if must_rebuild_db {
             let last_wal_index = wal.last_index().unwrap_or_default();
-            let is_damaged_db_ahead_of_wal = db_index > last_wal_index;
-            if is_damaged_db_ahead_of_wal {
-                // The damaged db contains more than the WAL, so the WAL alone would not give the
-                // newest state.
+            let would_rebuild_lose_newest_writes = db_index > last_wal_index;
+            if would_rebuild_lose_newest_writes {
                 return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
             }
-            let does_wal_lack_older_data_of_db = wal_facts.was_recreated_for_existing_db;
-            if does_wal_lack_older_data_of_db {
+            let would_rebuild_lose_writes_before_wal = wal_facts.was_recreated_for_existing_db;
+            if would_rebuild_lose_writes_before_wal {
                 return Err(BootError::NewLog);
             }
         }

@@ -167,15 +167,17 @@ impl Opened {
         let is_reading_own_db = self.db_before_rebuild().is_none();
 
         // The findings describe the file, not its patched copy. `file_findings` reports them.
-        let no_findings: &[Finding] = &[];
+        let findings_in_db_built_in_memory: &[Finding] = &[];
         match &wal.replay_outcome {
             ReplayOutcome::Replayed(replay) => {
                 let is_intact_file_patched_by_replay =
                     replay.applied > 0 && harmless_findings_in_file.is_some();
                 match replay.base {
-                    Base::Db if is_intact_file_patched_by_replay => Some(no_findings),
+                    Base::Db if is_intact_file_patched_by_replay => {
+                        Some(findings_in_db_built_in_memory)
+                    }
                     Base::Db => harmless_findings_in_file,
-                    Base::Empty => Some(no_findings),
+                    Base::Empty => Some(findings_in_db_built_in_memory),
                     Base::Received(_unchecked_leader_db_index) => None,
                 }
             }

@@ -289,10 +289,12 @@ fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied
     for (previous, delta) in chain.deltas.iter().zip(chain.deltas.iter().skip(1)) {
         if let Some(previous_name) = FullOrDeltaSnapshotName::parse(&previous.path)
             && let Some(name) = FullOrDeltaSnapshotName::parse(&delta.path)
-            && name != previous_name
-            && name.first_revision <= previous_name.last_revision.min(target_revision)
         {
-            overlapping.push(UnappliedSource::with_unknown_revisions(&delta.path, reason));
+            let is_duplicate_file = name == previous_name;
+            let last_applied_revision = previous_name.last_revision.min(target_revision);
+            if !is_duplicate_file && name.first_revision <= last_applied_revision {
+                overlapping.push(UnappliedSource::with_unknown_revisions(&delta.path, reason));
+            }
         }
     }
     overlapping

@@ -38,8 +38,9 @@ pub(super) fn find_leftovers_of_other_raft_log(
     }
 
     let has_records_after_gap = wal.detached_records_after_gap().is_some();
+    let does_other_wal_explain_damage = start_of_other_wal.is_some();
     let may_wal_have_lost_entries =
-        start_of_other_wal.is_none() && (is_wal_damaged || has_records_after_gap);
+        (is_wal_damaged || has_records_after_gap) && !does_other_wal_explain_damage;
     leftover_paths.extend(raft_snapshots_of_other_raft_log(
         member_files,
         raft_snapshots,
@@ -75,8 +76,8 @@ fn raft_snapshots_of_other_raft_log(
         // A raft snapshot is only written after its entry is committed, so the WAL must contain the
         // entry.
         let explains_missing_entry = |snapshot: &ReadSnapfile| {
-            snapshot.name == *name
-                && (snapshot.is_received || snapshot.covers_entries_lost_from(wal))
+            let was_sent_by_leader = snapshot.is_received;
+            snapshot.name == *name && (was_sent_by_leader || snapshot.covers_entries_lost_from(wal))
         };
         let is_unknown_to_wal = name.index > last_wal_index
             && !may_wal_have_lost_entries
@@ -96,7 +97,8 @@ fn first_segment_of_other_wal(raft_files: &RaftFiles) -> Option<SegmentName> {
     let may_restore_have_reused_owner_ids = raft_files.as_log().restored().is_some();
 
     let mut first_owner = None;
-    for (segment, owner, previous_crc, initial_crc) in raft_files.joints() {
+    let segment_boundaries = raft_files.joints();
+    for (segment, owner, previous_crc, initial_crc) in segment_boundaries {
         let has_other_owner = first_owner.is_some() && owner.is_some() && owner != first_owner;
         let breaks_crc_chain =
             previous_crc.is_some() && initial_crc.is_some() && previous_crc != initial_crc;

@@ -34,8 +34,8 @@ pub(crate) fn was_wal_recreated_for_existing_db(
     db: &Db<'_>,
 ) -> bool {
     let may_db_have_been_swapped_in_later = || {
-        let would_swapping_data_dir_keep_wal = parent(&files.wal_dir) != files.member;
-        would_swapping_data_dir_keep_wal && !has_db_been_in_use_since_first_wal_write(wal, db)
+        let is_wal_outside_member_dir = parent(&files.wal_dir) != files.member;
+        is_wal_outside_member_dir && !has_db_been_in_use_since_first_wal_write(wal, db)
     };
 
     begins_with_single_member_bootstrap(wal)
@@ -73,9 +73,9 @@ fn begins_with_single_member_bootstrap(wal: &Log<'_>) -> bool {
     };
 
     let adds_exactly_one_member = is_conf_change_at(0) && !is_conf_change_at(1);
-    wal.restored().is_none()
-        && wal.entries.first().is_some_and(|first| first.entry.index == 1)
-        && adds_exactly_one_member
+    let was_written_by_restore = wal.restored().is_some();
+    let has_first_raft_entry = wal.entries.first().is_some_and(|first| first.entry.index == 1);
+    !was_written_by_restore && has_first_raft_entry && adds_exactly_one_member
 }
 
 /// Whether the db was in its place before the WAL was created, and was used afterwards. Returns
@@ -98,9 +98,10 @@ fn do_file_times_show_wal_was_recreated(files: &MemberFiles) -> Option<bool> {
     // A copy of the data dir gets its db first too, but does not write to it afterwards.
     let has_server_used_db_with_wal = modified(&files.db)? > wal_created;
     // Moving `snap` or `wal` into the member dir changes its time.
-    let was_no_dir_moved_in_later =
-        modified(parent(snap_dir))? < wal_created + MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP;
-    Some(is_db_from_earlier_start && has_server_used_db_with_wal && was_no_dir_moved_in_later)
+    let member_dir_modified = modified(parent(snap_dir))?;
+    let was_snap_or_wal_moved_in_later =
+        member_dir_modified >= wal_created + MAX_DELAY_UNTIL_ETCD_RENAMES_WAL_TMP;
+    Some(is_db_from_earlier_start && has_server_used_db_with_wal && !was_snap_or_wal_moved_in_later)
 }
 
 fn created(path: &Path) -> Option<SystemTime> {

@@ -59,9 +59,9 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
         restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
-            let does_wal_show_bump = restore.bump_if_known.is_some();
-            let would_operator_choose_bump = restore.is_bump_zero_or_round;
-            if !does_wal_show_bump || !would_operator_choose_bump {
+            let is_revision_bump_certain =
+                restore.bump_if_known.is_some() && restore.is_bump_zero_or_round;
+            if !is_revision_bump_certain {
                 return Ok(backup);
             }
             restore.start_revision

@@ -27,16 +27,16 @@ impl Opened {
         if self.has_damaged_wal() {
             // The server may never reach the requests, and the records of its raft snapshots may be
             // lost.
-            let reads_versions_from_db = server >= Server::V3_6;
-            return if reads_versions_from_db { server.starts_on_db(meta).err() } else { None };
+            return obstacle_in_db_alone(server, meta);
         }
 
         let WalScan { potential_startup_blockers, membership_obstacles, .. } =
             self.cached_wal_scan(wal);
         let startup_raft_snapshot_index = potential_startup_blockers.startup_snapshot_index(server);
-        if let Some((first_segment, _)) = wal.member_files.segments.first()
-            && first_segment.index > startup_raft_snapshot_index
-        {
+        let first_segment = wal.member_files.segments.first();
+        let does_wal_begin_after_snapshot =
+            first_segment.is_some_and(|(name, _)| name.index > startup_raft_snapshot_index);
+        if does_wal_begin_after_snapshot {
             return Some(Obstacle::NoSegment(startup_raft_snapshot_index));
         }
         if let Err(obstacle) = potential_startup_blockers.starts(server, meta) {
@@ -64,4 +64,9 @@ impl Opened {
         let (meta_after_replay, _) = MetaRecords::read(&Store::new(self.database().ok()?)).ok()?;
         untested_newer_release(&meta_after_replay)
     }
+}
+
+fn obstacle_in_db_alone(server: Server, meta: &MetaRecords) -> Option<Obstacle> {
+    let reads_versions_from_db = server >= Server::V3_6;
+    if reads_versions_from_db { server.starts_on_db(meta).err() } else { None }
 }

@@ -19,20 +19,23 @@ pub(super) fn correct_records_before_replay(
         return Ok(db_file);
     }
 
-    let file_address = db_file.bytes().as_ptr().addr();
     let store = Store::new(Image::of_member(db_file.bytes()).db(Limits::default())?);
-    let mut writes = Vec::new();
+    let mut in_place_overwrites = Vec::new();
     if let Some(records) = store.bucket(bucket::KEY)? {
         for (key, new_value) in replacements {
             if let Some(old_value) = records.get(key)?
                 && old_value.len() == new_value.len()
-                && let Some(file_offset) = old_value.as_ptr().addr().checked_sub(file_address)
+                && let Some(file_offset) = offset_in_file(old_value, db_file.bytes())
             {
-                writes.push((file_offset as u64, new_value.as_slice()));
+                in_place_overwrites.push((file_offset as u64, new_value.as_slice()));
             }
         }
     }
 
     let file_len = db_file.len() as u64;
-    db_file.overlaid(file_len, &writes).map_err(Error::Apply)
+    db_file.overlaid(file_len, &in_place_overwrites).map_err(Error::Apply)
+}
+
+fn offset_in_file(slice_of_file: &[u8], file: &[u8]) -> Option<usize> {
+    slice_of_file.as_ptr().addr().checked_sub(file.as_ptr().addr())
 }

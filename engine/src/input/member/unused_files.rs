@@ -116,7 +116,8 @@ impl Opened {
 
             let kind = match entry.kind {
                 EntryKind::Member => {
-                    skipped_dirs.push(path.clone());
+                    let dir_reported_as_whole = path.clone();
+                    skipped_dirs.push(dir_reported_as_whole);
                     Some(StrayKind::DataDir(data_dir_revision(path, options)))
                 }
                 EntryKind::Segment => inspect_unused_segment(path, &member_raft_log, options)?,
@@ -165,11 +166,11 @@ pub(crate) fn db_lacks_writes_of_wal(
         return Ok(false);
     }
 
-    let can_rule_out_leases_granted_after_db_index = false;
+    let is_db_known_to_lack_later_leases = false;
     let missing_write_findings = find_wal_writes_missing_from_db(
         &Store::new(db),
         set_aside_wal,
-        (db_index, can_rule_out_leases_granted_after_db_index),
+        (db_index, is_db_known_to_lack_later_leases),
     )?;
     Ok(missing_write_findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
@@ -205,8 +206,8 @@ impl MemberRaftLog {
 
         let was_overwritten =
             self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
-        let is_overwrite_normal_after_election = !self.is_only_voter;
-        was_overwritten && !is_overwrite_normal_after_election
+        let may_be_discarded_by_new_leader = !self.is_only_voter;
+        was_overwritten && !may_be_discarded_by_new_leader
     }
 }
 
@@ -246,8 +247,8 @@ fn compare_segment_with_member(
 
     let mut needed_indexes =
         min_and_max_index(entries.clone().filter(|entry| member_raft_log.may_have_lost(*entry)));
-    let needs_segment_to_start = !member_raft_log.has_wal;
-    if needed_indexes.is_none() && needs_segment_to_start {
+    let may_be_only_wal_of_member = !member_raft_log.has_wal;
+    if needed_indexes.is_none() && may_be_only_wal_of_member {
         // A member cannot start without a WAL, even if its db has every entry.
         needed_indexes = min_and_max_index(entries);
     }

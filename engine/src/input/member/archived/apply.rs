@@ -85,8 +85,8 @@ impl ReplayStart {
         let (mut db_file, member_and_cluster_id) = self.open_base(options, progress)?;
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         progress.begin("keys", db.bytes_in_file());
-        let placeholder_etcd_release = Line::V3_4;
-        let mut state = State::load(&Store::new(db), placeholder_etcd_release, progress)
+        let etcd_release_until_first_block = Line::V3_4;
+        let mut state = State::load(&Store::new(db), etcd_release_until_first_block, progress)
             .map_err(|error| self.replay_error(error))?;
 
         let replayer = EntryReplayer {
@@ -291,8 +291,8 @@ impl EntryReplayer<'_> {
         let etcd_release = entry_batch.line;
         state.use_rules_of_release(etcd_release);
 
-        let index_before_block = self.position.index;
-        for entry in entry_batch.entries().filter(|entry| entry.index > index_before_block) {
+        let already_applied_index = self.position.index;
+        for entry in entry_batch.entries().filter(|entry| entry.index > already_applied_index) {
             let (earliest, latest) = entry.commit_time_bounds;
             if self.is_uncorrected_backward_jump(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
@@ -315,12 +315,15 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, clock_corrected_time)?;
         }
 
-        let block_complete_until = entry_batch.earliest_time_of_next_commit;
-        self.last_archiver_clock_reading =
-            self.last_archiver_clock_reading.max(block_complete_until);
-        self.position.includes_all_commits_before =
-            clocks.corrected_lower_bound(run, self.position.index, block_complete_until);
+        self.record_no_commits_until(entry_batch.earliest_time_of_next_commit);
         Ok(ControlFlow::Continue(()))
+    }
+
+    fn record_no_commits_until(&mut self, clock_reading: Time) {
+        let ReplayStart { archiver_run: run, archiver_clock_jumps: clocks, .. } = self.start;
+        self.last_archiver_clock_reading = self.last_archiver_clock_reading.max(clock_reading);
+        self.position.includes_all_commits_before =
+            clocks.corrected_lower_bound(run, self.position.index, clock_reading);
     }
 
     fn is_uncorrected_backward_jump(&self, reading: Time) -> bool {

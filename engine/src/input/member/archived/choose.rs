@@ -37,20 +37,18 @@ impl BaseSnapshotChooser<'_> {
         let mut first_base_after_goal: Option<ReplayStart> = None;
 
         for run in self.archiver_runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
-            let mut damage = None;
+            let mut unusable_base_error = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
                 start.archiver_clock_jumps = Arc::clone(&self.archiver_clock_jumps);
-                if !self.goal.can_start_from(&BaseSnapshot {
-                    time: start.snapshot_received_at(),
-                    ..start.base_snapshot
-                }) {
+                let base_with_corrected_time =
+                    BaseSnapshot { time: start.snapshot_received_at(), ..start.base_snapshot };
+                if !self.goal.can_start_from(&base_with_corrected_time) {
                     first_base_after_goal = Some(start);
                     continue;
                 }
 
-                // The entries from an earlier base lead here too, unless they gave other keys than
-                // the member has.
-                let can_use_earlier_base = !was_fetched_after_hashkv_mismatch(&start.base_snapshot);
+                let does_earlier_base_replay_to_same_keys =
+                    !was_fetched_after_hashkv_mismatch(&start.base_snapshot);
                 match self.replay_from(start) {
                     Ok(replayed) => {
                         return self.use_later_base_if_goal_missed(
@@ -59,24 +57,27 @@ impl BaseSnapshotChooser<'_> {
                             remarks,
                         );
                     }
-                    Err(error @ Error::Unusable { .. }) if can_use_earlier_base => {
+                    Err(error @ Error::Unusable { .. })
+                        if does_earlier_base_replay_to_same_keys =>
+                    {
                         let message = format!("{error}; using another base snapshot instead");
                         remarks.push(warning(Code::ArchiveLost, message));
-                        damage = Some(error);
+                        unusable_base_error = Some(error);
                     }
                     Err(error) => return Err(error),
                 }
             }
 
-            if let Some(damage) = damage {
+            if let Some(error) = unusable_base_error {
                 return self
                     .find_revision_in_later_base(first_base_after_goal.as_ref())?
-                    .ok_or(damage);
+                    .ok_or(error);
             }
         }
 
-        let oldest = first_base_after_goal.as_ref();
-        self.find_revision_in_later_base(oldest)?.ok_or_else(|| self.goal_too_early_error(oldest))
+        let oldest_base = first_base_after_goal.as_ref();
+        self.find_revision_in_later_base(oldest_base)?
+            .ok_or_else(|| self.goal_too_early_error(oldest_base))
     }
 
     fn may_contain_goal(&self, run: &WalArchiverRun) -> bool {
@@ -110,13 +111,7 @@ impl BaseSnapshotChooser<'_> {
                 .ok_or_else(|| self.goal_not_reached_error(position, first_base_after_goal));
         }
 
-        let relies_on_replayed_entries = position.applied_entries > 0;
-        if relies_on_replayed_entries
-            && let Some(next) = first_base_after_goal
-            && was_fetched_after_hashkv_mismatch(&next.base_snapshot)
-        {
-            remarks.push(mismatch_warning(next.base_snapshot.time));
-        }
+        remarks.extend(warn_if_replay_may_differ_from_member(position, first_base_after_goal));
         Ok(replayed)
     }
 
@@ -194,4 +189,14 @@ impl BaseSnapshotChooser<'_> {
 
 fn was_fetched_after_hashkv_mismatch(snapshot: &BaseSnapshot) -> bool {
     snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
+}
+
+fn warn_if_replay_may_differ_from_member(
+    position: &ArchivePosition,
+    first_base_after_goal: Option<&ReplayStart>,
+) -> Option<Finding> {
+    let next_base = &first_base_after_goal?.base_snapshot;
+    let relies_on_replayed_entries = position.applied_entries > 0;
+    let may_differ = relies_on_replayed_entries && was_fetched_after_hashkv_mismatch(next_base);
+    may_differ.then(|| mismatch_warning(next_base.time))
 }

@@ -33,16 +33,15 @@ impl<'o> WalDecision<'o> {
         if goal.is_reached(position) {
             return Ok(Self::NotNeeded);
         }
-        let does_archive_end_before_requested_time = goal.time().is_some();
-        if !does_archive_end_before_requested_time {
+        let can_stop_at_goal_without_timestamps = goal.time().is_none();
+        if can_stop_at_goal_without_timestamps {
             return Ok(Self::Apply(wal_dir));
         }
 
-        // The WAL of a later timeline repeats the indexes of this one.
-        let has_later_timeline = archiver_runs
+        let may_later_timeline_reuse_indexes = archiver_runs
             .last()
             .is_some_and(|newest| newest.timeline_number != start.archiver_run.timeline_number);
-        if has_later_timeline {
+        if may_later_timeline_reuse_indexes {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
 
@@ -50,9 +49,9 @@ impl<'o> WalDecision<'o> {
             options.unpacking.member_files_for_db_and_wal(&start.archiver_run.path, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let wal = raft_files.as_log();
-        // A replay may go on behind damage.
+        let may_have_entries_after_damage = matches!(wal.end, LogEnd::Damaged(..));
         let may_wal_extend_past_archive =
-            wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
+            wal.last_index() > Some(position.index) || may_have_entries_after_damage;
         position.may_member_wal_overshoot_requested_time = may_wal_extend_past_archive;
 
         // A WAL without later entries adds nothing, but a diverged timeline must show.
@@ -144,6 +143,7 @@ fn does_wal_replace_lost_archive_files(opened: &Opened, options: &Options) -> Re
         return Ok(true);
     }
 
-    let needed_index = options.to.or(last_archived_index);
+    let requested_index = options.to;
+    let needed_index = requested_index.or(last_archived_index);
     Ok(needed_index.is_some_and(|index| wal_replay.applied_to() >= index))
 }

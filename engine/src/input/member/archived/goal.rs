@@ -52,9 +52,9 @@ impl ReplayGoal {
 
         match self.point_in_time {
             Some(Moment::Revision(wanted_revision)) => {
-                // Like compactions, these change the db without raising its revision.
-                let may_have_later_leases_or_users = base.revision >= wanted_revision;
-                !may_have_later_leases_or_users
+                // Leases, users and compactions change the db without raising its revision.
+                let may_have_changes_after_wanted_revision = base.revision >= wanted_revision;
+                !may_have_changes_after_wanted_revision
             }
             Some(Moment::At(time) | Moment::Before(time)) => base.time <= time,
             None => true,

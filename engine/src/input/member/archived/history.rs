@@ -25,7 +25,7 @@ use crate::{
     formats::pb::mvccpb::KeyValue,
     input::continuous::WalArchiverRun,
     input::member::{Error, Opened, Options},
-    keyspace::mvcc::{KeySpace, Record, View, is_readable_by_clients},
+    keyspace::mvcc::{self, KeySpace, Record, View, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
@@ -70,10 +70,10 @@ pub(super) fn merge_key_history_of_bases(
     }
 
     let newest_store = Store::new(newest_state.database()?);
-    let mut bucket_names = bucket::ALL;
+    let mut buckets_with_key_before_meta = bucket::ALL;
     // The keys decide about the compaction mark in the bucket `meta`.
-    bucket_names.sort_unstable();
-    for name in bucket_names {
+    buckets_with_key_before_meta.sort_unstable();
+    for name in buckets_with_key_before_meta {
         let mut bucket_writer = writer.bucket(name.as_bytes(), BucketOptions::default())?;
         let put = &mut |key: &[u8], value: &[u8]| bucket_writer.put(key, value);
         if name == bucket::KEY {
@@ -165,6 +165,31 @@ fn copy_bucket_with_compact_revision(
     Ok(())
 }
 
+/// Deletions that the archive has missed, and whose tombstones a compaction may have removed.
+struct DeletionsInGap {
+    keys_without_tombstone: BTreeSet<Vec<u8>>,
+    /// Within the last revision of the gap.
+    first_free_revision: Revision,
+}
+
+impl DeletionsInGap {
+    fn at_end_of_gap(compact_revision: i64) -> Self {
+        Self {
+            keys_without_tombstone: BTreeSet::new(),
+            first_free_revision: Revision { main: compact_revision, sub: 0 },
+        }
+    }
+
+    fn note_surviving_record(&mut self, record_key: RecordKey, key: &[u8]) {
+        if record_key.tombstone {
+            self.keys_without_tombstone.remove(key);
+        }
+        if record_key.revision.main == self.first_free_revision.main {
+            self.first_free_revision.sub = record_key.revision.sub.saturating_add(1);
+        }
+    }
+}
+
 /// Writes the bucket `key` from consecutive states.
 struct KeyHistoryWriter<'j> {
     key_filter: Option<&'j KeyFilter>,
@@ -233,29 +258,24 @@ impl<'j> KeyHistoryWriter<'j> {
             .map_err(replay_error)?
             .compacted_to(compact_revision);
 
-        let mut deleted_in_gap = BTreeSet::new();
+        let mut deleted_in_gap = DeletionsInGap::at_end_of_gap(compact_revision);
         let is_first_state = self.compact_revision_of_oldest_snapshot.is_none();
         let has_compaction_left_gap = compact_revision > self.last_written_revision;
         if is_first_state {
             self.compact_revision_of_oldest_snapshot = Some(compact_revision);
         } else if has_compaction_left_gap {
-            let after_gap =
-                View::at(&keyspace, Some(compact_revision), self.progress).map_err(replay_error)?;
-            let all_keys_prefix = b"";
-            let surviving_keys = after_gap.keys(all_keys_prefix);
-            let is_deleted =
-                |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
-            deleted_in_gap.extend(self.live_keys.iter().filter(is_deleted).cloned());
+            deleted_in_gap.keys_without_tombstone =
+                self.live_keys_deleted_by(compact_revision, &keyspace).map_err(replay_error)?;
             self.warn_of_gap_until(compact_revision);
         }
 
-        let mut tombstone_revision = Revision { main: compact_revision, sub: 0 };
         for item in keyspace.bucket().into_iter().flat_map(|bucket| bucket.items()) {
             self.progress.go_on()?;
             let item = item?;
             let Record { key: RecordKey { revision, tombstone }, kv } =
                 Record::decode(&item).map_err(replay_error)?;
-            if revision.main <= self.last_written_revision {
+            let was_written_from_earlier_state = revision.main <= self.last_written_revision;
+            if was_written_from_earlier_state {
                 continue;
             }
 
@@ -263,35 +283,50 @@ impl<'j> KeyHistoryWriter<'j> {
             let is_after_compaction = revision.main > compact_revision;
             let is_exempt_from_key_filter =
                 is_after_compaction && revision.main <= self.keep_all_keys_until_revision;
-            let sets_db_revision = revision.main == keyspace.revision_of_last_record();
-            if !is_wanted_key && !is_exempt_from_key_filter && !sets_db_revision {
+            let preserves_current_revision = revision.main == keyspace.revision_of_last_record();
+            if !is_wanted_key && !is_exempt_from_key_filter && !preserves_current_revision {
                 continue;
             }
 
             if is_after_compaction {
-                self.write_tombstones(&mut deleted_in_gap, tombstone_revision, put)?;
-            } else if tombstone {
-                deleted_in_gap.remove(kv.key);
-            }
-            if revision.main == compact_revision {
-                tombstone_revision.sub = revision.sub.saturating_add(1);
+                self.write_missing_tombstones(&mut deleted_in_gap, put)?;
+            } else {
+                deleted_in_gap.note_surviving_record(RecordKey { revision, tombstone }, kv.key);
             }
 
             put(item.key, item.value)?;
             if tombstone {
                 self.live_keys.remove(kv.key);
-            } else if is_wanted_key
-                && is_readable_by_clients(kv.key)
-                && !self.live_keys.contains(kv.key)
-            {
-                self.live_keys.insert(kv.key.to_vec());
+            } else if is_wanted_key {
+                self.track_live_key(kv.key);
             }
         }
-        self.write_tombstones(&mut deleted_in_gap, tombstone_revision, put)?;
+        self.write_missing_tombstones(&mut deleted_in_gap, put)?;
 
         self.last_written_revision = self.last_written_revision.max(keyspace.current_revision());
         self.revision_times.extend_from_slice(&position.revision_times);
         state.check_files_unchanged()
+    }
+
+    fn live_keys_deleted_by(
+        &self,
+        revision: i64,
+        keyspace: &KeySpace<'_>,
+    ) -> Result<BTreeSet<Vec<u8>>, mvcc::Error> {
+        let view = View::at(keyspace, Some(revision), self.progress)?;
+        let all_keys_prefix = b"";
+        let surviving_keys = view.keys(all_keys_prefix);
+
+        let is_deleted = |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
+        let mut deleted_keys = BTreeSet::new();
+        deleted_keys.extend(self.live_keys.iter().filter(is_deleted).cloned());
+        Ok(deleted_keys)
+    }
+
+    fn track_live_key(&mut self, key: &[u8]) {
+        if is_readable_by_clients(key) && !self.live_keys.contains(key) {
+            self.live_keys.insert(key.to_vec());
+        }
     }
 
     fn warn_of_gap_until(&mut self, revision: i64) {
@@ -302,13 +337,13 @@ impl<'j> KeyHistoryWriter<'j> {
         self.remarks.push(warning(Code::ArchiveGap, message));
     }
 
-    fn write_tombstones(
+    fn write_missing_tombstones(
         &mut self,
-        deleted_keys: &mut BTreeSet<Vec<u8>>,
-        mut revision: Revision,
+        deletions: &mut DeletionsInGap,
         put: &mut PutRecord<'_>,
     ) -> Result<(), WriteError> {
-        while let Some(key) = deleted_keys.pop_first() {
+        let mut revision = deletions.first_free_revision;
+        while let Some(key) = deletions.keys_without_tombstone.pop_first() {
             self.live_keys.remove(&key);
 
             let record_key = RecordKey { revision, tombstone: true };

@@ -100,10 +100,10 @@ fn read_archiver_clock_jumps(
         return Ok(ArchiverClockJumps::default());
     };
 
-    let always_searches_file_names_for_jumps = false;
+    let forces_costly_listing_of_wal_chunks = false;
     let clock_corrections = ArchiverClockJumps::read(
         archiver_runs,
-        always_searches_file_names_for_jumps,
+        forces_costly_listing_of_wal_chunks,
         &options.unpacking,
     )?;
     if changes_since.is_some() {

@@ -39,9 +39,10 @@ impl ArchivedWal {
             last_base_index.max(index_before_each_dir.last().copied()).unwrap_or_default();
 
         let mut entry_batches = Vec::new();
-        let dirs_before_first_index =
-            index_before_each_dir.partition_point(|index| *index < first_index).saturating_sub(1);
-        for index_before_dir in index_before_each_dir.iter().skip(dirs_before_first_index) {
+        let dirs_starting_by_first_index =
+            index_before_each_dir.partition_point(|index| *index < first_index);
+        let dir_containing_first_index = dirs_starting_by_first_index.saturating_sub(1);
+        for index_before_dir in index_before_each_dir.iter().skip(dir_containing_first_index) {
             for chunk in
                 list_archived_log_files(&run.folder_for_entries_after(*index_before_dir), unpacking)
                     .map_err(archive_error)?
@@ -193,7 +194,8 @@ impl Opened {
             self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
         let may_damage_hide_later_entries =
             position.damage.is_some() || (wants_newest_data && has_skipped_damaged_file);
-        if !may_damage_hide_later_entries && !include_applied {
+        let include_unapplied = may_damage_hide_later_entries;
+        if !include_unapplied && !include_applied {
             let no_entries = ArchivedWal {
                 entry_batches: Vec::new(),
                 last_archived_index: position.index,
@@ -205,7 +207,7 @@ impl Opened {
         let base_index = position.index.saturating_sub(position.applied_entries);
         let first_index = if include_applied { base_index } else { position.index };
         let mut entries = ArchivedWal::read_from(run, first_index, options)?;
-        if !may_damage_hide_later_entries {
+        if !include_unapplied {
             // Later entries are not wanted, or an archiver has added them meanwhile.
             entries.ignore_entries_after(position.index);
         }

@@ -40,8 +40,9 @@ impl Opened {
 
         let first_base_of = |run| facts_of_first_base_snapshot(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
-        let next_base = later_runs.into_iter().find_map(first_base_of);
-        next_base.is_some_and(|base| base.shows_restore_since(&Vec::from_iter(&earlier_bases)))
+        let first_base_of_next_timeline = later_runs.into_iter().find_map(first_base_of);
+        first_base_of_next_timeline
+            .is_some_and(|base| base.shows_restore_since(&Vec::from_iter(&earlier_bases)))
     }
 
     /// The revision of the first base in the timeline that follows that of `earlier_run`.

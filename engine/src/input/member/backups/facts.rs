@@ -84,12 +84,14 @@ impl BackupFacts {
         let container = facts.open_compressed_snapshot(options);
         if let Some(manifest) = container.as_ref().and_then(Container::manifest) {
             facts.add_manifest(&manifest.facts);
-        } else if facts.revision.is_none()
-            && (facts.bytes <= MAX_BYTES_TO_UNPACK || Self::can_be_mapped(&entry.path, options))
-        {
+        } else if facts.revision.is_none() && facts.is_cheap_to_open(options) {
             facts.read_db(options, &Silent);
         }
         facts
+    }
+
+    fn is_cheap_to_open(&self, options: &Options) -> bool {
+        self.bytes <= MAX_BYTES_TO_UNPACK || Self::can_be_mapped(&self.path, options)
     }
 
     /// Whether the file at `path` is a plain local db, which opens at once however large it is.
@@ -201,7 +203,7 @@ impl BackupFacts {
         progress: &dyn Progress,
     ) -> Option<bool> {
         /// How many of the last records are searched for a later write.
-        const BEST_EFFORT_SEARCH_RECORDS: usize = 4096;
+        const MAX_RECORDS_SEARCHED_FOR_OVERWRITES: usize = 4096;
 
         let opened = self.open_for_metadata(options, progress).ok()?;
         let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
@@ -215,7 +217,7 @@ impl BackupFacts {
             are_all_current &= has_write;
         }
 
-        for item in &keyspace.bucket()?.last_items(BEST_EFFORT_SEARCH_RECORDS).ok()? {
+        for item in &keyspace.bucket()?.last_items(MAX_RECORDS_SEARCHED_FOR_OVERWRITES).ok()? {
             let is_revision_bump_marker = item.value.is_empty();
             if is_revision_bump_marker {
                 continue;

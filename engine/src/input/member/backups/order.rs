@@ -103,31 +103,33 @@ impl BackupFacts {
             return false;
         }
 
-        // A log that began above the revision of this backup cannot be the log of this backup.
         let may_share_raft_log = |backup: &&Self| {
-            backup.revision.is_some()
-                && backup.is_same_cluster_as(self) != Some(false)
-                && backup.min_revision_at_raft_log_start() <= self.revision
+            let is_other_cluster = backup.is_same_cluster_as(self) == Some(false);
+            let has_log_begun_after_this_backup =
+                backup.min_revision_at_raft_log_start() > self.revision;
+            backup.revision.is_some() && !is_other_cluster && !has_log_begun_after_this_backup
         };
         let candidates = earlier_backups.iter().copied().filter(may_share_raft_log);
-        let Some(closest) = candidates.max_by_key(|backup| backup.min_revision_at_raft_log_start())
-        else {
-            return true;
-        };
+        let with_latest_log_start =
+            candidates.max_by_key(|backup| backup.min_revision_at_raft_log_start());
+        let Some(earlier) = with_latest_log_start else { return true };
 
-        // Without the numbers of the earlier backup, no restore is shown.
-        let Some(earlier_start_revision) = closest.min_revision_at_raft_log_start() else {
-            return false;
-        };
-        let Some(earlier_entry_count) = closest.index else { return false };
+        earlier
+            .max_revision_at_raft_log_start()
+            .is_some_and(|highest_without_restore| start_revision > highest_without_restore)
+    }
 
-        // A restore keeps the revision and sets the index back to 1, so it raises the start by
-        // about the old index. Without a restore, the start moves only by the entries that made no
-        // revision, which are taken to be fewer than half of all.
-        let assumed_max_entries_without_revision = earlier_entry_count / 2;
-        let max_start_revision_of_earlier_log =
-            earlier_start_revision.saturating_add_unsigned(assumed_max_entries_without_revision);
-        start_revision > max_start_revision_of_earlier_log
+    /// A restore keeps the revision and sets the index back to 1, so it raises the start by about
+    /// the old index. Without a restore, the start moves only by the entries that made no revision,
+    /// which are taken to be fewer than half of all.
+    fn max_revision_at_raft_log_start(&self) -> Option<i64> {
+        let start_if_all_entries_made_revisions = self.min_revision_at_raft_log_start()?;
+        let entry_count = self.index?;
+        let assumed_max_entries_without_revision = entry_count / 2;
+        Some(
+            start_if_all_entries_made_revisions
+                .saturating_add_unsigned(assumed_max_entries_without_revision),
+        )
     }
 }
 

@@ -60,8 +60,8 @@ pub(crate) fn group_into_series(
         all_series[series_index].add(position, backup);
 
         if assumes_latest_cluster_if_ambiguous {
-            let latest = all_series.remove(series_index);
-            all_series.push(latest);
+            let most_recently_extended = all_series.remove(series_index);
+            all_series.push(most_recently_extended);
         }
     }
     all_series.into_iter().map(|series| series.positions).collect()
