@@ -104,7 +104,8 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
 
     for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
         timeline_files.stable_sort_by_key(|file| {
-            (file.name.last_revision, file.name.is_full, file.name.created)
+            let follows_deltas_that_it_includes = file.name.is_full;
+            (file.name.last_revision, follows_deltas_that_it_includes, file.name.created)
         });
 
         let mut chains_newest_first = Vec::new();
@@ -126,7 +127,8 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
         }
 
         all_chains.extend(chains_newest_first.into_iter().rev());
-        orphaned_deltas.extend(later_deltas.into_iter().rev());
+        let deltas_before_first_full_snapshot = later_deltas.into_iter().rev();
+        orphaned_deltas.extend(deltas_before_first_full_snapshot);
     }
 
     all_chains.stable_sort_by_key(|chain| *chain.revisions().end());

@@ -15,27 +15,14 @@ use super::{
 use crate::input::archive::has_packed_extension;
 
 const PATTERN_OF_ALL_FULL_AND_DELTA_SNAPSHOTS: &str = "Full-#";
+const MAX_WEEKS_IN_YEAR: u8 = 53;
+const MAX_DAYS_IN_MONTH: u8 = 31;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
 /// unless it is a part of a date.
 pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
     if let Some(original) = path_before_backup_was_renamed_aside(path) {
         return backup_job_pattern(&original);
-    }
-
-    let dir_names =
-        Vec::from_iter(path.parent().into_iter().flatten().map(|name| name.to_string_lossy()));
-    let mut dir_pattern = PathBuf::new();
-    let mut is_part_of_date = false;
-    for (depth, dir_name) in dir_names.iter().enumerate() {
-        let subdir_name = dir_names.get(depth + 1).map_or("", |name| name);
-        let continues_date = is_part_of_date && has_numeric_value(dir_name);
-        is_part_of_date = continues_date || is_dated_directory(dir_name, subdir_name);
-        dir_pattern.push(if is_part_of_date {
-            mask_date_but_keep_cluster_label(dir_name)
-        } else {
-            dir_name.to_string()
-        });
     }
 
     let file_pattern = if GeneratedName::of(path).is_some() {
@@ -45,7 +32,26 @@ pub(crate) fn backup_job_pattern(path: &Path) -> PathBuf {
     } else {
         mask_date_but_keep_cluster_label(&path.file_name().unwrap_or_default().to_string_lossy())
     };
-    dir_pattern.join(file_pattern)
+    mask_dates_in_parent_dirs(path).join(file_pattern)
+}
+
+fn mask_dates_in_parent_dirs(path: &Path) -> PathBuf {
+    let dir_names =
+        Vec::from_iter(path.parent().into_iter().flatten().map(|name| name.to_string_lossy()));
+
+    let mut dir_pattern = PathBuf::new();
+    let mut is_part_of_date = false;
+    for (depth, dir_name) in dir_names.iter().enumerate() {
+        let subdir_name = dir_names.get(depth + 1).map_or("", |name| name);
+        let continues_date_of_parent = is_part_of_date && has_numeric_value(dir_name);
+        is_part_of_date = continues_date_of_parent || is_dated_directory(dir_name, subdir_name);
+        dir_pattern.push(if is_part_of_date {
+            mask_date_but_keep_cluster_label(dir_name)
+        } else {
+            dir_name.to_string()
+        });
+    }
+    dir_pattern
 }
 
 /// As in `11`, `04:30` and `day=29`.
@@ -151,8 +157,8 @@ fn numbers_in(text: &str) -> Vec<&str> {
 
 fn numbers_start_with_date(numbers: &[&str]) -> bool {
     let is_year = |number: &str| number.len() == 4 && number.starts_with("20");
-    let is_month_or_week = |number| is_two_digits_up_to(number, 53);
-    let is_day_or_month = |number| is_two_digits_up_to(number, 31);
+    let is_month_or_week = |number| is_two_digits_up_to(number, MAX_WEEKS_IN_YEAR);
+    let is_day_or_month = |number| is_two_digits_up_to(number, MAX_DAYS_IN_MONTH);
 
     match *numbers {
         [year, second, ..] if is_year(year) => is_month_or_week(second),
@@ -181,19 +187,21 @@ fn is_compact_date(digits: &str) -> bool {
     fits_date_with_optional_time
         && digits.starts_with("20")
         && digits.get(4..6).is_some_and(|month| is_two_digits_up_to(month, 12))
-        && digits.get(6..8).is_some_and(|day| is_two_digits_up_to(day, 31))
+        && digits.get(6..8).is_some_and(|day| is_two_digits_up_to(day, MAX_DAYS_IN_MONTH))
 }
 
-/// Whether the name changes with the day. The month of its year may be the subdirectory.
+/// Whether the name changes with the day.
 fn is_dated_directory(name: &str, subdir_name: &str) -> bool {
     let year_and_month =
         [name.trim_start_matches("year="), subdir_name.trim_start_matches("month=")];
     let numbers = numbers_in(name);
+    let is_year_with_month_in_subdir = numbers_start_with_date(&year_and_month);
+    let contains_date = (0..numbers.len()).any(|start| numbers_start_with_date(&numbers[start..]));
 
     is_month_or_weekday(name)
         || has_rotation_suffix(name)
-        || numbers_start_with_date(&year_and_month)
-        || (0..numbers.len()).any(|start| numbers_start_with_date(&numbers[start..]))
+        || is_year_with_month_in_subdir
+        || contains_date
 }
 
 /// One of several equal shares of the jobs on a shelf, written as `I/N`. A job keeps its shard when

@@ -71,7 +71,7 @@ impl NameHint {
     /// db.
     pub fn of(path: &Path) -> Self {
         let name = lowercase_file_name(path);
-        let has_other_content =
+        let has_non_backup_extension =
             inner_extension(&name).is_some_and(|inner| NON_BACKUP_EXTENSIONS.contains(&inner));
         let (stem, extension) = name.split_once('.').unwrap_or((&name, ""));
         let is_dated_backup = has_backup_word(stem)
@@ -80,9 +80,10 @@ impl NameHint {
 
         let ends_in_db_or_snapshot = has_backup_extension(&name);
         let is_hidden = name.starts_with('.');
+        let may_contain_date_or_counter = name.contains(|c: char| c.is_ascii_digit());
         if ends_in_db_or_snapshot {
             Self::Backup
-        } else if has_other_content || is_hidden {
+        } else if has_non_backup_extension || is_hidden {
             Self::NotBackup
         } else if (has_packed_extension(path) || is_dated_backup)
             && !is_named_like_credentials(path)
@@ -90,7 +91,7 @@ impl NameHint {
             Self::Likely
         } else if has_packed_extension(path)
             || has_backup_word(&name)
-            || name.contains(|c: char| c.is_ascii_digit())
+            || may_contain_date_or_counter
         {
             Self::Possible
         } else {

@@ -12,6 +12,7 @@ use crate::base::{ids::MemberId, time::Time};
 /// Runs that begin so close together may see their revisions in any order: members lag, and clocks
 /// differ.
 pub(crate) const CONCURRENT_BACKUP_WINDOW: Duration = Duration::from_secs(300);
+const BACKUP_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// What the plan knows of a backup.
 #[derive(Clone, Copy, Debug)]
@@ -65,12 +66,10 @@ impl RevisionDrop<'_> {
             return true;
         }
 
-        // A backup between the two sides belongs to the later one, unless the revision dropped from
-        // it too.
         let is_between_both_backups = listed.is_newer_by_writer_clock(self.before);
-        let still_has_high_revision =
+        let belongs_to_old_timeline =
             || has_cluster_revision_dropped(&listed.backup, &self.after.backup);
-        is_between_both_backups && !still_has_high_revision()
+        is_between_both_backups && !belongs_to_old_timeline()
     }
 }
 
@@ -101,12 +100,12 @@ impl<'b> RevisionHistory<'b> {
             };
 
             // Of two equal states, the one that the rules prefer stays.
-            let wins_tie =
+            let is_newer_copy_of_peak =
                 next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
             if has_cluster_revision_dropped(&peak.backup, &next.backup) {
                 revision_drops.push(RevisionDrop { before: peak, after: next });
                 highest_since_last_drop = Some(next);
-            } else if next.backup.revision > peak.backup.revision || wins_tie {
+            } else if next.backup.revision > peak.backup.revision || is_newer_copy_of_peak {
                 highest_since_last_drop = Some(next);
             }
         }
@@ -141,11 +140,11 @@ impl RetentionPlan {
     /// The candidates are sorted by time and revision, the newest first. All writers must break
     /// ties alike, or each removes the backup of the other.
     pub fn new(newest_first: &[RetentionCandidate], policy: &Policy, now: Time) -> Self {
-        let reasons = newest_first
+        let keep_reasons = newest_first
             .iter()
             .map(|backup| Vec::from_iter(backup.exemption_from_rules(now)))
             .collect();
-        let mut plan = Self { keep_reasons: reasons, revision_drops: Vec::new() };
+        let mut plan = Self { keep_reasons, revision_drops: Vec::new() };
 
         let all_backups: Vec<_> = newest_first
             .iter()
@@ -155,38 +154,46 @@ impl RetentionPlan {
         let mut eligible = all_backups.clone();
         eligible.retain(|listed| listed.backup.exemption_from_rules(now).is_none());
         plan.keep_those_selected_by_policy(policy, &eligible, now);
-
-        // A writer whose clock is ahead must not use up the periods of the others.
-        let mut plausibly_dated = eligible.clone();
-        plausibly_dated.retain(|listed| !listed.backup.is_writer_clock_ahead());
-        if plausibly_dated.len() < eligible.len() {
-            plan.keep_those_selected_by_policy(policy, &plausibly_dated, now);
-        }
+        plan.keep_those_displaced_by_fast_clocks(policy, &eligible, now);
 
         for listed in all_backups.iter().filter(|listed| listed.backup.was_just_saved) {
             plan.keep(listed.position, "new");
         }
 
         // An old snapshot that was compressed only lately has a late time.
-        let with_highest_revision =
+        let newest_with_highest_revision =
             eligible.iter().rev().max_by_key(|listed| listed.backup.revision);
-        plan.ensure_kept(with_highest_revision, "highest revision");
+        plan.ensure_kept(newest_with_highest_revision, "highest revision");
 
         let newest_with_node_files = eligible.iter().find(|listed| listed.backup.has_node_files);
         plan.ensure_kept(newest_with_node_files, "newest with certificates and configuration");
 
         // A wrong clock can hide a drop, which the order of arrival still shows.
-        let by_writer_clock = eligible.iter().rev();
-        let by_storage_clock = in_order_of_arrival(&all_backups);
+        let order_by_writer_clocks = eligible.iter().rev();
+        let order_despite_wrong_writer_clocks = redate_and_sort_by_arrival(&all_backups);
         plan.keep_around_revision_drops(&[
-            RevisionHistory::find_revision_drops(by_writer_clock),
-            RevisionHistory::find_revision_drops(by_storage_clock.iter()),
+            RevisionHistory::find_revision_drops(order_by_writer_clocks),
+            RevisionHistory::find_revision_drops(order_despite_wrong_writer_clocks.iter()),
         ]);
         plan
     }
 
-    /// Gives the place of each period to its best backup, and keeps its best one with node files
-    /// too.
+    /// A writer whose clock is ahead must not use up the periods of the others.
+    fn keep_those_displaced_by_fast_clocks(
+        &mut self,
+        policy: &Policy,
+        newest_first: &[ListedBackup],
+        now: Time,
+    ) {
+        let mut plausibly_dated = newest_first.to_vec();
+        plausibly_dated.retain(|listed| !listed.backup.is_writer_clock_ahead());
+
+        let has_fast_clock = plausibly_dated.len() < newest_first.len();
+        if has_fast_clock {
+            self.keep_those_selected_by_policy(policy, &plausibly_dated, now);
+        }
+    }
+
     fn keep_those_selected_by_policy(
         &mut self,
         policy: &Policy,
@@ -199,47 +206,48 @@ impl RetentionPlan {
 
         for (chosen_by_time, rules) in newest_first.iter().zip(policy.reasons(&times, now)) {
             for rule in rules {
-                let Some(period) =
-                    calendar_period(rule, chosen_by_time.backup.time_by_writer_clock)
-                else {
-                    self.keep(chosen_by_time.position, rule);
-                    continue;
-                };
-                let same_period: Vec<_> = newest_first
-                    .iter()
-                    .skip_while(|listed| listed.is_newer_by_writer_clock(chosen_by_time))
-                    .take_while(|listed| {
-                        calendar_period(rule, listed.backup.time_by_writer_clock) == Some(period)
-                    })
-                    .collect();
-
-                // An unknown revision is not a low one.
-                let can_rank_by_revision = chosen_by_time.backup.revision.is_some();
-                let best = if can_rank_by_revision {
-                    history
-                        .highest_revision_of_latest_timeline(same_period.iter().copied())
-                        .unwrap_or(chosen_by_time)
-                } else {
-                    chosen_by_time
-                };
-                self.keep(best.position, rule);
-
-                let with_node_files =
-                    same_period.into_iter().filter(|listed| listed.backup.has_node_files);
-                if let Some(best_with_node_files) =
-                    history.highest_revision_of_latest_timeline(with_node_files)
-                {
-                    self.keep(best_with_node_files.position, rule);
+                match backups_in_same_period(rule, chosen_by_time, newest_first) {
+                    Some(same_period) => {
+                        self.keep_best_of_period(rule, chosen_by_time, &same_period, &history);
+                    }
+                    None => self.keep(chosen_by_time.position, rule),
                 }
             }
+        }
+    }
+
+    fn keep_best_of_period<'b>(
+        &mut self,
+        rule: &'static str,
+        chosen_by_time: &'b ListedBackup,
+        same_period: &[&'b ListedBackup],
+        history: &RevisionHistory<'b>,
+    ) {
+        // An unknown revision is not a low one.
+        let can_rank_by_revision = chosen_by_time.backup.revision.is_some();
+        let best = if can_rank_by_revision {
+            history
+                .highest_revision_of_latest_timeline(same_period.iter().copied())
+                .unwrap_or(chosen_by_time)
+        } else {
+            chosen_by_time
+        };
+        self.keep(best.position, rule);
+
+        let with_certs_and_config =
+            same_period.iter().copied().filter(|listed| listed.backup.has_node_files);
+        if let Some(best_with_certs_and_config) =
+            history.highest_revision_of_latest_timeline(with_certs_and_config)
+        {
+            self.keep(best_with_certs_and_config.position, rule);
         }
     }
 
     fn keep_around_revision_drops(&mut self, history_by_each_clock: &[RevisionHistory<'_>]) {
         let mut drop_positions = Vec::new();
         for history in history_by_each_clock {
-            // The next backup may show that this one has ended a timeline.
-            self.ensure_kept(history.highest_since_last_drop, "highest revision");
+            let needed_to_detect_next_drop = history.highest_since_last_drop;
+            self.ensure_kept(needed_to_detect_next_drop, "highest revision");
             for RevisionDrop { before, after } in &history.revision_drops {
                 drop_positions.push((before.position, after.position));
             }
@@ -272,8 +280,24 @@ impl RetentionPlan {
     }
 }
 
-/// Also dates each backup no later than its arrival.
-fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
+/// Returns `None` unless `rule` goes by the calendar.
+fn backups_in_same_period<'b>(
+    rule: &str,
+    newest_of_period: &ListedBackup,
+    newest_first: &'b [ListedBackup],
+) -> Option<Vec<&'b ListedBackup>> {
+    let period_of =
+        |listed: &ListedBackup| calendar_period(rule, listed.backup.time_by_writer_clock);
+    let period = period_of(newest_of_period)?;
+
+    let same_period = newest_first
+        .iter()
+        .skip_while(|listed| listed.is_newer_by_writer_clock(newest_of_period))
+        .take_while(|listed| period_of(listed) == Some(period));
+    Some(same_period.collect())
+}
+
+fn redate_and_sort_by_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
     backups.retain(|listed| listed.backup.reason_to_exempt_from_policy.is_none());
     backups.stable_sort_by_key(|listed| listed.backup.stored_at);
@@ -295,11 +319,13 @@ pub(crate) fn has_cluster_revision_dropped(
     }
 
     let is_same_member = peak.member.is_some() && peak.member == next.member;
-    let tolerated_lag =
-        if is_same_member { Duration::from_secs(1) } else { CONCURRENT_BACKUP_WINDOW };
-    let is_clearly_later =
-        next.time_by_writer_clock > peak.time_by_writer_clock.plus(tolerated_lag);
-    let is_drop_too_large_for_lag = next.revision < peak.revision.map(|revision| revision / 2);
-    is_clearly_later
-        || (is_drop_too_large_for_lag && next.time_by_writer_clock >= peak.time_by_writer_clock)
+    let max_time_out_of_order =
+        if is_same_member { BACKUP_TIME_RESOLUTION } else { CONCURRENT_BACKUP_WINDOW };
+    let is_too_late_for_member_lag =
+        next.time_by_writer_clock > peak.time_by_writer_clock.plus(max_time_out_of_order);
+
+    let lowest_revision_of_lagging_member = peak.revision.map(|revision| revision / 2);
+    let is_too_low_for_member_lag = next.revision < lowest_revision_of_lagging_member;
+    let may_be_old_backup = next.time_by_writer_clock < peak.time_by_writer_clock;
+    is_too_late_for_member_lag || (is_too_low_for_member_lag && !may_be_old_backup)
 }

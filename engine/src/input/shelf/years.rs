@@ -139,7 +139,8 @@ impl SimulatedCluster {
             Incident::MissetClock | Incident::Nothing => {}
         }
 
-        self.timeline_and_revision.revision += self.random.i64(30..200);
+        let writes_of_day = self.random.i64(30..200);
+        self.timeline_and_revision.revision += writes_of_day;
     }
 
     fn take_nightly_backups(&mut self, day: i64) -> Vec<SimulatedBackup> {
@@ -149,10 +150,11 @@ impl SimulatedCluster {
         let mut backups = Vec::new();
         let mut actually_taken_at = FIRST_DAY + day * DAY + BACKUP_TIME_OF_DAY;
         for backup_host in backup_hosts {
-            actually_taken_at += self.random.i64(1..100);
-            let lag = self.random.i64(0..10);
+            let seconds_since_previous_host = self.random.i64(1..100);
+            actually_taken_at += seconds_since_previous_host;
+            let lag_in_revisions = self.random.i64(0..10);
             let lagging_state = TimelineAndRevision {
-                revision: self.timeline_and_revision.revision - lag,
+                revision: self.timeline_and_revision.revision - lag_in_revisions,
                 ..self.timeline_and_revision
             };
             let partitioned = self.partitioned.filter(|member| member.backup_host == backup_host);
@@ -224,9 +226,9 @@ impl SimulatedDirectory {
     /// A lower revision with an earlier date proves nothing: it may be an old backup that somebody
     /// has copied back.
     fn record_drop_that_pruning_must_notice(&mut self, new_backup: SimulatedBackup) {
-        if new_backup.is_from_partitioned_member
-            || self.newest_backed_up_data > Some(new_backup.timeline_and_revision)
-        {
+        let is_from_lagging_member =
+            self.newest_backed_up_data > Some(new_backup.timeline_and_revision);
+        if new_backup.is_from_partitioned_member || is_from_lagging_member {
             return;
         }
 
@@ -237,9 +239,8 @@ impl SimulatedDirectory {
         };
         let has_revision_dropped =
             new_backup.timeline_and_revision.revision < previous_newest.revision;
-        let does_slow_clock_hide_drop =
-            new_backup.time_by_host_clock < new_backup.actually_taken_at;
-        if has_revision_dropped && !does_slow_clock_hide_drop {
+        let may_look_like_old_backup = new_backup.time_by_host_clock < new_backup.actually_taken_at;
+        if has_revision_dropped && !may_look_like_old_backup {
             self.last_states_before_revision_drops.push(previous_newest);
         }
     }
@@ -345,7 +346,8 @@ impl SimulatedDirectory {
 }
 
 fn violations_in_year_of_pruning(seed: u64, planner: RetentionPlanner) -> BTreeSet<Violation> {
-    let keep_all_days = if seed % 2 == 1 { KEEP_ALL_DAYS } else { 0 };
+    let uses_keep_within_rule = seed % 2 == 1;
+    let keep_all_days = if uses_keep_within_rule { KEEP_ALL_DAYS } else { 0 };
     let keep_all_younger_than = format!("{keep_all_days}d").parse().unwrap();
     let policy = Policy {
         daily: KEPT_DAYS as u64,
