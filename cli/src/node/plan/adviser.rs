@@ -6,14 +6,14 @@ use etcdsnap_engine::shell;
 
 use super::{
     advice::{NodeAdvice, NodeState},
-    facts::ServingPeer,
+    facts::{EMPTY_CLUSTER_REVISION, ServingPeer},
     planner::plan_request,
     types::{NextStep, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::{
     node::{
         NodeRequest, Observation, Verb,
-        observation::{FaultKind, MemberStatus, PeerDiscovery},
+        observation::{FaultKind, ListedMember, MemberStatus, PeerDiscovery},
     },
     request::Request,
 };
@@ -90,10 +90,11 @@ impl NodeAdviser<'_> {
                 return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_user));
             }
 
-            // A peer that has only connected to this node gets the password once the user names it.
             let doctor_as_typed = self.request.with_command("doctor");
             let doctor_with_advised_endpoint = refused_command.with_command("doctor");
-            if doctor_with_advised_endpoint != doctor_as_typed {
+            // A peer that has only connected to this node gets the password once the user names it.
+            let must_name_peer_to_send_password = doctor_with_advised_endpoint != doctor_as_typed;
+            if must_name_peer_to_send_password {
                 return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_advised_endpoint));
             }
         }
@@ -157,7 +158,7 @@ impl NodeAdviser<'_> {
 
     /// A lone member that has just bootstrapped an empty cluster is not worth joining.
     fn is_empty_single_member_cluster(&self, cluster: &MemberStatus) -> bool {
-        let is_empty = cluster.revision <= 1
+        let is_empty = cluster.revision <= EMPTY_CLUSTER_REVISION
             || (self.node.settings.is_kubeadm && cluster.lacks_kubeadm_config);
         is_empty && cluster.is_single_member_cluster()
     }
@@ -193,23 +194,31 @@ impl NodeAdviser<'_> {
             return command;
         }
 
-        let needs_explicit_endpoint = peer.discovered_via != PeerDiscovery::LocalVoterList
-            || !self.request.endpoints.is_empty()
-            || node.serving_peers().count() > candidates.len();
-        if needs_explicit_endpoint {
+        let is_peer_found_by_default = peer.discovered_via == PeerDiscovery::LocalVoterList
+            && self.request.endpoints.is_empty();
+        let could_choose_wrong_cluster = node.serving_peers().count() > candidates.len();
+        if !is_peer_found_by_default || could_choose_wrong_cluster {
             command = command.with("--endpoints", &cluster.url);
         }
-
-        let members = cluster.members.iter().flatten();
-        let members_with_same_name =
-            Vec::from_iter(members.filter(|member| member.name == node.settings.name));
-        if let [predecessor] = members_with_same_name[..]
-            && !self.is_address_listed_in(cluster)
-            && node.data.member != Some(predecessor.id)
-        {
+        if let Some(predecessor) = self.find_predecessor_at_other_address(cluster) {
             command = command.with("--replace", &predecessor.name);
         }
         command
+    }
+
+    /// A rejoin recognises its member by the address or the id, so this one needs `--replace`.
+    fn find_predecessor_at_other_address<'c>(
+        &self,
+        cluster: &'c MemberStatus,
+    ) -> Option<&'c ListedMember> {
+        let members = cluster.members.iter().flatten();
+        let members_with_same_name =
+            Vec::from_iter(members.filter(|member| member.name == self.node.settings.name));
+        let [predecessor] = members_with_same_name[..] else { return None };
+
+        let is_listed_by_address_or_id =
+            self.is_address_listed_in(cluster) || self.node.data.member == Some(predecessor.id);
+        if is_listed_by_address_or_id { None } else { Some(predecessor) }
     }
 
     fn is_address_listed_in(&self, cluster: &MemberStatus) -> bool {

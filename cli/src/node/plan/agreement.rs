@@ -8,7 +8,7 @@ use etcdsnap_engine::{
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    facts::{is_quorum, join_with_commas},
+    facts::{VOTER_COUNT_BEYOND_ANY_QUORUM, is_quorum, join_with_commas},
 };
 use crate::node::observation::{MemberStatus, Peer, PeerDiscovery, PolledMember, host_of};
 
@@ -118,8 +118,7 @@ impl NodeAdviser<'_> {
         };
         let revisions = [&revisions_of(first_round)[..], &revisions_of(recheck_round)];
 
-        // If the number of voters is unknown, no side has a quorum.
-        let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
+        let voter_count = self.node.voter_count().unwrap_or(VOTER_COUNT_BEYOND_ANY_QUORUM);
         let disagreement = Disagreement::find(local.member, voter_count, revisions)?;
 
         let quorum_side = if disagreement.is_outvoted() {
@@ -171,7 +170,8 @@ impl NodeAdviser<'_> {
         };
         let differs_from_local = |round: &[PolledMember], peer_name: &str| {
             let Some((local, peers)) = round.split_first() else { return false };
-            local.name == self.node.settings.name
+            let has_local_etcd_answered = local.name == self.node.settings.name;
+            has_local_etcd_answered
                 && peers.iter().any(|peer| peer.name == peer_name && differs(local, peer))
         };
 
@@ -212,10 +212,11 @@ impl NodeAdviser<'_> {
             }
         }
 
+        let has_answers_to_compare = last_round.len() >= 2;
         if !missing_names.is_empty() {
             let names = join_with_commas(missing_names);
             CheckOutcome::not_checked(format!("there is no answer from {names}"))
-        } else if last_round.len() < 2 {
+        } else if !has_answers_to_compare {
             CheckOutcome::not_checked("no other member answers")
         } else {
             CheckOutcome::Passed

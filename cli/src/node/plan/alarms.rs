@@ -5,7 +5,7 @@ use etcdsnap_engine::shell;
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    facts::is_quorum,
+    facts::{VOTER_COUNT_BEYOND_ANY_QUORUM, is_quorum},
     types::NextStep,
 };
 use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails};
@@ -13,6 +13,8 @@ use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails}
 /// Clients write a little between a compaction and the next NOSPACE alarm. Compacting so few
 /// revisions would not help.
 const NEGLIGIBLE_REVISION_COUNT: i64 = 3;
+
+const ETCDCTL_VARIABLE: &str = "$e";
 
 /// Members with equal fingerprints have the same keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,7 +64,7 @@ impl NodeAdviser<'_> {
         let cause =
             format!("{cause}. The next command compacts the history without deleting any keys");
         let etcdctl_script = format!(
-            "$e compact --physical {}; $e defrag --cluster && $e alarm disarm",
+            "{ETCDCTL_VARIABLE} compact --physical {}; {ETCDCTL_VARIABLE} defrag --cluster && {ETCDCTL_VARIABLE} alarm disarm",
             local.revision
         );
         NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&etcdctl_script))
@@ -70,7 +72,7 @@ impl NodeAdviser<'_> {
 
     fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
         let cause = "the CORRUPT alarm blocks all requests";
-        let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
+        let voter_count = self.node.voter_count().unwrap_or(VOTER_COUNT_BEYOND_ANY_QUORUM);
         let peers = Vec::from_iter(
             self.node.serving_peers().filter(|peer| peer.status.is_in_cluster_with(local)),
         );
@@ -83,12 +85,13 @@ impl NodeAdviser<'_> {
         let matches_quorum =
             |member: &MemberStatus| is_quorum(count_identical_copies(member), voter_count);
 
+        let is_outvoted_by_peers =
+            !matches_quorum(local) && peers.iter().any(|peer| matches_quorum(peer.status));
+        let alarm_blames_only_local = details.corrupt_alarm_members == [local.member];
         // A leader that is the odd one names the others, so the hashes count more than the alarm.
-        let is_local_corrupt = if fingerprint_of(local).is_some() {
-            !matches_quorum(local) && peers.iter().any(|peer| matches_quorum(peer.status))
-        } else {
-            details.corrupt_alarm_members == [local.member]
-        };
+        let can_compare_hashes = fingerprint_of(local).is_some();
+        let is_local_corrupt =
+            if can_compare_hashes { is_outvoted_by_peers } else { alarm_blames_only_local };
         let has_no_peer_to_blame = self.node.is_only_voter();
         if has_no_peer_to_blame || is_local_corrupt {
             let cause = format!("{cause}, and this member's data differs");
@@ -97,7 +100,7 @@ impl NodeAdviser<'_> {
 
         if count_identical_copies(local) == voter_count {
             let cause = format!("{cause}, but all members now have the same keys");
-            let disarm = self.step_to_run_etcdctl("$e alarm disarm");
+            let disarm = self.step_to_run_etcdctl(&format!("{ETCDCTL_VARIABLE} alarm disarm"));
             return NodeAdvice::new(NodeState::Alarm, cause, disarm);
         }
 
@@ -115,13 +118,13 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(NodeState::Alarm, cause, task)
     }
 
-    /// In `script`, `$e` stands for etcdctl.
+    /// `script` calls etcdctl as [`ETCDCTL_VARIABLE`].
     fn step_to_run_etcdctl(&self, script: &str) -> NextStep {
         let client = &self.node.client;
         let Some(etcdctl_path) = &client.etcdctl else {
             return NextStep::Manual(format!(
                 "install etcdctl, or run this on a machine that has it: {}",
-                script.replace("$e", "etcdctl")
+                script.replace(ETCDCTL_VARIABLE, "etcdctl")
             ));
         };
 

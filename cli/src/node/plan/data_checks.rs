@@ -20,9 +20,8 @@ impl NodeAdviser<'_> {
 
         let node = self.node;
         let configured_dir = node.settings.data_dir.display();
-        if !node.data.is_running
-            && let Some(dir) = node.other_dir_used_by_etcd()
-        {
+        let is_configured_dir_locked = node.data.is_running;
+        if !is_configured_dir_locked && let Some(dir) = node.other_dir_used_by_etcd() {
             let used_dir = data_dir_of(dir).display();
             let cause = format!(
                 "etcd is using {used_dir}, but after a restart it would use the configured data dir, {configured_dir}"
@@ -51,7 +50,7 @@ impl NodeAdviser<'_> {
             return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Down, cause, task));
         }
 
-        if !node.data.is_running {
+        if !is_configured_dir_locked {
             return CheckOutcome::not_checked(format!(
                 "the kernel reports no lock on the files in {configured_dir}"
             ));
@@ -162,8 +161,8 @@ impl NodeAdviser<'_> {
 
     fn find_recent_dir_that_could_not_be_compared(&self) -> Option<&PathBuf> {
         for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
-            let is_unreadable = dir.modified == 0 || dir.last_index == 0;
-            let may_be_recent = is_unreadable || !was_idle_for_a_day_before(dir, self.node.now);
+            let may_be_recent =
+                !dir.is_last_write_known() || !was_idle_for_a_day_before(dir, self.node.now);
             if dir.relation_to_current_data() == Relation::Unknown && may_be_recent {
                 return Some(&dir.path);
             }

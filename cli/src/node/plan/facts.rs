@@ -15,6 +15,11 @@ use crate::node::observation::{
     PeerDiscovery, Probed, have_common_url, name_of,
 };
 
+pub(super) const EMPTY_CLUSTER_REVISION: i64 = 1;
+
+/// Stands in for an unknown number of voters, so that no group of members counts as a quorum.
+pub(super) const VOTER_COUNT_BEYOND_ANY_QUORUM: usize = usize::MAX;
+
 /// Another voter that has a leader.
 #[derive(Clone, Copy)]
 pub struct ServingPeer<'o> {
@@ -104,32 +109,31 @@ impl Observation {
     /// Whether etcd has bootstrapped its cluster because it found no data, and not because somebody
     /// wanted one.
     pub fn was_bootstrapped_by_accident(&self) -> bool {
-        let last_data_dir_swap =
-            self.last_data_dir_swap.as_ref().filter(|swap| !swap.was_abandoned());
-        let has_deliberately_installed_data = last_data_dir_swap.is_some_and(|swap| {
+        let last_swap = self.last_data_dir_swap.as_ref().filter(|swap| !swap.was_abandoned());
+        let has_deliberately_installed_data = last_swap.is_some_and(|swap| {
             swap.new_cluster_id == self.cluster() && Some(swap.new_revision) <= self.revision()
         });
         if has_deliberately_installed_data {
             return false;
         }
-
-        let bootstrap = self.fresh_bootstrap.as_ref();
         if self.settings.is_kubeadm {
-            // kubeadm stores its configuration in every cluster that it bootstraps.
-            let lacks_key_written_by_kubeadm_init =
-                self.local_etcd.status_if_serving().is_some_and(|local| local.lacks_kubeadm_config)
-                    || bootstrap.is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config);
-            return lacks_key_written_by_kubeadm_init && self.is_only_voter();
+            return self.lacks_config_stored_by_kubeadm_init() && self.is_only_voter();
         }
 
-        let Some(&Founding { follows_old_dir: had_other_data_until_recently, .. }) = bootstrap
+        let Some(Founding { follows_old_dir: had_other_data_until_recently, .. }) =
+            &self.fresh_bootstrap
         else {
             return false;
         };
-        let revision_went_backwards =
-            last_data_dir_swap.is_some_and(|swap| Some(swap.new_revision) > self.revision());
-        had_other_data_until_recently
-            || (revision_went_backwards && self.is_new_cluster_without_client_writes())
+        let has_lost_installed_data =
+            last_swap.is_some_and(|swap| self.revision() < Some(swap.new_revision));
+        *had_other_data_until_recently
+            || (has_lost_installed_data && self.is_new_cluster_without_client_writes())
+    }
+
+    fn lacks_config_stored_by_kubeadm_init(&self) -> bool {
+        self.local_etcd.status_if_serving().is_some_and(|local| local.lacks_kubeadm_config)
+            || self.fresh_bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config)
     }
 
     pub(super) fn is_new_cluster_without_client_writes(&self) -> bool {
@@ -137,7 +141,7 @@ impl Observation {
     }
 
     pub fn has_no_data(&self) -> bool {
-        !self.data.has_log && self.data.revision <= Some(1)
+        !self.data.has_log && self.data.revision <= Some(EMPTY_CLUSTER_REVISION)
     }
 
     pub fn has_lost_data(&self) -> bool {
@@ -317,7 +321,8 @@ impl MemberStatus {
 impl ListedMember {
     pub(super) fn describe(&self) -> String {
         let urls = self.peer_urls.join(",");
-        if self.name == urls {
+        let has_urls_in_place_of_name = self.name == urls;
+        if has_urls_in_place_of_name {
             format!("a member at {urls} that has never started")
         } else {
             format!("{} at {urls}", self.name)

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    facts::join_with_commas,
+    facts::{EMPTY_CLUSTER_REVISION, join_with_commas},
     types::NextStep,
 };
 use crate::node::{NodeRequest, Observation, observation::MemberStatus};
@@ -164,8 +164,10 @@ impl HealthCheck {
 }
 
 fn describe_healthy_node(node: &Observation) -> String {
-    let is_empty =
-        node.local_etcd.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
+    let is_empty = node
+        .local_etcd
+        .status()
+        .is_some_and(|local| local.keys == Some(0) || local.revision <= EMPTY_CLUSTER_REVISION);
     let local_state = if is_empty && node.is_only_voter() {
         "the cluster's only member is empty. If it previously contained keys, its data has been lost"
     } else {

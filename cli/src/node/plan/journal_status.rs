@@ -2,7 +2,10 @@
 
 use etcdsnap_engine::{jobs::node::Goal, time::Time};
 
-use super::types::{PlanRefusal, RefusalKind};
+use super::{
+    facts::EMPTY_CLUSTER_REVISION,
+    types::{PlanRefusal, RefusalKind},
+};
 use crate::{
     node::{Journal, NodeRequest, Observation, Verb},
     request::Request,
@@ -44,10 +47,11 @@ impl<'o> JournalStatus<'o> {
         request: &NodeRequest,
     ) -> Result<Option<&'o Journal>, PlanRefusal> {
         let Self::Unfinished(journal) = self else {
-            // Resuming a finished swap moves no data, which makes the repeated command harmless.
+            // Resuming a finished swap moves no data.
             let last_journal = node.last_data_dir_swap.as_ref();
-            return Ok(last_journal
-                .filter(|journal| has_already_installed_requested_dir(node, request, journal)));
+            let finished_swap_to_repeat_harmlessly = last_journal
+                .filter(|journal| has_already_installed_requested_dir(node, request, journal));
+            return Ok(finished_swap_to_repeat_harmlessly);
         };
         if request_resumes_journal(node, request, journal) {
             return Ok(Some(journal));
@@ -159,7 +163,8 @@ fn reason_to_abandon(node: &Observation, journal: &Journal) -> Option<&'static s
     if journal.is_data_half_swapped() {
         return serves_old_data_again(node, journal).then_some("the old data was moved back");
     }
-    if node.data.cluster != journal.new_cluster_id || !node.data.has_log {
+    let has_new_data = node.data.cluster == journal.new_cluster_id && node.data.has_log;
+    if !has_new_data {
         return Some("its data is gone");
     }
 
@@ -190,8 +195,8 @@ fn serves_old_data_again(node: &Observation, journal: &Journal) -> bool {
 
     // While the old data is away, etcd may bootstrap an empty cluster. The revision rules that out.
     let was_moved_back = !node.unfinished_swap.is_old_data_still_moved_away;
-    let was_copied_back =
-        journal.highest_old_revision > 1 && local.revision >= journal.highest_old_revision;
+    let old_revision = journal.highest_old_revision;
+    let was_copied_back = old_revision > EMPTY_CLUSTER_REVISION && local.revision >= old_revision;
 
     serves_data_dir && (was_moved_back || was_copied_back) && !is_new_data
 }

@@ -55,6 +55,7 @@ pub(super) trait OldDirFacts {
     fn is_earlier_state_of_current_data(&self) -> bool;
     fn has_writes_missing_from_current_data(&self) -> bool;
     fn has_client_writes(&self) -> bool;
+    fn is_last_write_known(&self) -> bool;
     fn was_replaced_by_another_old_dir(&self) -> bool;
     fn relation_to_current_data(&self) -> Relation;
 }
@@ -86,6 +87,10 @@ impl OldDirFacts for OldDir {
 
     fn has_client_writes(&self) -> bool {
         !self.is_unused
+    }
+
+    fn is_last_write_known(&self) -> bool {
+        self.modified != 0 && self.last_index != 0
     }
 
     fn was_replaced_by_another_old_dir(&self) -> bool {
@@ -236,23 +241,23 @@ impl Observation {
             return false;
         }
 
-        let is_long_abandoned = was_idle_for_a_day_before(dir, replacement.last_write_time);
+        let was_recently_used = !was_idle_for_a_day_before(dir, replacement.last_write_time);
         let is_loss_proven =
             comparison.is_some_and(|comparison| comparison.local_only_key_count > 0);
         let was_given_up_by_earlier_join = replacement.is_running_cluster_that_node_joined;
-        !is_long_abandoned || (is_loss_proven && !was_given_up_by_earlier_join)
+        was_recently_used || (is_loss_proven && !was_given_up_by_earlier_join)
     }
 
     fn was_discarded_on_purpose(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let was_replaced_by_current_data =
             dir.relation_to_current_data() == Relation::Replaced && !self.has_lost_data();
         let was_replaced = was_replaced_by_current_data || dir.was_replaced_by_another_old_dir();
-        let is_long_abandoned = was_idle_for_a_day_before(dir, replacement.last_write_time);
+        let was_recently_used = !was_idle_for_a_day_before(dir, replacement.last_write_time);
         // Whoever has just replaced a damaged db did not want to go back.
-        let may_be_emergency_repair = !dir.has_readable_db() && !is_long_abandoned;
+        let may_have_been_replaced_for_damage = !dir.has_readable_db() && was_recently_used;
 
         replacement.is_deliberate_rollback
-            || (was_replaced && !may_be_emergency_repair)
+            || (was_replaced && !may_have_been_replaced_for_damage)
             || replacement.is_presumed_rollback_of(dir)
     }
 }
@@ -312,20 +317,23 @@ impl ReplacementData<'_> {
 
         match comparison.cluster_origin {
             ClusterOrigin::RestoredAfterLocalWrites => true,
-            // Another tool's restore does not show in the cluster id.
-            ClusterOrigin::Unknown => {
-                let compaction_may_hide_shared_writes = comparison.compacted_key_count > 0;
-                let may_be_restored_from_same_history =
-                    comparison.cluster_has_some_local_write || compaction_may_hide_shared_writes;
-                let dir_may_be_later_restore = dir.is_restored;
-                let node_moved_on_from_dir =
-                    self.is_running_cluster_that_node_joined && !dir_may_be_later_restore;
-                may_be_restored_from_same_history && node_moved_on_from_dir
-            }
+            ClusterOrigin::Unknown => self.may_be_rollback_by_other_tool(dir, comparison),
             ClusterOrigin::SameAsLocal
             | ClusterOrigin::RecoveredFromLocalCluster
             | ClusterOrigin::RestoredMaybeBeforeLocalWrites => false,
         }
+    }
+
+    /// Another tool's restore does not show in the cluster id.
+    fn may_be_rollback_by_other_tool(&self, dir: &OldDir, comparison: &WriteComparison) -> bool {
+        let compaction_may_hide_shared_writes = comparison.compacted_key_count > 0;
+        let may_share_history_with_dir =
+            comparison.cluster_has_some_local_write || compaction_may_hide_shared_writes;
+
+        let dir_may_be_restore_of_this_cluster = dir.is_restored;
+        let has_node_left_dir_for_this_cluster =
+            self.is_running_cluster_that_node_joined && !dir_may_be_restore_of_this_cluster;
+        may_share_history_with_dir && has_node_left_dir_for_this_cluster
     }
 }
 
@@ -337,16 +345,16 @@ fn recovered_raft_index_encoded_in(
     now: Time,
 ) -> Option<u64> {
     let old_cluster_id = old_dir.cluster?;
-    let embeds_hash_of_some_old_cluster_id = Mark::names_old_cluster(new_cluster_id);
-    if !embeds_hash_of_some_old_cluster_id {
+    let can_be_matched_to_old_cluster = Mark::names_old_cluster(new_cluster_id);
+    if !can_be_matched_to_old_cluster {
         return None;
     }
 
     let unknown_term = 0;
-    let source_of_high_bits = (unknown_term, old_dir.last_index);
+    let end_of_old_wal = (unknown_term, old_dir.last_index);
     // `now` only completes the time of a restore, which does not matter here.
-    let decoded_origin = Mark::of(new_cluster_id, Some(old_cluster_id), source_of_high_bits, now)?;
-    match decoded_origin {
+    let origin_encoded_in_id = Mark::of(new_cluster_id, Some(old_cluster_id), end_of_old_wal, now)?;
+    match origin_encoded_in_id {
         Mark::Recovered { index, .. } => Some(index),
         _ => None,
     }

@@ -56,14 +56,13 @@ pub(super) fn protect_deleted_db(
 fn must_user_save_deleted_db_before_stop(node: &Observation, plan: &NodePlan) -> bool {
     let snapshot_revision = node.client.rescue_snapshot_revision;
 
+    let is_only_copy_in_cluster = is_responding_sole_voter(node);
     // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-    if is_responding_sole_voter(node) {
-        let is_snapshot_still_to_take =
-            snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
-        let would_leave_node_without_db = plan.data_dir_swap.is_none();
-        if is_snapshot_still_to_take || would_leave_node_without_db {
-            return true;
-        }
+    let should_take_snapshot_first =
+        snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
+    let would_leave_node_without_db = plan.data_dir_swap.is_none();
+    if is_only_copy_in_cluster && (should_take_snapshot_first || would_leave_node_without_db) {
+        return true;
     }
 
     let can_copy_deleted_db = node.has_deleted_db_open;

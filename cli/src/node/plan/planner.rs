@@ -52,12 +52,12 @@ fn must_end_with_healthy_control_plane(node: &Observation, plan: &NodePlan) -> b
         return false;
     }
 
-    let is_restore =
+    let installs_restored_data =
         plan.data_dir_swap.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
     // Whoever only starts a node may have put manifests away.
-    let may_be_disabled_on_purpose = !has_api_server_manifest
+    let may_control_plane_be_off_on_purpose = !has_api_server_manifest
         || node.has_control_plane_trouble(ControlPlaneTroubleKind::BadManifest);
-    is_restore || !may_be_disabled_on_purpose
+    installs_restored_data || !may_control_plane_be_off_on_purpose
 }
 
 fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRefusal> {
@@ -135,7 +135,9 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
         FaultKind::ContainerRuntime | FaultKind::NotMounted => true,
         FaultKind::OtherCommandRunning | FaultKind::DiskFull => false,
         FaultKind::WrongDataOwner => {
-            plan.data_dir_swap.is_none() && node.local_etcd.is_port_closed()
+            let keeps_current_data = plan.data_dir_swap.is_none();
+            let must_start_etcd = node.local_etcd.is_port_closed();
+            keeps_current_data && must_start_etcd
         }
         FaultKind::NoRoomForNewData => {
             let checks_free_space_itself = goal == Some(Goal::NewCluster);
@@ -149,7 +151,8 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
         }
         FaultKind::DataDirUnmovable => {
             let recheck_before_moving_data = Action::Confirm;
-            begins_data_swap || has_action(recheck_before_moving_data)
+            let has_yet_to_move_data = has_action(recheck_before_moving_data);
+            begins_data_swap || has_yet_to_move_data
         }
         FaultKind::UnitCannotStart => plan
             .actions
@@ -158,7 +161,8 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
         FaultKind::BrokenControlPlaneManifest => {
             let stops_control_plane =
                 has_action(Action::StopContainers) || has_action(Action::RestartClients);
-            stops_control_plane && (begins_data_swap || !node.is_kept_stopped)
+            let only_brings_stopped_node_back = node.is_kept_stopped && !begins_data_swap;
+            stops_control_plane && !only_brings_stopped_node_back
         }
     }
 }

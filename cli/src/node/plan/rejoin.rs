@@ -49,7 +49,8 @@ pub(super) fn plan_rejoin(
     plan.add_note("moves away: ", node.describe_data());
 
     let mut losses = Vec::new();
-    if now_serving != Serving::SameCluster {
+    let is_current_data_replicated_in_cluster = now_serving == Serving::SameCluster;
+    if !is_current_data_replicated_in_cluster {
         losses = find_losses_in_current_data(node, request, contact, &mut plan)?;
     }
     losses.extend(find_losses_in_old_data_dirs(node, contact, &mut plan));
@@ -57,8 +58,9 @@ pub(super) fn plan_rejoin(
 
     let groups = group_members(node, request, cluster, members)?;
     // The command that `doctor` advises names the peer, and makes the remaining checks.
-    let is_only_preview_for_advice = contact.is_known_only_from_incoming_connection();
-    if is_only_preview_for_advice {
+    let are_checks_deferred_until_user_names_peer =
+        contact.is_known_only_from_incoming_connection();
+    if are_checks_deferred_until_user_names_peer {
         return Ok(plan);
     }
 
@@ -313,8 +315,8 @@ fn is_safe_to_begin_and_wait_for_other_members(
     }
 
     // A broken member may go at once, so that two of them do not block each other.
-    let removes_broken_member = !groups.replaced_by_this_node.is_empty();
-    if removes_broken_member {
+    let removal_may_unblock_other_rejoins = !groups.replaced_by_this_node.is_empty();
+    if removal_may_unblock_other_rejoins {
         return true;
     }
 

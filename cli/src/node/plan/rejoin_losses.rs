@@ -3,7 +3,7 @@
 use etcdsnap_engine::finding::counted;
 
 use super::{
-    facts::ServingPeer,
+    facts::{EMPTY_CLUSTER_REVISION, ServingPeer},
     old_dirs::ReplacementData,
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
@@ -20,8 +20,8 @@ pub(super) fn find_losses_in_current_data(
     plan: &mut NodePlan,
 ) -> Result<Vec<String>, PlanRefusal> {
     // A start on a wiped dir leaves an empty db, even if it fails.
-    let db_may_have_writes =
-        node.data.has_db && node.data.revision.is_none_or(|revision| revision > 1);
+    let db_may_have_writes = node.data.has_db
+        && node.data.revision.is_none_or(|revision| revision > EMPTY_CLUSTER_REVISION);
     let is_history_unreadable = contact
         .peer
         .local_data_comparison

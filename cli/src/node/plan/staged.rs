@@ -232,7 +232,8 @@ impl LossAssessment {
             let is_read_through_etcd_process = dir.is_used_by_running_etcd()
                 && reads_deleted_db_through_etcd_process(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
-            if is_read_through_etcd_process || is_input {
+            let is_covered_by_recovery = is_read_through_etcd_process || is_input;
+            if is_covered_by_recovery {
                 continue;
             }
 
@@ -318,9 +319,9 @@ impl LossAssessment {
 
         let is_of_known_kind =
             |loss: &DataLoss| known_losses.iter().any(|known| known.kind == loss.kind);
-        let was_preview_shown = previewed_losses.is_some();
-        let was_preview_misleading = was_preview_shown && !self.losses.iter().all(is_of_known_kind);
-        let is_accepted_by_flag = request.accepts_loss && !was_preview_misleading;
+        let preview_omitted_kind_of_loss =
+            previewed_losses.is_some() && !self.losses.iter().all(is_of_known_kind);
+        let is_accepted_by_flag = request.accepts_loss && !preview_omitted_kind_of_loss;
         if request.skips_prompt && !is_accepted_by_flag {
             return Err(PlanRefusal::new(
                 RefusalKind::DataLoss,

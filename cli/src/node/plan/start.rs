@@ -106,12 +106,14 @@ fn require_membership_in_running_cluster(
     request: &NodeRequest,
 ) -> Result<(), PlanRefusal> {
     // The settings may still list the members of an earlier cluster.
-    let relevant_peers = Vec::from_iter(node.serving_peers().filter(|serving| {
+    let expected_peers = Vec::from_iter(node.serving_peers().filter(|serving| {
         let is_named_by_user = serving.peer.discovered_via == PeerDiscovery::EndpointsFlag;
-        is_named_by_user || (!node.is_etcd_started() && node.data_dir_lists_voter(serving.peer))
+        let is_voter_in_data_about_to_start =
+            !node.is_etcd_started() && node.data_dir_lists_voter(serving.peer);
+        is_named_by_user || is_voter_in_data_about_to_start
     }));
-    let Some(first_peer) = relevant_peers.first() else { return Ok(()) };
-    if relevant_peers.iter().any(|serving| node.is_member_of(serving.status)) {
+    let Some(first_peer) = expected_peers.first() else { return Ok(()) };
+    if expected_peers.iter().any(|serving| node.is_member_of(serving.status)) {
         return Ok(());
     }
 
@@ -156,6 +158,15 @@ fn actions_to_restart_unit(systemd_unit: &str) -> Vec<Action> {
     vec![stop_until_next_start, Action::Start(systemd_unit.to_owned())]
 }
 
+/// The dir is examined whenever the request names one with `--from`.
+fn refuse_unexamined_source_dir(request: &NodeRequest) -> PlanRefusal {
+    let message = format!(
+        "run `{}` again, or run `node start` to start etcd on the old data",
+        request.command_line
+    );
+    PlanRefusal::new(RefusalKind::NoData, message)
+}
+
 pub(super) fn plan_start_from_dir(
     node: &Observation,
     request: &NodeRequest,
@@ -170,14 +181,7 @@ pub(super) fn plan_start_from_dir(
     let ClusterRevision { cluster_id, revision: new_revision } = match &node.inputs.source_dir {
         Probed::Known(cluster_and_revision) => *cluster_and_revision,
         Probed::Unknown(error) => return Err(PlanRefusal::new(RefusalKind::NoData, error)),
-        // The dir is examined whenever the request names one with `--from`.
-        Probed::Skipped => {
-            let message = format!(
-                "run `{}` again, or run `node start` to start etcd on the old data",
-                request.command_line
-            );
-            return Err(PlanRefusal::new(RefusalKind::NoData, message));
-        }
+        Probed::Skipped => return Err(refuse_unexamined_source_dir(request)),
     };
     require_peers_serve_only_cluster(node, Some(cluster_id))?;
 
@@ -187,7 +191,8 @@ pub(super) fn plan_start_from_dir(
     if let Some(dir_for_old_data) = &request.dir_for_old_data {
         journal.dir_for_old_data.clone_from(dir_for_old_data);
     }
-    if !node.inputs.must_copy_to_staging_dir {
+    let can_move_source_into_place = !node.inputs.must_copy_to_staging_dir;
+    if can_move_source_into_place {
         journal.new_data_dir.clone_from(&source_dir);
         journal.new_wal_dir.clone_from(&request.from_wal);
     }
