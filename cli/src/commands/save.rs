@@ -157,9 +157,9 @@ impl SaveCommand<'_> {
         let mut summary = summarize_snapshot(saved);
         summary.facts.extend(summary_lines_about_source);
 
-        if let Some(suspect) = saved.suspect {
+        if let Some(member_problem) = saved.suspect {
             let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
-            let exit = report_backup_of_unhealthy_member(saved, suspect);
+            let exit = report_backup_of_unhealthy_member(saved, member_problem);
             return Ok(Answer { exit, ..answer });
         }
 
@@ -399,10 +399,9 @@ fn describe_snapshot_file(saved: &Saved) -> Vec<Fact<'static>> {
         facts.push(("format", format!("{kind}, zstd level {level}, from {original_size}")));
     }
 
-    // The checksum inside the snapshot is easily mistaken for that of the whole file, which
-    // `sha256sum` prints.
+    let could_be_mistaken_for_file_checksum = saved.file_digest.is_some();
     if let Some(embedded_checksum) = saved.digest
-        && (output::is_verbose() || saved.file_digest.is_none())
+        && (output::is_verbose() || !could_be_mistaken_for_file_checksum)
     {
         facts.push(("checksum", embedded_checksum.to_string()));
     }

@@ -140,7 +140,8 @@ fn manifest_overrides_from_args(args: &args::Restore) -> Given {
     overrides.initial_cluster.clone_from(&membership.initial_cluster);
     overrides.initial_cluster_token.clone_from(&membership.initial_cluster_token);
 
-    if args.all_members.is_none() {
+    let restores_single_member = args.all_members.is_none();
+    if restores_single_member {
         overrides.data_dir.clone_from(&args.data_dir);
         overrides.wal_dir.clone_from(&args.wal_dir);
     }
@@ -152,7 +153,8 @@ fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
     let manifest = unit_or_manifest_path_on_node(cluster);
     let mut flags =
         vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
-    if args.membership.initial_cluster_token.is_none() {
+    let command_already_has_token = args.membership.initial_cluster_token.is_some();
+    if !command_already_has_token {
         flags.push(("--initial-cluster-token", &cluster.initial_cluster_token));
     }
     suggest::current_command_with_node_flags(&flags)
@@ -180,15 +182,16 @@ impl PerNodePlan<'_> {
 
 /// The steps have no kind, but they begin by stopping each node once.
 fn steps_to_stop_all_nodes(cluster: &Nodes) -> Vec<Step> {
-    let Nodes { nodes, next: steps_with_stops_first, .. } = cluster;
+    let steps_with_stops_first = &cluster.next;
 
     let mut stop_steps = Vec::new();
-    let mut stopped_node_count = 0;
+    let mut running_node_count = cluster.nodes.len();
     for step @ Step { on: target_nodes, .. } in steps_with_stops_first {
-        if stopped_node_count + target_nodes.len() > nodes.len() {
+        let is_past_last_stop = target_nodes.len() > running_node_count;
+        if is_past_last_stop {
             break;
         }
-        stopped_node_count += target_nodes.len();
+        running_node_count -= target_nodes.len();
         stop_steps.push(step.clone());
     }
     stop_steps

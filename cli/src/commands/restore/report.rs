@@ -94,9 +94,8 @@ fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Find
     let input_findings = restored.state.findings();
 
     restored.findings.iter().filter(move |finding| {
-        // While the input is read, these get a note at most.
-        let is_about_cut_off_wal = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
-        let was_printed_while_reading = input_findings.contains(finding) && !is_about_cut_off_wal;
+        let got_at_most_a_note = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
+        let was_printed_while_reading = input_findings.contains(finding) && !got_at_most_a_note;
         let has_dedicated_warning = is_missing_checksum(finding);
         !was_printed_while_reading && !has_dedicated_warning
     })

@@ -65,9 +65,7 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
 
     // The metrics may lie in a backup directory, but not in a data dir.
     let inputs = args.inputs.paths.iter().map(PathBuf::as_path);
-    let protected_data_dirs = Vec::from_iter(
-        inputs.filter(|path| path.join("member").is_dir() || path.join("snap").is_dir()),
-    );
+    let protected_data_dirs = Vec::from_iter(inputs.filter(|path| is_data_dir_or_member_dir(path)));
     let no_snapshot_file = Path::new("-");
     let metrics = measured::prepare_metrics_file(
         context,
@@ -85,6 +83,10 @@ fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metric
         "the --metrics file contains metrics from another command: use a separate file for each command"
     );
     Ok(metrics)
+}
+
+fn is_data_dir_or_member_dir(path: &Path) -> bool {
+    path.join("member").is_dir() || path.join("snap").is_dir()
 }
 
 fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> {

@@ -65,15 +65,18 @@ pub fn render_findings(verified: &Verified, indent: &str) -> String {
 
 /// JSON and `-w fields` have the released names instead.
 pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
-    let is_multi_file_archive = status_of_check(verified, REVISION_TIMESTAMPS_CHECK).is_some();
     match check.name {
         CHECKSUM_CHECK => "checksum",
         UNUSED_FILES_CHECK => "unused",
         REVISION_TIMESTAMPS_CHECK => "times",
-        CONTAINER_FORMAT_CHECK if is_multi_file_archive => "files",
+        CONTAINER_FORMAT_CHECK if is_continuous_archive(verified) => "files",
         CONTAINER_FORMAT_CHECK => "compression",
         name => name,
     }
+}
+
+fn is_continuous_archive(verified: &Verified) -> bool {
+    status_of_check(verified, REVISION_TIMESTAMPS_CHECK).is_some()
 }
 
 pub fn suggest_doctor(verified: &Verified) -> Option<String> {
