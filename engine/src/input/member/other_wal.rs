@@ -60,7 +60,7 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
             let is_revision_bump_certain =
-                restore.bump_if_known.is_some() && restore.is_bump_zero_or_round;
+                restore.bump_if_known.is_some() && restore.is_bump_plausible;
             if !is_revision_bump_certain {
                 return Ok(backup);
             }

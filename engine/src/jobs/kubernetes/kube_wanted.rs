@@ -38,7 +38,7 @@ impl Wanted {
             first_revision: 0,
             since,
             key_filter: Some(Arc::new(choose)),
-            needs_timestamps_in_other_keys: true,
+            dates_changes_by_other_keys: true,
         })
     }
 

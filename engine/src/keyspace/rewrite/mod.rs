@@ -155,7 +155,7 @@ impl<'a> Rewrite<'a> {
     }
 
     /// Whether the source is abridged. Only [`Rewrite::write_all_but_key_leaves`] can then write the new file.
-    pub(crate) fn expands(&self) -> bool {
+    pub(crate) fn has_compressed_values(&self) -> bool {
         self.db.original_bytes().is_some()
     }
 
@@ -351,7 +351,9 @@ impl<'a> Rewrite<'a> {
             written.sum.crc.update(&name);
             match (self.replaced.get(name.as_ref()), &old, &self.cut) {
                 (Some(records), ..) => written.put_all(&mut new, records)?,
-                (None, Some(old), cut) if is_key(&name) && (cut.is_some() || self.expands()) => {
+                (None, Some(old), cut)
+                    if is_key(&name) && (cut.is_some() || self.has_compressed_values()) =>
+                {
                     written.put_kept(&mut new, old, self, placing.as_deref_mut(), progress)?;
                 }
                 (None, Some(old), _) => copy(&mut new, old, Some(&mut written), 0, progress)?,
@@ -423,7 +425,7 @@ impl Written {
                         placing.put_abridged(new, &item, &record)?
                     }
                     // Only the length is wanted.
-                    (Decision::Keep(record), None) if rewrite.expands() => {
+                    (Decision::Keep(record), None) if rewrite.has_compressed_values() => {
                         new.put(item.key, &vec![0; ValueEncoding::Locator.record_bytes(&record)])?
                     }
                     (Decision::Keep(Cow::Borrowed(value)), None) if self.summing => {

@@ -82,7 +82,7 @@ pub(super) fn prepare_db<'a>(
     let mut meta_records = kept_data.records(bucket::META)?;
     let mut bumped_revision = None;
     if plan.bump_revision > 0 {
-        revision = raised(revision, plan.bump_revision)?;
+        revision = add_revision_bump(revision, plan.bump_revision)?;
         compact_revision = revision;
         bumped_revision = Some(Revision { main: revision, sub: 0 });
     }
@@ -205,7 +205,7 @@ fn change_versions_and_auth(
 }
 
 /// Raises the revision `latest` by `bump`.
-pub(crate) fn raised(latest: i64, bump: u64) -> Result<i64, Error> {
+pub(crate) fn add_revision_bump(latest: i64, bump: u64) -> Result<i64, Error> {
     let raised = i64::try_from(bump).ok().and_then(|bump| latest.checked_add(bump));
     raised
         .filter(|raised| i64::MAX.saturating_sub(*raised) >= MIN_REMAINING_REVISIONS)

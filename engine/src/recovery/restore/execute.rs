@@ -79,7 +79,7 @@ impl Prepared<'_, '_> {
                 self.copy_input_without_free_pages(&staging, &db_paths)?,
                 summarize_patched_db(patched),
             ),
-            NewDb::Rewritten(rewrite) if rewrite.expands() => {
+            NewDb::Rewritten(rewrite) if rewrite.has_compressed_values() => {
                 let linked_file = match self.file_to_reuse_as_first_db {
                     Some(file) => staging.try_link_unnamed_file(file, first_path)?,
                     None => None,

@@ -33,7 +33,7 @@ mod v2store;
 mod warnings;
 
 pub(crate) use self::{
-    db::raised,
+    db::add_revision_bump,
     execute::UnverifiedRestoreFiles,
     place::describe_files_in_the_way,
     start::start_with_quota,
@@ -53,6 +53,6 @@ pub use crate::base::url::{UrlError, UrlReason};
 pub use error::Error;
 pub use identity::{IdentityError, Member};
 #[cfg(feature = "kube")]
-pub(crate) use owner::inherited;
+pub(crate) use owner::dir_owner_if_run_as_root;
 pub use plan::{Contents, Options, Target};
 pub use rescue::ReleaseLine;

@@ -16,7 +16,7 @@ fn non_root_owner(path: &Path) -> Option<Owner> {
 
 /// If root restores into a directory of another user, that user. Somebody has prepared it for the
 /// server.
-pub(crate) fn inherited(directory: &Path) -> Option<Owner> {
+pub(crate) fn dir_owner_if_run_as_root(directory: &Path) -> Option<Owner> {
     let owner = non_root_owner(directory)?;
     let (process_uid, _) = os::own_ids();
     (process_uid == 0).then_some(owner)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl, ReleaseLine,
-    owner::inherited,
+    owner::dir_owner_if_run_as_root,
     place::{MemberPaths, TargetLayout},
 };
 use crate::{
@@ -188,8 +188,8 @@ impl Plan {
             check_parent(&unit.target)?;
         }
 
-        let owner_of_existing_dir_if_run_as_root = || inherited(layout.existing_dirs().last()?);
-        let owner = options.owner.or_else(owner_of_existing_dir_if_run_as_root);
+        let owner =
+            options.owner.or_else(|| dir_owner_if_run_as_root(layout.existing_dirs().last()?));
 
         Ok(Self {
             cluster,

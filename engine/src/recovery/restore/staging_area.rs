@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     Error,
-    owner::inherited,
+    owner::dir_owner_if_run_as_root,
     place::{PathInUnit, RenameUnit, UnitKind},
 };
 use crate::{
@@ -44,7 +44,7 @@ impl StagingArea<'_> {
         };
 
         let keeps_existing_owner = unit.kind == UnitKind::ReplacesEmptyDir
-            && (self.owner.is_none() || self.owner == inherited(&unit.target));
+            && (self.owner.is_none() || self.owner == dir_owner_if_run_as_root(&unit.target));
         if keeps_existing_owner {
             copy_owner_and_mode(&stage, &unit.target)?;
         } else {

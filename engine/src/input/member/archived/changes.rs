@@ -26,7 +26,7 @@ pub(crate) struct WantedChanges {
     pub key_filter: Option<Arc<KeyFilterFactory>>,
     /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no
     /// measured times, and other keys may show them.
-    pub needs_timestamps_in_other_keys: bool,
+    pub dates_changes_by_other_keys: bool,
 }
 
 impl fmt::Debug for WantedChanges {

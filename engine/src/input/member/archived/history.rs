@@ -64,7 +64,7 @@ pub(super) fn merge_key_history_of_bases(
         changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut history_writer = KeyHistoryWriter::new(key_filter.as_ref(), remarks, progress);
     let may_changes_predate_archive = !has_base_before_wanted_changes;
-    if may_changes_predate_archive && changes.needs_timestamps_in_other_keys {
+    if may_changes_predate_archive && changes.dates_changes_by_other_keys {
         let last_revision_without_measured_time = first_start.base_snapshot.revision;
         history_writer.keep_all_keys_until_revision = last_revision_without_measured_time;
     }

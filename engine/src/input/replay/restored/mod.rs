@@ -35,8 +35,8 @@ pub(crate) struct InferredRestore {
     pub start_revision: i64,
     /// The bump, or `None` if nothing shows it. Then keys and values are right, but their revisions may not be.
     pub bump_if_known: Option<u64>,
-    /// Whether the bump fits the backup: it is 0 or a round number.
-    pub is_bump_zero_or_round: bool,
+    /// False if the bump was inferred from the WAL, and is neither 0 nor a round number.
+    pub is_bump_plausible: bool,
     /// Number of revisions in compares that neither the backup nor the log has for that key.
     pub unexplained_revision_count: usize,
     /// Number of revisions in compares and compactions that they have.
@@ -138,7 +138,7 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<InferredRestore, Uncertai
         backup_index: best.backup,
         start_revision: best.start.revision,
         bump_if_known: given.or(is_known.then(|| best.start.bump().unsigned_abs())),
-        is_bump_zero_or_round: given.is_some() || !is_known || best.start.usual() > 0,
+        is_bump_plausible: given.is_some() || !is_known || best.start.usual() > 0,
         unexplained_revision_count: best.doubts,
         explained_revision_count: best.explained.len(),
     })

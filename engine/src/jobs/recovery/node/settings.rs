@@ -8,7 +8,7 @@ use crate::{
     error::Error,
     jobs::recovery::restore_nodes::{launcher::Launcher, refused},
     kubernetes::manifest,
-    recovery::restore::{InitialCluster, PeerUrl, inherited},
+    recovery::restore::{InitialCluster, PeerUrl, dir_owner_if_run_as_root},
     recovery::start_command::DEFAULT_QUOTA,
 };
 
@@ -74,7 +74,8 @@ impl Node {
             quota_bytes,
             certificates: Certificates::of(launcher),
             user: None,
-            owner: inherited(&data_dir.join("member")).or_else(|| inherited(&data_dir)),
+            owner: dir_owner_if_run_as_root(&data_dir.join("member"))
+                .or_else(|| dir_owner_if_run_as_root(&data_dir)),
             release: None,
             warnings: Vec::new(),
             files: None,

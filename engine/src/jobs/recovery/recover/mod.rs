@@ -349,7 +349,7 @@ impl Found {
             return Ok(saved);
         }
         // Clients have seen the newest revision, also if an earlier one is written.
-        let revision = crate::recovery::restore::raised(recovery.revision, bump)?;
+        let revision = crate::recovery::restore::add_revision_bump(recovery.revision, bump)?;
         let mut saved = raised(state, revision)
             .and_then(|raised| {
                 order.verify_and_write(&raised, &|| {

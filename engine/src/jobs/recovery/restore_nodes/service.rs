@@ -14,7 +14,7 @@ use crate::{
     error::Error,
     jobs::reading::text::read_config_file,
     kubernetes::manifest::{self, Kind, Machine, Service},
-    recovery::{diagnose::cluster::KubernetesDistribution, restore::inherited},
+    recovery::{diagnose::cluster::KubernetesDistribution, restore::dir_owner_if_run_as_root},
 };
 
 /// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns the name of the unit, if the
@@ -228,7 +228,7 @@ pub(super) fn move_service(
         // The file is a copy, whose place on its node is unknown.
         _ => Path::new("/path/to").join(node.manifest.file_name().unwrap_or_default()),
     });
-    (node.user, node.owner) = (service.user(), inherited(&old));
+    (node.user, node.owner) = (service.user(), dir_owner_if_run_as_root(&old));
     node.leaves_mount = is_mount_point(&old) && !new.starts_with(&old);
     (node.old_data_dir, node.data_dir) = (old, new);
     Ok(())

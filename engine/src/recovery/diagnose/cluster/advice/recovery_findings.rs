@@ -100,9 +100,7 @@ fn unproven_restore_finding(
         )
     };
     match restore.bump_if_known {
-        Some(bump) if restore.is_bump_zero_or_round => {
-            message += &format!(", with a bump of {bump}")
-        }
+        Some(bump) if restore.is_bump_plausible => message += &format!(", with a bump of {bump}"),
         Some(bump) => {
             message += &format!(
                 ", with a bump of {bump}. If the cluster was restored with a different revision \
