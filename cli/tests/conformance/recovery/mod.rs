@@ -1,6 +1,7 @@
 //! Clusters die, and `doctor` and `recover` bring them back.
 
 pub mod advised;
+pub mod alarms;
 pub mod chronicle;
 pub mod complaints;
 pub mod dead_clusters;
@@ -45,6 +46,7 @@ pub fn trials(suite: &mut Suite) {
     troubles::trials(suite);
     complaints::trials(suite);
     advised::trials(suite);
+    alarms::trials(suite);
     diverged::trials(suite);
     typed::trials(suite);
     wiped::trials(suite);

@@ -7,6 +7,7 @@ use super::{
         ComparedInput, Gathered, files_to_move_before_start, is_startable, member_ids,
         needs_other_etcd_version,
     },
+    corrupt_alarm_steps::is_corrupt_alarm_active,
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     move_steps::move_data_dir_away_step,
@@ -93,9 +94,9 @@ impl<'r> ClusterToRejoin<'r> {
             .filter(|id| !never_joined.contains(id) && !is_stopped(*id));
 
         let not_known_stopped = self.roster.sorted_by_name(candidates);
-        let (known_to_run, unexamined): (Vec<_>, Vec<_>) =
+        let (among_inputs, unexamined): (Vec<_>, Vec<_>) =
             not_known_stopped.into_iter().partition(|id| self.gathered.has_input_of(*id));
-        [known_to_run, unexamined].concat()
+        [among_inputs, unexamined].concat()
     }
 
     /// Adds the steps that end the alarm NOSPACE of running members.
@@ -131,7 +132,9 @@ impl<'r> ClusterToRejoin<'r> {
                 .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
         }
         let are_all_inputs_stopped = !self.gathered.has_running_member();
-        if are_all_inputs_stopped {
+        // `alarm disarm` ends every alarm, so it must wait until the corrupt member is known.
+        let would_disarm_corrupt_alarm = is_corrupt_alarm_active(self.gathered);
+        if are_all_inputs_stopped && !would_disarm_corrupt_alarm {
             // With a running member, `should_clear_nospace_first` decides about these steps.
             add_clear_nospace_steps(
                 self.nodes,
