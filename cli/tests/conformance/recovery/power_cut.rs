@@ -22,6 +22,7 @@ use crate::{
         ledger::{Floor, View},
         ours,
         peers::{Line, Needs},
+        records,
         suite::{Suite, is_long},
     },
 };
@@ -32,13 +33,11 @@ const RECORDS: usize = 8;
 /// The unit in which a disk writes, in bytes.
 const SECTOR: usize = 512;
 
-const LEASE_ENTRIES: &str = "lease-grant,lease-revoke";
-
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         suite.for_release_if(line != Line::V34).add(
             format!("power_cut::what_{}_synced_is_kept", line.tag()),
-            Needs::lines(&[line]),
+            Needs::lines(&[line]).and_bbolt(),
             move |dir| cuts(line, dir),
         );
         if is_long() || line == Line::V36 {
@@ -164,9 +163,49 @@ fn ends(data_dir: &Path) -> Result<(u64, u64)> {
     Ok((number("walCommit").max(number("consistentIndex")), number("walLastIndex")))
 }
 
-fn count_entries(data_dir: &Path, types: &str) -> Result<usize> {
+fn entries(data_dir: &Path, types: &str) -> Result<Vec<Value>> {
     let words = ours::words(&["wal", "--type", types, "-w", "json"], data_dir, &[]);
-    Ok(ours::etcdsnap(&words)?.stdout_text().matches(r#""type":"entry""#).count())
+    let ran = ours::etcdsnap(&words)?;
+    let mut entries = Vec::new();
+    for record in serde_json::Deserializer::from_slice(&ran.stdout).into_iter::<Value>() {
+        let record = record.with_context(|| format!("{ran}"))?;
+        if record["type"] == "entry" {
+            entries.push(record);
+        }
+    }
+    Ok(entries)
+}
+
+/// The entries that etcd 3.4 applies without saving its consistent index. If such an entry is in
+/// the db but is cut from the WAL, the db contradicts its WAL, which no power cut can cause.
+struct EntriesWithoutSavedIndex {
+    compactions: usize,
+    lease_changes: Vec<Value>,
+}
+
+impl EntriesWithoutSavedIndex {
+    fn read(line: Line, data_dir: &Path) -> Result<Self> {
+        if line != Line::V34 {
+            return Ok(Self { compactions: 0, lease_changes: Vec::new() });
+        }
+        Ok(Self {
+            compactions: entries(data_dir, "compaction")?.len(),
+            lease_changes: entries(data_dir, "lease-grant,lease-revoke")?,
+        })
+    }
+}
+
+/// Returns whether bbolt's own program shows that the db has applied one of `lease_changes`.
+fn has_db_applied_any(data_dir: &Path, lease_changes: &[Value]) -> Result<bool> {
+    let leases_in_db = records::lease_ids(&data_dir.join("member/snap/db"))?;
+    for change in lease_changes {
+        let id = change["request"]["id"].as_str().with_context(|| format!("no id in {change}"))?;
+        let is_in_db = leases_in_db.contains(&u64::from_str_radix(id, 16)?);
+        if is_in_db == (change["kind"] == "lease-grant") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()> {
@@ -175,17 +214,17 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
     victims.truncate(rng.usize(1..=2));
     let (mut ends, mut whats) = ([None; 3], Vec::new());
     let mut may_be_damage = false;
-    let mut victims_without_lease_entries = Vec::new();
+    let mut victims_with_leases_ahead_of_wal = Vec::new();
     for victim in victims {
-        let lease_entries_before = count_entries(morning.dir(victim), LEASE_ENTRIES)?;
-        let compactions_before = count_entries(morning.dir(victim), "compaction")?;
-        let (end, what) = tear(morning.dir(victim), rng)?;
-        // etcd 3.4 applies a compaction without saving its consistent index. The db then looks
-        // intact, but has a compaction that its WAL lacks, which no power cut can cause.
-        may_be_damage |= line == Line::V34
-            && count_entries(morning.dir(victim), "compaction")? < compactions_before;
-        if count_entries(morning.dir(victim), LEASE_ENTRIES)? < lease_entries_before {
-            victims_without_lease_entries.push(victim);
+        let data_dir = morning.dir(victim);
+        let before = EntriesWithoutSavedIndex::read(line, data_dir)?;
+        let (end, what) = tear(data_dir, rng)?;
+        let after = EntriesWithoutSavedIndex::read(line, data_dir)?;
+
+        may_be_damage |= after.compactions < before.compactions;
+        let lost_lease_changes = &before.lease_changes[after.lease_changes.len()..];
+        if !lost_lease_changes.is_empty() && has_db_applied_any(data_dir, lost_lease_changes)? {
+            victims_with_leases_ahead_of_wal.push(victim);
         }
         ends[victim] = Some(end);
         whats.push(what);
@@ -203,15 +242,14 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
     let what = format!("{}; honest: {honest}, given {}", whats.join("; "), named(&given));
     eprintln!("conformance: {line} {what}");
 
-    // etcd 3.4 does not save its consistent index for a lease either. If the db has applied the
-    // removed entry, it contradicts its WAL, and `doctor` leaves the choice to the user.
-    for victim in victims_without_lease_entries {
-        if line == Line::V34 && given.contains(&victim) {
-            let alone = doctor(&[morning.dir(victim)])?.ran;
-            if alone.stdout_text().contains(r#""code":"log-differs","where":"bucket lease""#) {
-                ensure!(alone.code == Some(1), "{what}: {alone}");
-                return Ok(());
-            }
+    // `doctor` may blame the leases only of a db that really contradicts its WAL. It then leaves
+    // the choice to the user, so there is no advice to follow.
+    for member in given.iter().filter(|_| line == Line::V34) {
+        let alone = doctor(&[morning.dir(*member)])?.ran;
+        if alone.stdout_text().contains(r#""code":"log-differs","where":"bucket lease""#) {
+            let is_true_alarm = victims_with_leases_ahead_of_wal.contains(member);
+            ensure!(is_true_alarm && alone.code == Some(1), "{what}: {alone}");
+            return Ok(());
         }
     }
 

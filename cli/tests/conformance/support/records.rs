@@ -25,6 +25,13 @@ pub fn of(file: &Path) -> Result<Vec<String>> {
     Ok(ran.stdout_text().lines().map(str::to_owned).collect())
 }
 
+/// Returns the ids in the bucket `lease`.
+pub fn lease_ids(file: &Path) -> Result<Vec<u64>> {
+    let ran = ask(file, "keys", &["lease", "--format", "hex"])?;
+    ensure!(ran.code == Some(0), "{ran}");
+    ran.stdout_text().lines().map(|id| Ok(u64::from_str_radix(id, 16)?)).collect()
+}
+
 /// Returns the number of records in the bucket `key`.
 pub fn count(file: &Path) -> Result<i64> {
     Ok(i64::try_from(of(file)?.len())?)
