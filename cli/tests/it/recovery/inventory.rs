@@ -122,18 +122,21 @@ fn what_our_commands_set_aside_is_a_note() {
 
 #[test]
 fn leaving_out_a_stray_file_keeps_the_old_dir_that_the_data_comes_from() {
-    let dir = case("restored-cluster-db-lost");
-    let dir = dir.path();
-    shown(dir, "recover cp1 lastweek.db --data-dir data", 0);
-    sh(dir, "rm data/member/snap/db; mv cp1 data/etcdsnap-old-20261229T050907Z");
-    sh(dir, "head -c 12288 lastweek.db > data/db.copy");
-    let told = shown(dir, "recover data lastweek.db --output first.db", 1);
-    let (_, advice) = told.split_once("leave out data/db.copy").expect(&told);
-    let advised_arguments = advice.lines().find_map(|line| line.trim().strip_prefix("etcdsnap "));
+    for old_dir in ["data/etcdsnap-old-20261229T050907Z", "data/member.old"] {
+        let dir = case("restored-cluster-db-lost");
+        let dir = dir.path();
+        shown(dir, "recover cp1 lastweek.db --data-dir data", 0);
+        sh(dir, &format!("rm data/member/snap/db; mv cp1 {old_dir}"));
+        sh(dir, &format!("head -c 12288 lastweek.db | tee data/db.copy > {old_dir}/db.copy"));
+        let with_stray_files = said(dir, "recover data lastweek.db --output first.db", 1);
+        let steps = with_stray_files["settle"].as_array().unwrap();
+        let advised_recovery =
+            steps.iter().map(arguments).find(|line| line.starts_with("recover "));
 
-    let answer = said(dir, advised_arguments.expect(&told), 0);
+        let without_stray_files = said(dir, advised_recovery.unwrap(), 0);
 
-    assert_eq!(answer["keys"], 111);
+        assert_eq!(without_stray_files["keys"], 111, "{old_dir}");
+    }
 }
 
 #[test]
