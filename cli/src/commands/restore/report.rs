@@ -94,8 +94,10 @@ fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Find
     let input_findings = restored.state.findings();
 
     restored.findings.iter().filter(move |finding| {
-        let got_at_most_a_note = matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
-        let was_printed_while_reading = input_findings.contains(finding) && !got_at_most_a_note;
+        let got_at_most_a_note_while_reading =
+            matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
+        let was_printed_while_reading =
+            input_findings.contains(finding) && !got_at_most_a_note_while_reading;
         let has_dedicated_warning = is_missing_checksum(finding);
         !was_printed_while_reading && !has_dedicated_warning
     })

@@ -85,11 +85,12 @@ impl NodeAdviser<'_> {
         let matches_quorum =
             |member: &MemberStatus| is_quorum(count_identical_copies(member), voter_count);
 
-        let is_outvoted_by_peers =
-            !matches_quorum(local) && peers.iter().any(|peer| matches_quorum(peer.status));
+        let can_compare_hashes = fingerprint_of(local).is_some();
+        let is_outvoted_by_peers = can_compare_hashes
+            && !matches_quorum(local)
+            && peers.iter().any(|peer| matches_quorum(peer.status));
         let alarm_blames_only_local = details.corrupt_alarm_members == [local.member];
         // A leader that is the odd one names the others, so the hashes count more than the alarm.
-        let can_compare_hashes = fingerprint_of(local).is_some();
         let is_local_corrupt =
             if can_compare_hashes { is_outvoted_by_peers } else { alarm_blames_only_local };
         let has_no_peer_to_blame = self.node.is_only_voter();

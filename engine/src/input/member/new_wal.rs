@@ -34,6 +34,7 @@ pub(crate) fn was_wal_recreated_for_existing_db(
     db: &Db<'_>,
 ) -> bool {
     let may_db_have_been_swapped_in_later = || {
+        // Swapping the data dir would keep such a WAL.
         let is_wal_outside_member_dir = parent(&files.wal_dir) != files.member;
         is_wal_outside_member_dir && !has_db_been_in_use_since_first_wal_write(wal, db)
     };

@@ -59,9 +59,9 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
         restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
-            let is_revision_bump_certain =
+            let is_bump_known_and_plausible =
                 restore.bump_if_known.is_some() && restore.is_bump_plausible;
-            if !is_revision_bump_certain {
+            if !is_bump_known_and_plausible {
                 return Ok(backup);
             }
             restore.start_revision

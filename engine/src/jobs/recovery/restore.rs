@@ -196,9 +196,8 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
     let must_keep_omitted_data_off_output_disk = plan.filters_keys_or_revisions();
-    let can_temp_file_become_output_db = !plan.contents.compact && !options.dry_run;
     let may_unpack_on_output_disk =
-        can_temp_file_become_output_db && !must_keep_omitted_data_off_output_disk;
+        !must_keep_omitted_data_off_output_disk && !plan.contents.compact && !options.dry_run;
     let temp_dir_override = match plan.output_db_path_of_first_member() {
         Some(output_db_path) if may_unpack_on_output_disk => {
             Some(nearest_existing_ancestor(&output_db_path).to_path_buf())

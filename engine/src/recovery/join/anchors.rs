@@ -372,8 +372,8 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         let created_revision = prediction.certainly_creates_revision
             || matches_db_record.unwrap_or(prediction.likely_creates_revision);
         // A match proves nothing, because an earlier write may have had the same content.
-        let is_proven_not_to_create_revision = matches_db_record == Some(false);
-        let is_proven = prediction.certainly_creates_revision || is_proven_not_to_create_revision;
+        let does_db_record_contradict_request = matches_db_record == Some(false);
+        let is_proven = prediction.certainly_creates_revision || does_db_record_contradict_request;
 
         Some(RevisionAtWriteCount {
             applied_write_count: after_write.applied_write_count - 1,

@@ -158,6 +158,7 @@ impl<'a> PartialKeySpace<'a> {
             return CompareOutcome { likely_holds: holds_for_known_records, is_certain: true };
         }
 
+        // The client may have read a missing record, but none before the key's last known one.
         let later_record_of_key =
             self.latest_record(key).filter(|record| record.revision.main > expected_revision);
         if let Some(later_record) = later_record_of_key {

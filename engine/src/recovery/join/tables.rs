@@ -136,8 +136,9 @@ impl<'f, 'a> BboltCommits<'f, 'a> {
             if !buckets.copies_differ && can_catch_up_from(index) {
                 return buckets;
             }
-            let would_lose_all_records = || index == EMPTY_STORE_INDEX && !can_catch_up_from(index);
-            if newest_complete.is_none() && !would_lose_all_records() {
+            let is_empty_store_that_cannot_catch_up =
+                || index == EMPTY_STORE_INDEX && !can_catch_up_from(index);
+            if newest_complete.is_none() && !is_empty_store_that_cannot_catch_up() {
                 newest_complete = Some(buckets);
             }
         }

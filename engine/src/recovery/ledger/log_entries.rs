@@ -130,9 +130,9 @@ impl<'a> WalEntries<'a> {
 
         let is_client_write = |entry: &EntryRef<'_>| {
             let Some(request) = decode_request(entry) else { return false };
-            let is_skipped_as_already_applied = entry.index <= old_db_consistent_index;
+            let is_wal_still_catching_up_with_db = entry.index <= old_db_consistent_index;
             let is_unapplied_lease_revoke =
-                request.lease_revoke.is_some() && is_skipped_as_already_applied;
+                request.lease_revoke.is_some() && is_wal_still_catching_up_with_db;
             is_write(&request) && !is_unapplied_lease_revoke
         };
         is_complete

@@ -196,7 +196,7 @@ impl UnusedFileChecker<'_> {
 
         let is_from_this_member = path.parent() == Some(&member_files.wal_dir)
             && segment.metadata.is_some_and(|ids| Some(ids) == member_wal.metadata);
-        let has_torn_end = !matches!(segment.end, LogEnd::Clean(_));
+        let has_torn_or_damaged_end = !matches!(segment.end, LogEnd::Clean(_));
 
         let (oldest_segment, _path) = member_files.segments.first()?;
         let has_member_run_past_segment = original_name.sequence < oldest_segment.sequence
@@ -205,7 +205,7 @@ impl UnusedFileChecker<'_> {
 
         let are_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
             && is_from_this_member
-            && has_torn_end
+            && has_torn_or_damaged_end
             && has_member_run_past_segment;
         are_entries_recovered.then(|| {
             WalPrefixInRecoveredData::in_same_raft_log(

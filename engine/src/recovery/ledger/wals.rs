@@ -265,9 +265,9 @@ impl RecoveryEvidence<'_, '_> {
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
         // A single voter may come from a forced start, whose higher term proves no election.
-        let is_single_voter = self.recovered_db.voters.len() <= 1;
+        let has_at_most_one_voter = self.recovered_db.voters.len() <= 1;
         let may_term_come_from_force_new_cluster =
-            tail.may_be_discarded_by_force_new_cluster || is_single_voter;
+            tail.may_be_discarded_by_force_new_cluster || has_at_most_one_voter;
         tail.shares_prefix_with_recovered_log
             && has_later_leader
             && may_be_uncommitted

@@ -66,7 +66,7 @@ impl Prepared<'_, '_> {
         for unit in self.plan.layout.units() {
             staging.create_under_temporary_name(unit)?;
         }
-        let defers_raft_files = self.are_values_still_compressed();
+        let defers_raft_files = self.has_compressed_values();
         if !defers_raft_files {
             self.write_raft_files(&staging)?;
         }
@@ -121,7 +121,7 @@ impl Prepared<'_, '_> {
             .collect()
     }
 
-    fn are_values_still_compressed(&self) -> bool {
+    fn has_compressed_values(&self) -> bool {
         self.db.original_bytes().is_some()
     }
 
@@ -189,7 +189,7 @@ impl Prepared<'_, '_> {
 
         // During the draft, the syncs of the raft files would wait for all leaves of the first
         // pass.
-        let were_raft_files_deferred = self.are_values_still_compressed();
+        let were_raft_files_deferred = self.has_compressed_values();
         if were_raft_files_deferred {
             self.write_raft_files(&staging)?;
         }

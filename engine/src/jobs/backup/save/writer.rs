@@ -231,8 +231,8 @@ impl SnapshotWriter<'_> {
             self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
         // A copy that reuses the trailer is not hashed, because it equals the input.
-        let digest_of_identical_input = verification.file_digest;
-        let whole_file_digest = file_digest.or(digest_of_identical_input);
+        let input_file_digest = verification.file_digest;
+        let whole_file_digest = file_digest.or(input_file_digest);
         let trailer_digest = Some(copy.digest);
         Ok((
             WrittenSnapshot::uncompressed(copy.bytes, trailer_digest, whole_file_digest),

@@ -43,22 +43,20 @@ pub(super) fn steps_to_resolve_possible_loss(
     };
 
     let mut steps = Vec::from_iter(advisor.unreadable_files_step());
-    match &checked.divergence {
-        // Leaving out a member that has diverged would only hide it.
-        Some(divergence) if is_loss_unproven => {
-            steps.extend(list_differing_keys_step(gathered, divergence))
-        }
-        _ => steps.extend(advisor.dismiss_warning_by_omitting_inputs_step()),
-    }
+    let divergence_that_omitting_would_hide =
+        checked.divergence.as_ref().filter(|_| is_loss_unproven);
+    steps.extend(match divergence_that_omitting_would_hide {
+        Some(divergence) => list_differing_keys_step(gathered, divergence),
+        None => advisor.dismiss_warning_by_omitting_inputs_step(),
+    });
     steps.extend(advisor.dismiss_warning_by_moving_segments_step());
     steps.extend(advisor.steps_for_files_next_to_inputs());
 
     // The WAL of a restored cluster may have been replayed on the wrong backup.
     let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
-    // Passing the bump is how the user confirms the backup; see `confirm_backup_step`.
-    let has_user_passed_confirming_flag = user_options.restored_with_bump.is_some();
+    let has_user_confirmed_backup_by_stating_bump = user_options.restored_with_bump.is_some();
     let is_backup_confirmed =
-        has_user_passed_confirming_flag || user_options.is_restore_source_proven();
+        has_user_confirmed_backup_by_stating_bump || user_options.is_restore_source_proven();
     if replays_wal_of_restored_cluster
         && !is_backup_confirmed
         && advisor.is_replayed_wal_unverified()
@@ -187,13 +185,12 @@ impl PossibleLossAdvisor<'_> {
             return false;
         }
 
-        // The directory would bring such a file back.
-        let would_return_through_given_directory = input.is_file()
+        let is_found_again_in_given_dir = input.is_file()
             && self
                 .arguments
                 .iter()
                 .any(|argument| argument.path != input && input.starts_with(&argument.path));
-        !would_return_through_given_directory
+        !is_found_again_in_given_dir
     }
 
     /// Returns whether the comparison with the file at `path` suggests that the recovered data
@@ -248,8 +245,9 @@ impl PossibleLossAdvisor<'_> {
         unverified_files
             .extend(self.paths_with_unproven_loss(ReportedFileOrigin::UnchosenFileInBackupFolder));
 
-        let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
-        let examinable_alone = unverified_files.iter().filter(|path| !is_wal(path));
+        let is_named_like_wal =
+            |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
+        let examinable_alone = unverified_files.iter().filter(|path| !is_named_like_wal(path));
         let last_few = examinable_alone.rev().take(MAX_LISTED_PATHS);
         let mut steps: Vec<Step> = last_few.map(|path| self.examine_alone_step(path)).collect();
         steps.extend(self.dismiss_warning_by_omitting_files_step(&unverified_files));
@@ -299,12 +297,13 @@ impl PossibleLossAdvisor<'_> {
         // The recovered data may come from old member dirs that were found in a data dir. A path
         // that ends in `member` no longer leads to them, so the command must name them.
         for report in self.user_options.reports_of_earlier_recovery() {
-            let needed_input = PathBuf::from(&report.input);
-            let is_reachable =
-                narrowed.iter().any(|argument| needed_input.starts_with(&argument.path));
-            if !is_reachable && !contains_any_file(&needed_input, excluded_files) {
+            let source_of_recovered_data = PathBuf::from(&report.input);
+            let is_reachable = narrowed
+                .iter()
+                .any(|argument| source_of_recovered_data.starts_with(&argument.path));
+            if !is_reachable && !contains_any_file(&source_of_recovered_data, excluded_files) {
                 narrowed.push(GivenPath {
-                    path: needed_input,
+                    path: source_of_recovered_data,
                     wal_dir: None,
                     input_paths: Vec::new(),
                 });

@@ -171,9 +171,9 @@ fn add_intact_quorum_steps(
             require_user_to_confirm_snapshot_origins(gathered, divergence, added_steps);
         }
         // Without a backup, the headline must not suggest a deletion.
-        let headline_mentions_no_backup = next.headline_actions.is_empty();
+        let is_replacement_the_first_action = next.headline_actions.is_empty();
         let keep_data_hint =
-            if headline_mentions_no_backup { ", and keep the old data" } else { "" };
+            if is_replacement_the_first_action { ", and keep the old data" } else { "" };
         next.headline_actions.push(format!("replace {diverged_names}{keep_data_hint}"));
     }
 

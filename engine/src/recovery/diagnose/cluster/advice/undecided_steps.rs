@@ -161,9 +161,10 @@ fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> T
     let mut wal_dirs = Vec::new();
     for input in selected.iter().filter_map(|index| gathered.facts.for_input(*index)) {
         let member_dir = input.path.join("member");
-        let has_rejected_input_beside_member_dir =
+        // A rejected input may lie in a chosen data dir, beside `member`.
+        let is_data_dir_with_rejected_input =
             member_dir.is_dir() && contains_rejected_input(&input.path);
-        if has_rejected_input_beside_member_dir {
+        if is_data_dir_with_rejected_input {
             paths.push(member_dir);
         } else {
             paths.push(input.path.clone());
