@@ -6,12 +6,12 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::{
     advice::doctor,
     fleet::Fleet,
-    gateway::key,
+    gateway::{key, list, text},
     peers::{Line, Needs},
     suite::Suite,
 };
@@ -57,5 +57,10 @@ fn activate_alarm(fleet: &Fleet, member: usize, alarm: &str) -> Result<()> {
 fn advice_after_kill(fleet: &mut Fleet, member: usize) -> Result<String> {
     fleet.kill(member)?;
     let advice = doctor(&[&fleet.specs[member].data_dir])?;
-    Ok(advice.commands().collect::<Vec<_>>().join("\n"))
+
+    // `Advice::commands` omits the steps for a cluster whose other members still run.
+    let answer: Value = serde_json::from_slice(&advice.ran.stdout)?;
+    let commands: Vec<String> =
+        list(&answer["next"]).iter().map(|step| text(&step["command"])).collect();
+    Ok(commands.join("\n"))
 }
