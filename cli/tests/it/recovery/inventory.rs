@@ -122,20 +122,24 @@ fn what_our_commands_set_aside_is_a_note() {
 
 #[test]
 fn leaving_out_a_stray_file_keeps_the_old_dir_that_the_data_comes_from() {
-    for old_dir in ["data/etcdsnap-old-20261229T050907Z", "data/member.old"] {
+    let layouts = [
+        ("data/etcdsnap-old-20261229T050907Z", "data/db.copy"),
+        ("data/member.old", "data/member.old/db.copy"),
+    ];
+    for (old_dir, stray_file) in layouts {
         let dir = case("restored-cluster-db-lost");
         let dir = dir.path();
         shown(dir, "recover cp1 lastweek.db --data-dir data", 0);
         sh(dir, &format!("rm data/member/snap/db; mv cp1 {old_dir}"));
-        sh(dir, &format!("head -c 12288 lastweek.db | tee data/db.copy > {old_dir}/db.copy"));
-        let with_stray_files = said(dir, "recover data lastweek.db --output first.db", 1);
-        let steps = with_stray_files["settle"].as_array().unwrap();
+        sh(dir, &format!("head -c 12288 lastweek.db > {stray_file}"));
+        let with_stray_file = said(dir, "recover data lastweek.db --output first.db", 1);
+        let steps = with_stray_file["settle"].as_array().unwrap();
         let advised_recovery =
             steps.iter().map(arguments).find(|line| line.starts_with("recover "));
 
-        let without_stray_files = said(dir, advised_recovery.unwrap(), 0);
+        let without_stray_file = said(dir, advised_recovery.unwrap(), 0);
 
-        assert_eq!(without_stray_files["keys"], 111, "{old_dir}");
+        assert_eq!(without_stray_file["keys"], 111, "{old_dir}");
     }
 }
 
