@@ -32,7 +32,7 @@ use crate::{
 const INPUT_BYTES: u64 = 10_000;
 /// The peak of resident memory includes the program's code and the mapped input.
 const MOST_KIB: u64 = 64 << 10;
-const MOST_SECONDS: f64 = 1.0;
+const MOST_SECONDS_PER_INPUT: f64 = 1.0;
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::default().and_tools(&["time", "prlimit"]);
@@ -132,7 +132,7 @@ fn measure_all(dir: &Path) -> Result<()> {
         for words in commands().into_iter().skip(first).step_by(stride) {
             let what = format!("`{}` of {name}", words.join(" "));
             let mut cost = measure(dir, &words).context(what.clone())?;
-            if cost.seconds > MOST_SECONDS {
+            if cost.seconds_per_input > MOST_SECONDS_PER_INPUT {
                 // Processor time also grows on a busy machine.
                 cost = measure(dir, &words)?;
             }
@@ -142,7 +142,7 @@ fn measure_all(dir: &Path) -> Result<()> {
     }
     let slowest = runs
         .iter()
-        .max_by(|one, other| one.0.seconds.total_cmp(&other.0.seconds))
+        .max_by(|one, other| one.0.seconds_per_input.total_cmp(&other.0.seconds_per_input))
         .context("no input")?;
     let largest = runs.iter().max_by_key(|run| run.0.kib).context("no input")?;
     eprintln!(
@@ -153,7 +153,9 @@ fn measure_all(dir: &Path) -> Result<()> {
     // The code of a debug build is several times as large. A program that the caller names gets no such allowance.
     let is_given = std::env::var_os("ETCDSNAP_PROGRAM").is_some();
     let code_kib = if is_given { 0 } else { measure(dir, &["version"])?.kib };
-    runs.retain(|(cost, _)| cost.kib > MOST_KIB + code_kib || cost.seconds > MOST_SECONDS);
+    runs.retain(|(cost, _)| {
+        cost.kib > MOST_KIB + code_kib || cost.seconds_per_input > MOST_SECONDS_PER_INPUT
+    });
     ensure!(
         runs.is_empty(),
         "{}",
@@ -164,7 +166,7 @@ fn measure_all(dir: &Path) -> Result<()> {
 
 #[derive(Debug)]
 struct Cost {
-    seconds: f64,
+    seconds_per_input: f64,
     kib: u64,
 }
 
@@ -202,5 +204,9 @@ fn measure(dir: &Path, words: &[&str]) -> Result<Cost> {
     fs::remove_dir_all(dir.join("out"))?;
     let cost = fs::read_to_string(dir.join("cost"))?;
     let numbers: Vec<f64> = cost.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
-    Ok(Cost { seconds: numbers[0] + numbers[1], kib: numbers[2] as u64 })
+
+    // A command that compares inputs reads each of them in full.
+    let input_count = words.iter().filter(|word| word.starts_with("shelf")).count().max(1);
+    let seconds_per_input = (numbers[0] + numbers[1]) / input_count as f64;
+    Ok(Cost { seconds_per_input, kib: numbers[2] as u64 })
 }
