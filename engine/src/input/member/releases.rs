@@ -22,8 +22,8 @@ impl Opened {
     /// Why `server` refuses the member's files, as far as they can be read.
     pub(crate) fn start_obstacle(&self, server: Server) -> Option<Obstacle> {
         let wal = self.wal_state.as_ref()?;
-        let empty_meta = MetaRecords::default();
-        let meta = wal.db_check.meta.as_ref().unwrap_or(&empty_meta);
+        let assumed_meta = meta_to_assume_if_unread(wal.db_check.state);
+        let meta = wal.db_check.meta.as_ref().unwrap_or(&assumed_meta);
         if self.has_damaged_wal() {
             // The server may never reach the requests, and the records of its raft snapshots may be
             // lost.
@@ -64,6 +64,16 @@ impl Opened {
         let (meta_after_replay, _) = MetaRecords::read(&Store::new(self.database().ok()?)).ok()?;
         untested_newer_release(&meta_after_replay)
     }
+}
+
+/// A server skips the entries that its db contains. A db whose consistent index cannot be read may
+/// contain any entry, so none of them is known to stop the server.
+fn meta_to_assume_if_unread(db_state: DbState) -> MetaRecords {
+    let consistent_index = match db_state {
+        DbState::Missing | DbState::Blank => None,
+        DbState::Sound | DbState::Damaged | DbState::Unreadable => Some(u64::MAX),
+    };
+    MetaRecords { consistent_index, ..MetaRecords::default() }
 }
 
 fn obstacle_in_db_alone(server: Server, meta: &MetaRecords) -> Option<Obstacle> {
