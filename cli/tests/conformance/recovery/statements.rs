@@ -15,8 +15,9 @@ use crate::support::{
 };
 
 /// These seeds damage a db, a WAL, raft snapshots, a compressed snapshot, and nothing. They need
-/// only five recorded members, which cost more than the draws.
-const SEEDS: &str = "8 22 30 41 42 43 53 78 92";
+/// only a few recorded members, which cost more than the draws. With 1143 and 1168, the WAL has no
+/// value of the db. With 1206, the consistent index cannot be read.
+const SEEDS: &str = "8 22 30 41 42 43 53 78 92 1143 1168 1206";
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&Line::ALL).and_tools(&["python3", "zstd"]);

@@ -167,12 +167,12 @@ pub(crate) fn db_lacks_writes_of_wal(
     }
 
     let is_db_known_to_lack_later_leases = false;
-    let missing_write_findings = find_wal_writes_missing_from_db(
+    let comparison = find_wal_writes_missing_from_db(
         &Store::new(db),
         set_aside_wal,
         (db_index, is_db_known_to_lack_later_leases),
     )?;
-    Ok(missing_write_findings.iter().any(|finding| finding.severity == Severity::Damage))
+    Ok(comparison.findings.iter().any(|finding| finding.severity == Severity::Damage))
 }
 
 #[derive(Clone, Copy)]

@@ -117,13 +117,8 @@ pub fn against_log(
         check_db_has_writes_in_wal(opened, replay)?
     };
 
-    if let Some(comparison) = &comparison {
-        let extent = if comparison.has_compared_all_records() {
-            WalComparison::AllRecords
-        } else {
-            WalComparison::RecordsOfRetainedEntries
-        };
-        opened.wal_comparison.get_or_init(|| extent);
+    if comparison.as_ref().is_some_and(Against::has_compared_all_records) {
+        opened.wal_comparison.get_or_init(|| WalComparison::AllRecords);
     }
     Ok(comparison)
 }
@@ -172,12 +167,20 @@ fn check_db_has_writes_in_wal(
         entries.retain(|logged| !may_etcd_have_skipped(logged.entry.index));
     }
 
-    let findings = differences::find_wal_writes_missing_from_db(
+    let comparison = differences::find_wal_writes_missing_from_db(
         &Store::new(db),
         &wal,
         (replay.applied_to(), are_leases_comparable(replay)),
     )?;
-    Ok(Some(Against::partial_comparison(findings)))
+
+    // The records of later entries come from the replay, so they say nothing about the db file.
+    let has_matched_value_in_db_file = comparison
+        .first_entry_with_stored_value
+        .is_some_and(|index| index <= replay.consistent_index);
+    if has_matched_value_in_db_file || !comparison.findings.is_empty() {
+        opened.wal_comparison.get_or_init(|| WalComparison::RecordsOfRetainedEntries);
+    }
+    Ok(Some(Against::partial_comparison(comparison.findings)))
 }
 
 fn compare_with_complete_wal(

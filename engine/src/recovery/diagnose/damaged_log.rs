@@ -18,6 +18,13 @@ pub(super) struct RecordDifferingFromWal {
     pub with_repaired_value: Option<Vec<u8>>,
 }
 
+/// The records that both the db and the intact part of its WAL have.
+#[derive(Default)]
+struct CommonRecords {
+    count: usize,
+    changed: Vec<RecordDifferingFromWal>,
+}
+
 /// Also returns no records if the WAL cannot show a change, as without its beginning.
 pub(super) fn find_records_differing_from_wal_prefix(
     opened: &Opened,
@@ -33,10 +40,14 @@ pub(super) fn find_records_differing_from_wal_prefix(
         return Ok(Vec::new());
     }
 
-    let changed = compare_common_records(opened, &rebuilt);
+    let common_records = compare_common_records(opened, &rebuilt);
     rebuilt.check_files_unchanged()?;
-    opened.wal_comparison.get_or_init(|| WalComparison::RecordsBeforeWalDamage);
-    Ok(changed?)
+    let CommonRecords { count, changed } = common_records?;
+
+    if count > 0 {
+        opened.wal_comparison.get_or_init(|| WalComparison::RecordsBeforeWalDamage);
+    }
+    Ok(changed)
 }
 
 pub(super) fn is_replay_deterministic(replay: &Report) -> bool {
@@ -63,21 +74,20 @@ fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
 }
 
 /// Compares only the records that both have, because a lost entry may have been a compaction.
-fn compare_common_records(
-    opened: &Opened,
-    rebuilt: &Opened,
-) -> Result<Vec<RecordDifferingFromWal>, mvcc::Error> {
+fn compare_common_records(opened: &Opened, rebuilt: &Opened) -> Result<CommonRecords, mvcc::Error> {
     let db_keys = KeySpace::open(&Store::new(opened.database()?))?;
     let wal_keys = KeySpace::open(&Store::new(rebuilt.database()?))?;
-    let Some(db_bucket) = db_keys.bucket() else { return Ok(Vec::new()) };
-    let Some(wal_bucket) = wal_keys.bucket() else { return Ok(Vec::new()) };
+    let Some(db_bucket) = db_keys.bucket() else { return Ok(CommonRecords::default()) };
+    let Some(wal_bucket) = wal_keys.bucket() else { return Ok(CommonRecords::default()) };
 
+    let mut count = 0;
     let mut changed = Vec::new();
     let mut confirmed_change_count = 0;
     let mut mismatches_not_outweighed_by_later_matches = 0_usize;
     for from_wal in wal_bucket.items() {
         let from_wal = from_wal?;
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
+        count += 1;
 
         let mut is_same_write = db_keys
             .value_encoding()
@@ -109,5 +119,5 @@ fn compare_common_records(
     }
 
     changed.truncate(confirmed_change_count);
-    Ok(changed)
+    Ok(CommonRecords { count, changed })
 }

@@ -124,11 +124,21 @@ fn add_db_against_wal_check(
         };
         checks.add(AGAINST_WAL, detail.to_owned(), continuity_problems);
     } else if let Some(record_comparison) = record_comparison {
-        let detail = describe_comparison(opened, &record_comparison);
-        checks.add(AGAINST_WAL, detail.to_owned(), record_comparison.findings);
+        add_record_comparison_check(opened, record_comparison, checks);
     } else if is_intact_db_ignored(opened) {
         checks
             .add_skipped_check(AGAINST_WAL, "not compared: the data was built from the WAL alone");
+    }
+}
+
+fn add_record_comparison_check(opened: &Opened, comparison: Against, checks: &mut Verification) {
+    let was_any_record_compared = opened.wal_comparison.get().is_some();
+    if was_any_record_compared || !comparison.findings.is_empty() {
+        let detail = describe_comparison(opened, &comparison);
+        checks.add(AGAINST_WAL, detail.to_owned(), comparison.findings);
+    } else {
+        let detail = "not compared: the WAL contains none of the values in the db file";
+        checks.add_skipped_check(AGAINST_WAL, detail);
     }
 }
 

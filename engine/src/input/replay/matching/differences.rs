@@ -47,15 +47,24 @@ const NAMED: usize = 20;
 /// After a crash, clients may repeat a few writes that the db already has, but not this many in their old order.
 const REPEATED: usize = 8;
 
+/// The result of comparing a db with the writes in a log.
+pub struct ComparedWrites {
+    pub findings: Vec<Finding>,
+    /// Raft index of the first entry that put a value which the db has.
+    pub first_entry_with_stored_value: Option<u64>,
+}
+
 /// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains, and
 /// `knows_leases` whether it has no lease of a later one.
 pub fn find_wal_writes_missing_from_db(
     store: &Store<'_>,
     log: &Log<'_>,
     (applied_to, knows_leases): (u64, bool),
-) -> Result<Vec<Finding>, mvcc::Error> {
-    let Matched { entries, writes, records, deletions, pins } =
-        Matched::new(store, log, applied_to)?;
+) -> Result<ComparedWrites, mvcc::Error> {
+    let matched = Matched::new(store, log, applied_to)?;
+    let first_entry_with_stored_value = matched.first_entry_with_stored_value();
+
+    let Matched { entries, writes, records, deletions, pins } = matched;
     let sure = writes.sure(&pins);
     let differing = writes.damaged(&records, &pins, &entries);
     let changed = writes.named(&differing, &entries).map(|(count, named)| {
@@ -90,7 +99,7 @@ pub fn find_wal_writes_missing_from_db(
         let lost = lost.or_else(|| writes.unrepeated(&space, &records, &pins, &entries));
         findings = lost.map_or(findings, |lost| vec![lost]);
     }
-    Ok(findings)
+    Ok(ComparedWrites { findings, first_entry_with_stored_value })
 }
 
 /// The newest records of a db, and the entries that may have written them.
@@ -116,6 +125,13 @@ impl<'a, 'l> Matched<'a, 'l> {
         writes.find_unmatched_keys(&records);
         let pins = writes.pins(&records, newest);
         Ok(Self { entries, writes, records, deletions, pins })
+    }
+
+    fn first_entry_with_stored_value(&self) -> Option<u64> {
+        let stored_contents = self.records.iter().filter_map(|record| record.content);
+        let first_write_number =
+            stored_contents.filter_map(|id| self.writes.contents.writers(id).first()).min()?;
+        Some(self.entries.get(self.writes.place(*first_write_number)?)?.entry.index)
     }
 }
 
