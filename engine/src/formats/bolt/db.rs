@@ -96,6 +96,11 @@ impl<'a> Db<'a> {
         self.original_bytes
     }
 
+    /// Whether this database only says where its values are in a compressed snapshot.
+    pub(crate) fn has_compressed_values(&self) -> bool {
+        self.original_bytes.is_some()
+    }
+
     /// The same database, whose first scan completes `check`.
     pub(super) fn completing(self, check: &'a Deferred) -> Self {
         Self { deferred_check: Some(check), ..self }

@@ -190,7 +190,7 @@ pub(crate) enum ValueEncoding {
 
 impl ValueEncoding {
     pub fn of(db: &Db<'_>) -> Self {
-        if db.original_bytes().is_some() { Self::Locator } else { Self::Bytes }
+        if db.has_compressed_values() { Self::Locator } else { Self::Bytes }
     }
 
     #[inline]

@@ -156,7 +156,7 @@ impl<'a> Rewrite<'a> {
 
     /// Whether the source is abridged. Only [`Rewrite::write_all_but_key_leaves`] can then write the new file.
     pub(crate) fn has_compressed_values(&self) -> bool {
-        self.db.original_bytes().is_some()
+        self.db.has_compressed_values()
     }
 
     /// Keeps what `cut` selects from `db`, and adjusts leases and compaction marks.

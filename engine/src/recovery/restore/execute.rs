@@ -66,7 +66,7 @@ impl Prepared<'_, '_> {
         for unit in self.plan.layout.units() {
             staging.create_under_temporary_name(unit)?;
         }
-        let defers_raft_files = self.has_compressed_values();
+        let defers_raft_files = self.db.has_compressed_values();
         if !defers_raft_files {
             self.write_raft_files(&staging)?;
         }
@@ -119,10 +119,6 @@ impl Prepared<'_, '_> {
             .filter(|file| matches!(file.content, FileContent::Db))
             .map(|file| staging.temporary_path(&file.location))
             .collect()
-    }
-
-    fn has_compressed_values(&self) -> bool {
-        self.db.original_bytes().is_some()
     }
 
     fn write_raft_files(&self, staging: &StagingArea<'_>) -> Result<(), Error> {
@@ -189,7 +185,7 @@ impl Prepared<'_, '_> {
 
         // During the draft, the syncs of the raft files would wait for all leaves of the first
         // pass.
-        let were_raft_files_deferred = self.has_compressed_values();
+        let were_raft_files_deferred = self.db.has_compressed_values();
         if were_raft_files_deferred {
             self.write_raft_files(&staging)?;
         }

@@ -43,11 +43,10 @@ pub(super) fn steps_to_resolve_possible_loss(
     };
 
     let mut steps = Vec::from_iter(advisor.unreadable_files_step());
-    let divergence_that_omitting_would_hide =
-        checked.divergence.as_ref().filter(|_| is_loss_unproven);
-    steps.extend(match divergence_that_omitting_would_hide {
-        Some(divergence) => list_differing_keys_step(gathered, divergence),
-        None => advisor.dismiss_warning_by_omitting_inputs_step(),
+    steps.extend(match &checked.divergence {
+        // Leaving out a member that has diverged would only hide it.
+        Some(divergence) if is_loss_unproven => list_differing_keys_step(gathered, divergence),
+        _ => advisor.dismiss_warning_by_omitting_inputs_step(),
     });
     steps.extend(advisor.dismiss_warning_by_moving_segments_step());
     steps.extend(advisor.steps_for_files_next_to_inputs());

@@ -238,9 +238,10 @@ impl RecoveryCandidate {
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
         let wal = raft_files.log();
 
-        let backups = distinct_backups_newest_first(inputs)?;
-        let backup_dbs: Vec<_> =
-            backups.iter().filter_map(|backup| backup.opened.database().ok()).collect();
+        let (backup_dbs, backups): (Vec<_>, Vec<_>) = distinct_backups_newest_first(inputs)?
+            .into_iter()
+            .filter_map(|backup| Some((backup.opened.database().ok()?, backup)))
+            .unzip();
         let has_any_backup = !backup_dbs.is_empty();
         let revision_bump = inputs.settings.restore_revision_bump();
 
