@@ -244,12 +244,14 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
 
     // `doctor` may blame the leases only of a db that really contradicts its WAL. It then leaves
     // the choice to the user, so there is no advice to follow.
-    for member in given.iter().filter(|_| line == Line::V34) {
-        let alone = doctor(&[morning.dir(*member)])?.ran;
-        if alone.stdout_text().contains(r#""code":"log-differs","where":"bucket lease""#) {
-            let is_true_alarm = victims_with_leases_ahead_of_wal.contains(member);
-            ensure!(is_true_alarm && alone.code == Some(1), "{what}: {alone}");
-            return Ok(());
+    if line == Line::V34 {
+        for member in &given {
+            let alone = doctor(&[morning.dir(*member)])?.ran;
+            if alone.stdout_text().contains(r#""code":"log-differs","where":"bucket lease""#) {
+                let is_true_alarm = victims_with_leases_ahead_of_wal.contains(member);
+                ensure!(is_true_alarm && alone.code == Some(1), "{what}: {alone}");
+                return Ok(());
+            }
         }
     }
 

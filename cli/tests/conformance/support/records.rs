@@ -17,19 +17,21 @@ fn ask(file: &Path, word: &str, more: &[&str]) -> Result<Ran> {
     run(Command::new(bbolt()?).arg(word).arg(dir.path().join("copy.db")).args(more))
 }
 
-/// Returns the keys of the bucket `key`, in hex and in order: main revision, `5f`, sub revision, and `74` for a
-/// tombstone.
-pub fn of(file: &Path) -> Result<Vec<String>> {
-    let ran = ask(file, "keys", &["key", "--format", "hex"])?;
+fn keys_in_hex(file: &Path, bucket: &str) -> Result<Vec<String>> {
+    let ran = ask(file, "keys", &[bucket, "--format", "hex"])?;
     ensure!(ran.code == Some(0), "{ran}");
     Ok(ran.stdout_text().lines().map(str::to_owned).collect())
 }
 
+/// Returns the keys of the bucket `key`, in hex and in order: main revision, `5f`, sub revision, and `74` for a
+/// tombstone.
+pub fn of(file: &Path) -> Result<Vec<String>> {
+    keys_in_hex(file, "key")
+}
+
 /// Returns the ids in the bucket `lease`.
 pub fn lease_ids(file: &Path) -> Result<Vec<u64>> {
-    let ran = ask(file, "keys", &["lease", "--format", "hex"])?;
-    ensure!(ran.code == Some(0), "{ran}");
-    ran.stdout_text().lines().map(|id| Ok(u64::from_str_radix(id, 16)?)).collect()
+    keys_in_hex(file, "lease")?.iter().map(|id| Ok(u64::from_str_radix(id, 16)?)).collect()
 }
 
 /// Returns the number of records in the bucket `key`.
