@@ -396,7 +396,9 @@ func main() {
 	// Since 3.7, a server leaves out the lease of a key if only keys are asked for, and has RangeStream.
 	is37 := flag.Bool("3.7", false, "the second server is of 3.7")
 	flag.Parse()
-	context, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	const timeLimitPerRequest = 100 * time.Millisecond
+	timeLimit := 5*time.Minute + time.Duration(*requests)*timeLimitPerRequest
+	context, cancel := context.WithTimeout(context.Background(), timeLimit)
 	defer cancel()
 	var servers []*server
 	for _, address := range flag.Args() {
