@@ -282,12 +282,19 @@ pub fn night(plan: &Plan, dir: &Path) -> Result<Morning> {
     Ok(Morning { voters: plan.size, nospace: plan.nospace, ..Morning::from((fleet, ledger)) })
 }
 
-/// A kill before the rename of a received snapshot leaves later writes in a file that no server reads. `doctor` rightly
-/// reports them, as `it/strays.rs` tests, but these nights judge what the members would serve.
+/// A kill before a member has saved the raft snapshot of a received db leaves later writes in a file that no server
+/// reads. `doctor` rightly reports them, as `it/strays.rs` tests, but these nights judge what the members would serve.
 fn drop_unfinished_transfer(spec: &Spec) -> Result<()> {
     let snap = spec.data_dir.join("member/snap");
-    for name in names(&snap)?.iter().filter(|name| name.starts_with("tmp")) {
-        std::fs::remove_file(snap.join(name))?;
+    let file_names = names(&snap)?;
+    let lacks_raft_snapshot =
+        |index: &str| !file_names.iter().any(|name| name.ends_with(&format!("-{index}.snap")));
+
+    for name in &file_names {
+        let is_ignored_received_db = name.strip_suffix(".snap.db").is_some_and(lacks_raft_snapshot);
+        if name.starts_with("tmp") || is_ignored_received_db {
+            std::fs::remove_file(snap.join(name))?;
+        }
     }
     Ok(())
 }
