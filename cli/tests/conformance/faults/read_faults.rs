@@ -41,13 +41,14 @@ const FAULTS: [(&str, Fault); 6] = [
 ];
 
 /// Cases that once had a defect at a few calls. A short run tries every call for them too.
-const ONCE_WRONG: [(&str, &str); 12] = [
+const ONCE_WRONG: [(&str, &str); 13] = [
     ("doctor in/data in/peer", "bad-map"),
     ("verify in/data --against-wal", "bad-maps"),
     ("doctor in/s.db", "bad-maps"),
     ("salvage in/data --output out/s.db", "bad-map"),
     ("info in/data", "EIO"),
     ("info in/s.zst", "EIO"),
+    ("top in/data", "EIO"),
     ("repair-membership in/learners out/data", "bad-map"),
     ("keys in/s.db -w json", "shrink"),
     ("save in/s.db out/s.db", "shrink"),

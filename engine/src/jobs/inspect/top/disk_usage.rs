@@ -56,7 +56,14 @@ impl DiskUsage {
     pub(super) fn measure(opened: &Opened, reading: &Options, limit: usize) -> Option<Self> {
         let root = &opened.located().path;
         let (_, member_dir) = opened.located().member.as_ref().filter(|_| root.is_dir())?;
-        let files = MemberFiles::list(member_dir, reading.wal_dir.as_deref()).ok()?;
+        let listed_now;
+        let files = match opened.member_files() {
+            Some(listed_when_opened) => listed_when_opened,
+            None => {
+                listed_now = MemberFiles::list(member_dir, reading.wal_dir.as_deref()).ok()?;
+                &listed_now
+            }
+        };
         let mut counter = BlockCounter::default();
 
         let preallocated = ["0.tmp", "1.tmp"].map(|name| files.wal_dir.join(name));
