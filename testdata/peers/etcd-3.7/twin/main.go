@@ -338,9 +338,10 @@ func (d *drawer) next() (proto.Message, func(context.Context, *server) (proto.Me
 		request := &pb.CompactionRequest{Revision: d.at(), Physical: true}
 		return request, func(to context.Context, s *server) (proto.Message, error) { return s.keys.Compact(to, request) }
 	case draw < 92:
-		request := &pb.LeaseGrantRequest{ID: d.lease() + 1, TTL: []int64{0, 1000, 9_000_000_001}[d.IntN(3)]}
+		// No lease may expire during a run, because only the real server would revoke it.
+		request := &pb.LeaseGrantRequest{ID: d.lease() + 1, TTL: []int64{0, 100_000, 9_000_000_001}[d.IntN(3)]}
 		if request.TTL == 0 {
-			request.TTL = 5000
+			request.TTL = 500_000
 		}
 		return request, func(to context.Context, s *server) (proto.Message, error) { return s.leases.LeaseGrant(to, request) }
 	case draw < 95:
