@@ -34,7 +34,7 @@ pub struct Opened {
     pub(super) origin: StateOrigin,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
     pub(super) meta_before_replay: Option<MetaBeforeReplay>,
-    /// Set once the db has been compared with its WAL.
+    /// Set by `diagnose::against_log` once it has compared a record of the db file with the WAL.
     pub(crate) wal_comparison: OnceLock<WalComparison>,
     pub(super) wal_state: Option<WalState>,
     /// The archive that held the file, if any.

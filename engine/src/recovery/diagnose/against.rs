@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{
     Way,
-    damaged_log::{find_records_differing_from_wal_prefix, is_replay_deterministic},
+    damaged_log::{CommonRecords, compare_records_with_wal_prefix, is_replay_deterministic},
     key_differences::{
         KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
     },
@@ -80,6 +80,13 @@ impl Against {
     }
 }
 
+#[derive(Default)]
+struct WalComparisonOutcome {
+    differences: Option<Against>,
+    /// `None` if the comparison covered no record of the db file.
+    compared_records: Option<WalComparison>,
+}
+
 /// Compares the state in `opened` with its log. Returns `None` if the log cannot be applied to the
 /// db, or the db is damaged. A damaged log only gives a result if its intact beginning shows a
 /// changed value.
@@ -108,29 +115,31 @@ pub fn against_log(
     }
 
     let is_wal_damaged = replay.broken.is_some();
-    if is_wal_damaged {
-        return compare_with_wal_before_damage(opened, options, progress);
-    }
-    let comparison = if wal.can_rebuild_db() {
+    let outcome = if is_wal_damaged {
+        compare_with_wal_before_damage(opened, options, progress)?
+    } else if wal.can_rebuild_db() {
         compare_with_complete_wal(opened, replay, options, progress)?
     } else {
         check_db_has_writes_in_wal(opened, replay)?
     };
 
-    if comparison.as_ref().is_some_and(Against::has_compared_all_records) {
-        opened.wal_comparison.get_or_init(|| WalComparison::AllRecords);
+    // `Against` cannot get another field, because programs may construct it.
+    if let Some(compared_records) = outcome.compared_records {
+        opened.wal_comparison.get_or_init(|| compared_records);
     }
-    Ok(comparison)
+    Ok(outcome.differences)
 }
 
 fn compare_with_wal_before_damage(
     opened: &Opened,
     options: &member::Options,
     progress: &dyn Progress,
-) -> Result<Option<Against>, AgainstError> {
-    let changed = find_records_differing_from_wal_prefix(opened, options, progress)?;
+) -> Result<WalComparisonOutcome, AgainstError> {
+    let CommonRecords { count: compared_count, changed } =
+        compare_records_with_wal_prefix(opened, options, progress)?;
+    let compared_records = (compared_count > 0).then_some(WalComparison::RecordsBeforeWalDamage);
     if changed.is_empty() {
-        return Ok(None);
+        return Ok(WalComparisonOutcome { differences: None, compared_records });
     }
 
     let count = changed.len() as u64;
@@ -145,7 +154,8 @@ fn compare_with_wal_before_damage(
         join_first_of_total(count, &first_records)
     );
     let findings = vec![Finding::damage(Code::WriteNotInDb, Place::File, message)];
-    Ok(Some(Against::partial_comparison(findings)))
+    let differences = Some(Against::partial_comparison(findings));
+    Ok(WalComparisonOutcome { differences, compared_records })
 }
 
 /// Ignores the entries before the last `--force-new-cluster`, and those that reuse a discarded
@@ -153,9 +163,9 @@ fn compare_with_wal_before_damage(
 fn check_db_has_writes_in_wal(
     opened: &Opened,
     replay: &Report,
-) -> Result<Option<Against>, AgainstError> {
-    let Some(raft_files) = opened.raft_files() else { return Ok(None) };
-    let Ok(db) = opened.database() else { return Ok(None) };
+) -> Result<WalComparisonOutcome, AgainstError> {
+    let Some(raft_files) = opened.raft_files() else { return Ok(WalComparisonOutcome::default()) };
+    let Ok(db) = opened.database() else { return Ok(WalComparisonOutcome::default()) };
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
     if let Some(new_cluster_start) = force_new_cluster_position(opened, replay) {
@@ -177,10 +187,12 @@ fn check_db_has_writes_in_wal(
     let has_matched_value_in_db_file = comparison
         .first_entry_with_stored_value
         .is_some_and(|index| index <= replay.consistent_index);
-    if has_matched_value_in_db_file || !comparison.findings.is_empty() {
-        opened.wal_comparison.get_or_init(|| WalComparison::RecordsOfRetainedEntries);
-    }
-    Ok(Some(Against::partial_comparison(comparison.findings)))
+    let was_any_record_compared = has_matched_value_in_db_file || !comparison.findings.is_empty();
+    Ok(WalComparisonOutcome {
+        differences: Some(Against::partial_comparison(comparison.findings)),
+        compared_records: was_any_record_compared
+            .then_some(WalComparison::RecordsOfRetainedEntries),
+    })
 }
 
 fn compare_with_complete_wal(
@@ -188,7 +200,7 @@ fn compare_with_complete_wal(
     replay: &Report,
     options: &member::Options,
     progress: &dyn Progress,
-) -> Result<Option<Against>, AgainstError> {
+) -> Result<WalComparisonOutcome, AgainstError> {
     let rebuilt = opened.rebuild_from_wal(replay.applied_to(), options, progress)?;
     let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
     rebuilt.check_files_unchanged()?;
@@ -213,7 +225,9 @@ fn compare_with_complete_wal(
     if may_force_new_cluster_have_discarded_writes {
         return check_db_has_writes_in_wal(opened, replay);
     }
-    Ok(comparison)
+
+    let compared_records = comparison.is_some().then_some(WalComparison::AllRecords);
+    Ok(WalComparisonOutcome { differences: comparison, compared_records })
 }
 
 /// The position among the WAL's entries at which `--force-new-cluster` overwrote earlier ones.

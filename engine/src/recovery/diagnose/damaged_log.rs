@@ -3,7 +3,7 @@
 use super::{AgainstError, against::force_new_cluster_position, compare::are_equal_except_value};
 use crate::{
     base::progress::Progress,
-    input::member::{Opened, Options, WalComparison},
+    input::member::{Opened, Options},
     input::replay::Report,
     keyspace::mvcc::{self, KeySpace, Record},
     keyspace::schema::{RecordKey, Store},
@@ -20,34 +20,29 @@ pub(super) struct RecordDifferingFromWal {
 
 /// The records that both the db and the intact part of its WAL have.
 #[derive(Default)]
-struct CommonRecords {
-    count: usize,
-    changed: Vec<RecordDifferingFromWal>,
+pub(super) struct CommonRecords {
+    pub count: usize,
+    pub changed: Vec<RecordDifferingFromWal>,
 }
 
 /// Also returns no records if the WAL cannot show a change, as without its beginning.
-pub(super) fn find_records_differing_from_wal_prefix(
+pub(super) fn compare_records_with_wal_prefix(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Vec<RecordDifferingFromWal>, AgainstError> {
+) -> Result<CommonRecords, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
     let rebuilt = last_index_in_both_db_and_intact_wal(opened)
         .and_then(|index| opened.rebuild_from_wal(index, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
-    let Some(rebuilt) = rebuilt else { return Ok(Vec::new()) };
+    let Some(rebuilt) = rebuilt else { return Ok(CommonRecords::default()) };
     if !rebuilt.wal_replay().is_some_and(is_replay_deterministic) {
-        return Ok(Vec::new());
+        return Ok(CommonRecords::default());
     }
 
     let common_records = compare_common_records(opened, &rebuilt);
     rebuilt.check_files_unchanged()?;
-    let CommonRecords { count, changed } = common_records?;
-
-    if count > 0 {
-        opened.wal_comparison.get_or_init(|| WalComparison::RecordsBeforeWalDamage);
-    }
-    Ok(changed)
+    Ok(common_records?)
 }
 
 pub(super) fn is_replay_deterministic(replay: &Report) -> bool {

@@ -55,9 +55,11 @@ fn correct_values_from_damaged_wal(
     options: &mut Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, AgainstError> {
+    let common_records = damaged_log::compare_records_with_wal_prefix(opened, options, progress)?;
+
     let wal_part = "the intact beginning";
     let mut repairs = Vec::new();
-    for changed in damaged_log::find_records_differing_from_wal_prefix(opened, options, progress)? {
+    for changed in common_records.changed {
         let Some(with_repaired_value) = changed.with_repaired_value else { continue };
         repairs.push(repair_finding(&changed.key, changed.revision_key, wal_part));
         options
