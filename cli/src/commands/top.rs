@@ -51,6 +51,9 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
             args.depth, answer.depth
         ));
     }
+    if let Some(error) = &answer.disk_error {
+        say(&output::escape(&format!("warning: the disk space was not measured: {error}")));
+    }
     for unreadable in answer.disk.iter().flat_map(|disk| &disk.unreadable) {
         say(&output::escape(&format!("warning: the disk space does not include {unreadable}")));
     }
@@ -164,7 +167,7 @@ fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
         last_compaction(state, top.compact_revision)
     );
     let mut text = output::wrapped("", &total)
-        + &usage(&top.bytes, &top.records, &top.prediction, top.disk.is_some());
+        + &usage(&top.bytes, &top.records, &top.prediction, is_data_dir(top));
     text.extend(top.disk.as_ref().map(disk_usage::simple));
     text += "\nSpace by prefix:\n     TOTAL       LIVE      KEYS  PREFIX\n";
     for (name, sums) in prefixes(top, hex) {
@@ -213,7 +216,7 @@ fn table(top: &Top, hex: bool) -> String {
         }
         table.render()
     };
-    let predictions = predictions(&top.prediction, top.disk.is_some()).join("\n") + "\n";
+    let predictions = predictions(&top.prediction, is_data_dir(top)).join("\n") + "\n";
     let disk = top.disk.as_ref().map(disk_usage::table).unwrap_or_default();
     [
         bytes.render(),
@@ -265,4 +268,8 @@ fn fields(top: &Top, hex: bool) -> String {
         ]);
     }
     text
+}
+
+fn is_data_dir(top: &Top) -> bool {
+    top.disk.is_some() || top.disk_error.is_some()
 }

@@ -1,6 +1,6 @@
 //! `top` on a data dir is compared with `du`.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 use crate::{
     inspect::facts::case,
@@ -35,4 +35,19 @@ fn every_file_counts_once_wherever_the_wal_is() {
     fs::rename(dir.join("data/member/wal"), dir.join("wal")).unwrap();
     assert_eq!(said(dir, "top data --wal-dir wal", 0)["disk"], disk);
     assert!(said(dir, "top data/db.link", 0).get("disk").is_none());
+}
+
+#[test]
+fn a_wal_dir_that_cannot_be_listed_is_reported() {
+    let dir = case("wal-gap-unreported");
+    let dir = dir.path();
+    // Unlike missing permissions, a symlink to itself also stops root.
+    fs::remove_dir_all(dir.join("data/member/wal")).unwrap();
+    symlink("wal", dir.join("data/member/wal")).unwrap();
+
+    let answer = said(dir, "top data --no-wal", 0);
+
+    assert!(answer.get("disk").is_none());
+    assert!(answer["diskError"].as_str().unwrap().contains("data/member/wal"), "{answer}");
+    assert!(shown(dir, "top data --no-wal", 0).contains("the disk space was not measured"));
 }

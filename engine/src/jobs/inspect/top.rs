@@ -82,6 +82,9 @@ pub struct Top {
     /// The disk space of all files, if the input is a data dir or a member dir.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskUsage>,
+    /// Why `disk` is missing, if the files of a data dir or a member dir could not be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_error: Option<String>,
 }
 
 /// Number of records in bucket `key`, by state of their key.
@@ -251,8 +254,16 @@ pub fn top(
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
-        let disk = DiskUsage::measure(input, &options.reading, options.limit);
-        Ok(Top { bytes, pages, disk, ..top })
+        let top = Top { bytes, pages, ..top };
+
+        // The figures about the db remain useful if another directory is unreadable.
+        Ok(match DiskUsage::measure(input, &options.reading, options.limit) {
+            Ok(disk) => Top { disk, ..top },
+            Err(error) => {
+                let message_with_causes = format!("{:?}", Error::new(error));
+                Top { disk_error: Some(message_with_causes), ..top }
+            }
+        })
     })
 }
 
@@ -312,6 +323,7 @@ impl Top {
             rewritten: usage.rewritten.iter().map(Key::from).collect(),
             prediction: (&usage.prediction).into(),
             disk: None,
+            disk_error: None,
         }
     }
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::{
     base::collections::StableSort as _,
     base::os::MetadataExt as _,
-    input::datadir::MemberFiles,
+    input::datadir::{self, MemberFiles},
     input::member::{Opened, Options},
     jobs::reading::json,
 };
@@ -53,14 +53,22 @@ pub struct OtherFile {
 
 impl DiskUsage {
     /// Lists up to `limit` other files. Returns `None` unless `opened` is a member's directory.
-    pub(super) fn measure(opened: &Opened, reading: &Options, limit: usize) -> Option<Self> {
+    pub(super) fn measure(
+        opened: &Opened,
+        reading: &Options,
+        limit: usize,
+    ) -> Result<Option<Self>, datadir::Error> {
         let root = &opened.located().path;
-        let (_, member_dir) = opened.located().member.as_ref().filter(|_| root.is_dir())?;
+        let Some((_, member_dir)) = opened.located().member.as_ref().filter(|_| root.is_dir())
+        else {
+            return Ok(None);
+        };
+
         let listed_now;
         let files = match opened.member_files() {
             Some(listed_when_opened) => listed_when_opened,
             None => {
-                listed_now = MemberFiles::list(member_dir, reading.wal_dir.as_deref()).ok()?;
+                listed_now = MemberFiles::list(member_dir, reading.wal_dir.as_deref())?;
                 &listed_now
             }
         };
@@ -93,7 +101,7 @@ impl DiskUsage {
         usage.other_files.truncate(limit);
         usage.total = usage.db + usage.wal + usage.raft_snapshots + usage.other + dir_bytes;
         usage.unreadable = counter.unreadable;
-        Some(usage)
+        Ok(Some(usage))
     }
 }
 
