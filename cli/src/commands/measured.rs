@@ -8,7 +8,8 @@ use etcdsnap_engine::jobs::metrics::Metrics;
 use super::Context;
 use crate::{exit::say, output::escape};
 
-/// Checks the file and its labels. A missing folder only gives a warning; the alert for a job that never ran then fires.
+/// Checks the file and its labels. A missing or inaccessible directory only gives a warning; the
+/// alert for a job that never ran then fires.
 pub fn prepare_metrics_file(
     context: &Context,
     file: Option<&PathBuf>,
@@ -20,14 +21,23 @@ pub fn prepare_metrics_file(
     let folder = file
         .parent()
         .filter(|it| !it.as_os_str().is_empty() && !etcdsnap_engine::archive::is_url(file));
-    if let Some(folder) = folder.filter(|folder| !folder.exists()) {
-        say(&format!(
-            "warning: no metrics are written because the directory {} does not exist; create it first",
-            escape(&folder.display().to_string())
-        ));
+    if let Some(reason) = folder.and_then(why_directory_is_unavailable) {
+        say(&escape(&format!("warning: no metrics are written because {reason}")));
         return Ok(None);
     }
     let mut metrics = Metrics::begin(file, sources, out, &context.ui)?;
     labels.iter().try_for_each(|(name, value)| metrics.label(name, value))?;
     Ok(Some(metrics))
+}
+
+fn why_directory_is_unavailable(dir: &Path) -> Option<String> {
+    let name = dir.display();
+    match dir.try_exists() {
+        Ok(true) => None,
+        Ok(false) => Some(format!("the directory {name} does not exist; create it first")),
+        Err(error) => Some(format!(
+            "the directory {name} cannot be accessed: {error}; make it accessible, or choose \
+             another directory"
+        )),
+    }
 }

@@ -111,6 +111,13 @@ impl Judge<'_> {
         );
         match (ran.code, fault.effect) {
             (KILLED, "kill") => {}
+            (0, "EIO") if ran.said.contains("warning: no metrics are written") => {
+                let mut without_metrics = after.clone();
+                without_metrics.remove(Path::new("m.prom"));
+                ensure!(now == without_metrics, "it claims success");
+                ensure!(ran.said.contains("Input/output error"), "it gives no reason");
+                return Ok("W");
+            }
             (0, _) => ensure!(now == *after && fault.kinds != "sync", "it claims success"),
             (code, effect) => {
                 let (reason, advice) = match effect {

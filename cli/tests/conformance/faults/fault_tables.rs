@@ -10,6 +10,7 @@
 //!   backups that it should remove are gone.
 //! - `S`: the exit code and the answer, or the written files, are the same as without the fault.
 //! - `C`: they are those of the changed input, as if the command had started later.
+//! - `W`: the backup was written, and a warning says why its metrics were not.
 //! - `E`: exit code 2, and nothing was written. The error names the file, and says what happened and what to do.
 //! - `P`: the command says the same about one input, and goes on with the others. `list` then exits with 0, and `doctor` with 1.
 //! - `–`: the command makes no such call.
@@ -34,7 +35,8 @@ pub const NO_CALL: &str = "–";
 
 /// Lists the results that occurred, in the order of the legend above.
 pub fn cell(results: &BTreeSet<&str>) -> String {
-    let letters = ["N", "L", "S", "C", "E", "P"].into_iter().filter(|one| results.contains(one));
+    let letters =
+        ["N", "L", "S", "W", "C", "E", "P"].into_iter().filter(|one| results.contains(one));
     if results.is_empty() { NO_CALL.to_owned() } else { Vec::from_iter(letters).join(" ") }
 }
 

@@ -4,6 +4,7 @@ pub mod escapes;
 pub mod foreign;
 pub mod hostile;
 pub mod hostile_logs;
+pub mod inaccessible;
 pub mod judged;
 pub mod limits;
 pub mod memory;

@@ -153,12 +153,7 @@ impl Recipients {
                 all.push(key);
                 continue;
             }
-            // The word may be a secret key that was passed by mistake. Only the name of an existing file is safe to print.
-            if !Path::new(word).exists() {
-                return Err(Error::Key(format!(
-                    "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
-                )));
-            }
+            require_existing_recipient_file(Path::new(word), number)?;
             let bytes = key_file(word.as_ref())?;
             let keys = each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
                 Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
@@ -223,6 +218,25 @@ fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>,
     });
     let keys: Vec<K> = keys.collect::<Result<_, _>>()?;
     if keys.is_empty() { Err("the file contains no key".to_owned()) } else { Ok(keys) }
+}
+
+/// The path may be a secret key that was passed by mistake, so an error only repeats the part of it
+/// that is known to exist.
+fn require_existing_recipient_file(path: &Path, recipient_number: usize) -> Result<(), Error> {
+    let Err(error) = path.metadata() else { return Ok(()) };
+
+    let may_file_exist = Error::fault_of(&error).is_some();
+    if may_file_exist {
+        let existing_dir = path.ancestors().skip(1).find(|dir| dir.exists());
+        let placeholder = format!("<recipient {recipient_number}>");
+        let path = existing_dir.unwrap_or(Path::new(".")).join(placeholder);
+        return Err(Error::KeyFile { path, error });
+    }
+
+    Err(Error::Key(format!(
+        "recipient {recipient_number} is neither a public key (age1…) nor a file of public keys; \
+         `age-keygen -y FILE` prints the public key of an identity"
+    )))
 }
 
 fn key_file(path: &Path) -> Result<Vec<u8>, Error> {

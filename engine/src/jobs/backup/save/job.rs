@@ -1,12 +1,17 @@
 //! Checks where a snapshot goes, chooses how it is written, and describes the result.
 
-use std::path::Path;
+use std::{io::ErrorKind, path::Path};
 
 use super::{Options, Saved, WrittenSnapshot, has_trailing_slash, writer::SnapshotWriter};
 #[cfg(feature = "kube")]
 use crate::jobs::backup::node_files;
 use crate::{
-    base::{ids::ClusterId, large_file::ReadBack, progress::Progress, staging::Filesystem},
+    base::{
+        ids::ClusterId,
+        large_file::ReadBack,
+        progress::Progress,
+        staging::{Filesystem, IoError},
+    },
     error::Error,
     input::{
         archive::is_local,
@@ -102,10 +107,8 @@ impl<'o> SaveJob<'o> {
             return Self::new(input_paths, out, options, progress);
         }
 
-        // Creating it could hide a mount that is missing.
-        if is_local(out) && !out.is_dir() {
-            let message = "the directory does not exist: create or mount it, or remove the trailing slash to write a file";
-            return Err(Error::refusal(message).at(out));
+        if is_local(out) {
+            require_existing_directory(out)?;
         }
 
         // The real name depends on the input, but a bad output should fail before that is read.
@@ -212,5 +215,20 @@ fn example_backup_name(options: &Options) -> GeneratedName {
         revision: 0,
         suspect: None,
         is_encrypted: options.packing.recipients.is_some(),
+    }
+}
+
+/// Creating the directory could hide a mount that is missing.
+fn require_existing_directory(dir: &Path) -> Result<(), Error> {
+    match dir.metadata() {
+        Ok(metadata) if metadata.is_dir() => Ok(()),
+        Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Err(IoError::at("open", dir)(error).into())
+        }
+        _ => {
+            let message = "the directory does not exist: create or mount it, or remove the \
+                trailing slash to write a file";
+            Err(Error::refusal(message).at(dir))
+        }
     }
 }

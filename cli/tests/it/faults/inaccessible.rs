@@ -1,0 +1,55 @@
+//! A path that cannot be examined may still exist, so no message may call it missing.
+
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+
+use crate::{
+    inspect::facts::unpack,
+    support::program::{copy_etcdsnap, guarded_command},
+};
+
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// Saves a snapshot as a user who cannot search the directory `closed`, and returns standard error.
+fn save_beside_closed_dir(arguments: &str, expected_exit_code: i32) -> String {
+    let dir = unpack("clean-36");
+    let dir = dir.path();
+    copy_etcdsnap(&dir.join("etcdsnap"));
+    fs::create_dir_all(dir.join("closed/inner")).unwrap();
+    set_mode(dir, 0o777);
+    set_mode(&dir.join("snapshot.db"), 0o644);
+
+    let is_root = rustix::process::geteuid().is_root();
+    let drop_root = if is_root { "setpriv --reuid=65534 --regid=65534 --clear-groups" } else { "" };
+    let script = format!("{drop_root} ./etcdsnap save snapshot.db {arguments}");
+
+    set_mode(&dir.join("closed"), 0);
+    let output = guarded_command("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
+    set_mode(&dir.join("closed"), 0o700);
+
+    assert_eq!(output.status.code(), Some(expected_exit_code), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn an_inaccessible_backup_dir_is_not_called_missing() {
+    let error = save_beside_closed_dir("closed/inner/", 2);
+
+    assert!(error.contains("closed/inner/") && error.contains("Permission denied"), "{error}");
+}
+
+#[test]
+fn an_inaccessible_metrics_dir_does_not_prevent_the_backup() {
+    let warning = save_beside_closed_dir("new.db --metrics closed/inner/m.prom", 0);
+
+    assert!(warning.contains("closed/inner") && warning.contains("Permission denied"), "{warning}");
+}
+
+#[test]
+fn an_inaccessible_recipient_is_explained_without_its_name() {
+    let error = save_beside_closed_dir("new.db.zst.age --encrypt closed/maybe-a-secret", 2);
+
+    assert!(error.contains("closed/") && error.contains("Permission denied"), "{error}");
+    assert!(!error.contains("maybe-a-secret"), "{error}");
+}
