@@ -206,6 +206,8 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
         let (verdict, said, revision) = judged(dir.path());
         let hit = member.places.iter().find(|place| place.whole.end > range.start).unwrap();
         let about = || format!("round {round}, db at {db}, {what} {range:?} in {hit:?}: {said}");
+        // No recovery is offered for an empty store, whose revision is 1.
+        let revision = revision.or(said.contains(r#""code":"empty-store""#).then_some(1));
         // The first put is entry 3, and gives revision 2.
         let good_to = revision.map_or(0, |revision| revision as u64 + 1);
         assert!((least.max(2)..=most.max(2)).contains(&good_to), "{least} {most}: {}", about());
@@ -228,6 +230,20 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
     let is_mixed =
         bridged > rounds / 8 && lossy > rounds / 8 && healthy >= sample_or(0, rounds / 80 + 1);
     assert!(is_mixed, "{bridged} {lossy} {healthy}");
+}
+
+#[test]
+fn a_wal_that_is_truncated_in_its_first_put_does_not_prove_that_nothing_was_written() {
+    let member = member(ENTRIES, &mut Rng::with_seed(15));
+    let dir = tempfile::tempdir().unwrap();
+    let first_put = member.places.iter().find(|place| place.entry == Some(3)).unwrap();
+    let (_, db_without_keys) = &member.dbs[0];
+    write(dir.path(), &member.log[..first_put.data.start + 10], Some(db_without_keys));
+
+    let (_, answer, _) = judged(dir.path());
+
+    assert!(answer.contains("empty-store") && answer.contains("torn-wal"), "{answer}");
+    assert!(!answer.contains("ever written"), "{answer}");
 }
 
 /// A crash can leave such a log, so this is no damage. But nothing proves that a crash was the cause.

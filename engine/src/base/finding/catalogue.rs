@@ -616,7 +616,7 @@ catalogue! {
     DiskFull("disk-full", Member, [Warning],
         "etcd allocates 64 MB for each WAL segment and exits if the allocation fails. No data is lost, because etcd never acknowledges a write that it could not store.",
         "Free at least 64 MB on that disk, but do not remove any files from the data dir. Then start the member.", []),
-    /// No key was ever written to these files.
+    /// No write to any key was found in these files.
     EmptyStore("empty-store", Cluster, [Warning],
         "A new cluster created from these files would be empty. The files may come from the wrong endpoint, from a cluster whose clients use the v2 API, or from a member that was started without data.",
         "Look for a snapshot next to these files, or for the data dirs of other members.", [DiagnoseAll]),

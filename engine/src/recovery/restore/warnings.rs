@@ -59,7 +59,7 @@ pub(crate) fn warnings_given_old_cluster_revision(
         findings.push(Finding::warning(
             Code::EmptyStore,
             Place::File,
-            "no keys were ever written to the input, so the new cluster is empty",
+            "no write to any key was found in the input, so the new cluster is empty",
         ));
     }
     findings.extend(check_key_selection(plan, outcome));

@@ -52,9 +52,10 @@ fn obstacle_finding(
                 return None;
             }
 
+            // Keys may still have been written, if the WAL was copied incompletely.
             let message = format!(
-                "no key was ever written to {chosen_path}, so a cluster restored from it would be \
-                 empty"
+                "no write to any key was found in {chosen_path}, so a cluster restored from it \
+                 would be empty"
             );
             Some(Finding::warning(Code::EmptyStore, Place::File, message))
         }
