@@ -15,7 +15,8 @@ use super::{
 use crate::{
     base::{finding::Code, limits::Limits},
     formats::bolt::Db,
-    input::member::{Opened, Options},
+    input::member::{Base, Opened, Options},
+    input::replay::Report,
 };
 
 impl DataLossLedger {
@@ -71,8 +72,8 @@ impl DataLossLedger {
     /// applied entries that its db already had.
     ///
     /// After a lost write, the db's root page can point to the newest keys, but hold an old
-    /// consistent index. Usually the writes before that index reveal the mismatch, but the WAL of a
-    /// restored member may have none.
+    /// consistent index. Usually the writes before that index reveal the mismatch, but a WAL may
+    /// have none after a restore, a purge, or a snapshot from the leader.
     pub(super) fn check_for_entries_applied_twice(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
@@ -89,8 +90,9 @@ impl DataLossLedger {
         }
 
         let consistent_index = replay.consistent_index;
-        let has_no_earlier_write_to_verify_index =
-            evidence.is_before_first_write_since_restore(consistent_index);
+        let is_freshly_restored = evidence.is_before_first_write_since_restore(consistent_index);
+        let has_no_earlier_write_to_verify_index = is_freshly_restored
+            || is_index_of_own_db_unverifiable(evidence.recovered_db, replay, wal)?;
         let db_seems_ahead_of_its_index = has_no_earlier_write_to_verify_index
             && has_db_applied_entries_beyond_its_index(
                 evidence.recovered_db,
@@ -109,12 +111,14 @@ impl DataLossLedger {
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
         let db_before_last_bolt_commit =
             bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
-        let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
+        let has_index_gone_backwards = db_before_last_bolt_commit.map(|previous| {
             let is_from_same_raft_log = previous.applied_index
                 <= wal.last_index_including_unreadable
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });
+        // Without a recent restore, an unreadable previous commit is too little for an alarm.
+        let index_may_have_gone_backwards = has_index_gone_backwards.unwrap_or(is_freshly_restored);
         db_file
             .require_readable_and_unchanged()
             .map_err(|change| opened.file_changed_error(change))?;
@@ -130,6 +134,25 @@ impl DataLossLedger {
         }
         Ok(())
     }
+}
+
+fn is_index_of_own_db_unverifiable(
+    db: &IntactDb<'_>,
+    replay: &Report,
+    wal: &WalEntries<'_>,
+) -> Result<bool, LedgerError> {
+    let has_own_db_applied_entries = replay.base == Base::Db && replay.consistent_index > 0;
+    if !has_own_db_applied_entries {
+        return Ok(false);
+    }
+
+    // A snapshot from the leader leaves a gap, and the entries before it prove nothing.
+    if !wal.has_entry(replay.consistent_index) {
+        return Ok(true);
+    }
+
+    let earlier_entries = wal.up_to(replay.consistent_index);
+    Ok(match_wal_with_db(db, replay.revision_before_replay, earlier_entries)? == WalMatch::Unknown)
 }
 
 /// Whether the revisions of `db` up to `revision_before_replay` match the writes of `wal`

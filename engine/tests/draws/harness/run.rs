@@ -32,6 +32,7 @@ const RARE: &[u64] = &[
     209_827, // The same after a restore, beside the db that the restore made.
     218_816, // An old value has lost its overflow page.
     205_199, // A forced start lies in a hole of the log.
+    2785, // A stale root page has the index of the leader's snapshot, at which the WAL has a gap.
     203_993, // A tar has its db in another folder of the data dir.
     211_249, // The same with its log.
     215_407, // A tar has a later log in a folder that is no member dir.
