@@ -10,6 +10,7 @@ mod answers;
 mod harness;
 mod nights;
 mod packed;
+mod restored_twice;
 #[path = "../it/sweep.rs"]
 mod sweep;
 

@@ -325,6 +325,11 @@ impl LossCheckOutcome {
         )
     }
 
+    /// An earlier restore may still have discarded the last writes of such a db.
+    pub fn is_assumed_to_precede_restored_backup(&self) -> bool {
+        *self == Self::BeforeRestoredBackup
+    }
+
     /// Whether a file with this reason counts as no loss, but the user should still be told that it
     /// was not used. It is `false` for routine assumptions, such as `EarlierBackup`.
     pub fn is_only_assumed_harmless(&self) -> bool {
