@@ -16,7 +16,6 @@ use crate::{
     base::{finding::Code, limits::Limits},
     formats::bolt::Db,
     input::member::{Base, Opened, Options},
-    input::replay::Report,
 };
 
 impl DataLossLedger {
@@ -92,7 +91,7 @@ impl DataLossLedger {
         let consistent_index = replay.consistent_index;
         let is_freshly_restored = evidence.is_before_first_write_since_restore(consistent_index);
         let has_no_earlier_write_to_verify_index = is_freshly_restored
-            || is_index_of_own_db_unverifiable(evidence.recovered_db, replay, wal)?;
+            || is_index_of_own_db_unverifiable(evidence.recovered_db, opened, wal)?;
         let db_seems_ahead_of_its_index = has_no_earlier_write_to_verify_index
             && has_db_applied_entries_beyond_its_index(
                 evidence.recovered_db,
@@ -138,9 +137,10 @@ impl DataLossLedger {
 
 fn is_index_of_own_db_unverifiable(
     db: &IntactDb<'_>,
-    replay: &Report,
+    opened: &Opened,
     wal: &WalEntries<'_>,
 ) -> Result<bool, LedgerError> {
+    let Some(replay) = opened.wal_replay() else { return Ok(false) };
     let has_own_db_applied_entries = replay.base == Base::Db && replay.consistent_index > 0;
     if !has_own_db_applied_entries {
         return Ok(false);
