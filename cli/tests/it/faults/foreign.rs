@@ -1,12 +1,13 @@
 //! Paths and files that are not what the user expects. Guards against misleading messages.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
+use std::{fs, path::Path, process::Output};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{bolt::Db, limits::Limits};
 
 use crate::{
     inspect::facts::{case, etcdsnap, json, text, unpack},
+    support::permissions::{set_mode, unprivileged_prefix},
     support::program::{copy_etcdsnap, etcdsnap_command, guarded_command},
     support::sweep::sampled,
 };
@@ -14,10 +15,6 @@ use crate::{
 /// Returns the exit code and standard error.
 fn said(out: &Output) -> (Option<i32>, String) {
     (out.status.code(), String::from_utf8_lossy(&out.stderr).into_owned())
-}
-
-fn set_mode(path: &Path, mode: u32) {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
 #[test]
@@ -30,12 +27,8 @@ fn missing_permissions_are_reported_as_such() {
     // Root can read everything. Other users cannot search a directory with mode 0700 or 0000.
     let root = rustix::process::geteuid().is_root();
     let run = |args: &[&str]| {
-        if root {
-            let nobody = ["--reuid=65534", "--regid=65534", "--clear-groups"];
-            guarded_command("setpriv").args(nobody).arg(&program).args(args).output().unwrap()
-        } else {
-            etcdsnap(args)
-        }
+        let words = [unprivileged_prefix(), &[text(&program)], args].concat();
+        guarded_command(words[0]).args(&words[1..]).output().unwrap()
     };
     let mode = if root { 0o700 } else { 0 };
     set_mode(&data.join("member/snap/db"), 0o644);

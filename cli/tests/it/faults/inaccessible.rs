@@ -1,15 +1,12 @@
 //! A path that cannot be examined may still exist, so no message may call it missing.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::fs;
 
 use crate::{
     inspect::facts::unpack,
+    support::permissions::{set_mode, unprivileged_prefix},
     support::program::{copy_etcdsnap, guarded_command},
 };
-
-fn set_mode(path: &Path, mode: u32) {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-}
 
 /// Saves a snapshot as a user who cannot search the directory `closed`, and returns standard error.
 fn save_beside_closed_dir(arguments: &str, expected_exit_code: i32) -> String {
@@ -20,8 +17,7 @@ fn save_beside_closed_dir(arguments: &str, expected_exit_code: i32) -> String {
     set_mode(dir, 0o777);
     set_mode(&dir.join("snapshot.db"), 0o644);
 
-    let is_root = rustix::process::geteuid().is_root();
-    let drop_root = if is_root { "setpriv --reuid=65534 --regid=65534 --clear-groups" } else { "" };
+    let drop_root = unprivileged_prefix().join(" ");
     let script = format!("{drop_root} ./etcdsnap save snapshot.db {arguments}");
 
     set_mode(&dir.join("closed"), 0);

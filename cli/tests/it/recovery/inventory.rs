@@ -9,6 +9,7 @@ use crate::{
     backup::parts::sh,
     inspect::facts::case,
     recovery::recover::{said, shown},
+    support::permissions::unprivileged_prefix,
     support::program::{copy_etcdsnap, guarded_command},
 };
 
@@ -177,10 +178,7 @@ fn what_cannot_be_read_is_named() {
         dir,
         "chmod -R a+rwX .; mkdir -m 0 intact/old; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain",
     );
-    let as_user = match rustix::process::geteuid().is_root() {
-        true => "setpriv --reuid=65534 --regid=65534 --clear-groups",
-        false => "",
-    };
+    let as_user = unprivileged_prefix().join(" ");
     for (line, code, words) in [
         ("restore backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover backup --data-dir x", 2, "backup/snapshot.db"),

@@ -9,6 +9,7 @@ pub mod host_guard;
 pub mod html;
 #[path = "../../../../engine/tests/it/paths.rs"]
 pub mod paths;
+pub mod permissions;
 pub mod program;
 #[path = "../../../../engine/tests/it/sweep.rs"]
 pub mod sweep;
