@@ -67,7 +67,7 @@ pub(crate) fn are_backup_files_the_only_data_in_data_dir(member: &Opened) -> boo
 }
 
 impl Opened {
-    /// The backups that the user probably means, because no key was ever written to this member.
+    /// The backups that the user probably means, because this member shows no write to any key.
     pub(crate) fn adjacent_backups_if_store_is_empty(&self) -> Vec<PathBuf> {
         let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
 
@@ -109,7 +109,8 @@ impl Input {
         }
 
         let message = format!(
-            "no key was ever written to this data dir, which may be a backup of the v2 API; the keys are probably in {}",
+            "no write to any key was found in this data dir, which may be a backup of the v2 API; \
+             the keys are probably in {}",
             backups.join(" or ")
         );
         Err(Error::refusal(message).at(&self.located().path))
