@@ -110,14 +110,12 @@ impl DataLossLedger {
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
         let db_before_last_bolt_commit =
             bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
-        let has_index_gone_backwards = db_before_last_bolt_commit.map(|previous| {
+        let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
             let is_from_same_raft_log = previous.applied_index
                 <= wal.last_index_including_unreadable
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });
-        // Without a recent restore, an unreadable previous commit is too little for an alarm.
-        let index_may_have_gone_backwards = has_index_gone_backwards.unwrap_or(is_freshly_restored);
         db_file
             .require_readable_and_unchanged()
             .map_err(|change| opened.file_changed_error(change))?;
