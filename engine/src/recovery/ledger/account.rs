@@ -390,6 +390,9 @@ fn check_intact_dbs(
         if !report.is_possible_loss() && !has_unrecovered_uncommitted_entries {
             evidence.inputs_with_db_in_recovered_data.push(input);
         }
+        if report.cause.is_assumed_to_precede_restored_backup() {
+            evidence.inputs_with_unproven_db.insert(input.input_index);
+        }
         db_reports.insert(input.input_index, report);
     }
     Ok(db_reports)

@@ -61,10 +61,15 @@ impl RecoveryEvidence<'_, '_> {
         let are_replayed_entries_in_recovered_data =
             input.is_wal_replayed && !report.is_possible_loss() && !db.is_blank();
         if are_replayed_entries_in_recovered_data && db_covers_more_entries {
+            let evidence = if report.cause.is_assumed_to_precede_restored_backup() {
+                WalEvidence::AppliedToDbBeforeRestoredBackup
+            } else {
+                WalEvidence::AppliedToDbInRecoveredData
+            };
             *recovered_wal_prefix = Some(WalPrefixInRecoveredData {
                 last_index: checked_index,
                 is_same_raft_log: report.shares_raft_log_with_recovered_data(),
-                evidence: WalEvidence::AppliedToDbInRecoveredData,
+                evidence,
             });
         }
         Ok(report)
@@ -105,7 +110,13 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(LedgerLine::new(LossCheckOutcome::ProducedByRecoveredEntries));
         }
 
-        let report = pair.check_for_unrecovered_writes()?;
+        let mut report = pair.check_for_unrecovered_writes()?;
+        let relies_on_assumed_entries = pair.new_has_all_entries_of_old()
+            && recovered_wal_prefix.is_some_and(|prefix| prefix.is_only_assumed());
+        if relies_on_assumed_entries && !report.is_possible_loss() {
+            report = LedgerLine::new(LossCheckOutcome::BeforeRestoredBackup);
+        }
+
         let is_inconclusive = if report.is_possible_loss() {
             report.is_inconclusive() && !report.cause.wal_replay_contradicts_recovered_data()
         } else {
@@ -120,7 +131,13 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(report);
         };
 
-        let against_later_db = self.check_against_later_db(pair, &later)?;
+        // An assumption about the later db cannot prove anything about this one.
+        let mut against_later_db = self.check_against_later_db(pair, &later)?;
+        let is_later_db_unproven = self.inputs_with_unproven_db.contains(&later.input.input_index);
+        if is_later_db_unproven && !against_later_db.is_possible_loss() {
+            against_later_db = LedgerLine::new(LossCheckOutcome::BeforeRestoredBackup);
+        }
+
         Ok(combine_direct_and_indirect_loss_reports(
             report,
             against_later_db,

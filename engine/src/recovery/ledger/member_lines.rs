@@ -8,6 +8,7 @@ use super::{
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    reason::LossCheckOutcome,
     requests::highest_revision_named_in_requests,
 };
 use crate::input::member::{ArchivedWal, Options};
@@ -32,6 +33,7 @@ impl DataLossLedger {
         input: &DbAndWal<'_>,
         mut finished_checks: DbAndReplayChecks,
     ) -> Result<bool, LedgerError> {
+        let first_report_index = self.reports.len();
         let mut wal_reports = Vec::from_iter(finished_checks.replay_warning.clone());
         let is_whole_wal_recovered = match &input.wal {
             Some(wal) => self.collect_wal_reports(
@@ -48,7 +50,43 @@ impl DataLossLedger {
         for report in wal_reports {
             self.add_report(&input.path, ReportedFileKind::Wal, report);
         }
+
+        self.merge_reports_that_rely_on_restored_backup(input, first_report_index);
         Ok(is_whole_wal_recovered)
+    }
+
+    /// If the db or the WAL of `input` is only assumed to precede the restored backup, neither may
+    /// be called contained.
+    ///
+    /// The assumption holds for most old backups. A data dir, however, is usually left behind by a
+    /// restore. If it ends before the last restored backup, an earlier restore may have left it
+    /// behind and discarded its last writes, so it is a possible loss.
+    fn merge_reports_that_rely_on_restored_backup(
+        &mut self,
+        input: &DbAndWal<'_>,
+        first_report_index: usize,
+    ) {
+        let is_assumed = |report: &LedgerLine| report.cause.is_assumed_to_precede_restored_backup();
+        if !self.reports.iter().skip(first_report_index).any(is_assumed) {
+            return;
+        }
+
+        let is_merged =
+            |report: &mut LedgerLine| is_assumed(report) || report.are_all_writes_recovered();
+        let merged_reports = self.reports.extract_if(first_report_index.., is_merged);
+        let merged_kinds = Vec::from_iter(merged_reports.map(|report| report.kind));
+        let kind = match merged_kinds.as_slice() {
+            [only_kind] => *only_kind,
+            _ if input.is_continuous_archive => ReportedFileKind::ArchivedTimeline,
+            _ => ReportedFileKind::DbAndWal,
+        };
+
+        let reason = if input.is_member_dir {
+            LossCheckOutcome::MayBeDiscardedByEarlierRestore
+        } else {
+            LossCheckOutcome::BeforeRestoredBackup
+        };
+        self.add_report_with_reason(&input.path, kind, reason);
     }
 
     /// Checks whether the recovered data has the writes in `wal`, the WAL of `input`, and returns

@@ -60,6 +60,7 @@ pub struct DbAndWal<'a> {
     /// Whether `db` comes from the log alone, whose checksums cover every value.
     pub is_rebuilt_from_wal: bool,
     pub is_continuous_archive: bool,
+    pub is_member_dir: bool,
     pub wal: Option<WalEntries<'a>>,
 }
 
@@ -91,6 +92,7 @@ impl<'a> DbAndWal<'a> {
         }
 
         if let Ok(opened) = input.opened {
+            db_and_wal.is_member_dir = opened.located().member.is_some();
             db_and_wal.read_replay_report(opened);
             db_and_wal.read_db(opened, input.is_intact)?;
             if let Some(mut wal) = db_and_wal.read_wal(opened) {

@@ -45,6 +45,10 @@ impl WalPrefixInRecoveredData {
     pub fn in_same_raft_log(last_index: u64, evidence: WalEvidence) -> Self {
         Self { last_index, is_same_raft_log: true, evidence }
     }
+
+    pub fn is_only_assumed(&self) -> bool {
+        self.evidence == WalEvidence::AppliedToDbBeforeRestoredBackup
+    }
 }
 
 /// The WAL of an input, of which the recovered data is known to have entries.
@@ -76,6 +80,8 @@ pub struct RecoveryEvidence<'p, 'a> {
     proven_prefix_by_input: Vec<Option<WalPrefixInRecoveredData>>,
     /// The inputs whose dbs the recovered data contains, the newest first.
     pub inputs_with_db_in_recovered_data: Vec<&'p DbAndWal<'a>>,
+    /// Those of them that are only assumed to precede the restored backup.
+    pub inputs_with_unproven_db: BTreeSet<InputIndex>,
     /// The reports of the repeated recovery that gave the base of the recovered data, if any.
     pub reports_of_earlier_recovery: &'p [LedgerLine],
     pub progress: &'p dyn Progress,
@@ -97,6 +103,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             inputs,
             proven_prefix_by_input,
             inputs_with_db_in_recovered_data: Vec::new(),
+            inputs_with_unproven_db: BTreeSet::new(),
             reports_of_earlier_recovery: &[],
             progress,
         }
@@ -220,15 +227,17 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     ) -> Option<WalPrefixInRecoveredData> {
         let prefix_shared_with = |recovered_wal: WalInRecoveredData<'_, '_>| {
             let last_index = wal.last_shared_index(recovered_wal.recovered_entries())?;
-            Some(WalPrefixInRecoveredData {
-                last_index,
-                evidence: WalEvidence::SameEntries,
-                is_same_raft_log: recovered_wal.recovered_prefix.is_same_raft_log,
-            })
+            let known_prefix = recovered_wal.recovered_prefix;
+            let evidence = if known_prefix.is_only_assumed() {
+                known_prefix.evidence
+            } else {
+                WalEvidence::SameEntries
+            };
+            Some(WalPrefixInRecoveredData { last_index, evidence, ..known_prefix })
         };
-        self.wals_in_recovered_data()
-            .filter_map(prefix_shared_with)
-            .max_by_key(|prefix| (prefix.last_index, prefix.is_same_raft_log))
+        self.wals_in_recovered_data().filter_map(prefix_shared_with).max_by_key(|prefix| {
+            (prefix.last_index, prefix.is_same_raft_log, !prefix.is_only_assumed())
+        })
     }
 
     /// Entries from before a restore or a forced start do not count, even if they are recovered.

@@ -48,6 +48,8 @@ pub enum WalEvidence {
     /// The recovered data was restored from a db with the log's writes, and has since replaced
     /// those that it no longer shows.
     RestoredAndOverwritten,
+    /// The db that applied the entries is only assumed to precede the restored backup.
+    AppliedToDbBeforeRestoredBackup,
 }
 
 /// Why a part has its status. In the names, "it" is the part.
@@ -82,6 +84,8 @@ pub enum LossCheckOutcome {
     /// It differs only in records that a log or most other copies show to be damaged.
     DiffersOnlyByDamage,
     BeforeRestoredBackup,
+    /// The same for a data dir, for which that assumption is not safe.
+    MayBeDiscardedByEarlierRestore,
     NewerThanRecoveredData,
     AfterRestoredRevision {
         revision: i64,
@@ -253,6 +257,7 @@ impl LossCheckOutcome {
             | DivergesFromLaterDb { .. }
             | EvidenceCompactedAway
             | EvidenceCompactedAcrossRestore
+            | MayBeDiscardedByEarlierRestore
             | EntriesGiveOtherKeys
             | EntriesGiveOtherRevision { .. }
             | KeysVanished
@@ -325,9 +330,13 @@ impl LossCheckOutcome {
         )
     }
 
-    /// An earlier restore may still have discarded the last writes of such a db.
+    /// An earlier restore may still have discarded the last writes of such a db or WAL.
     pub fn is_assumed_to_precede_restored_backup(&self) -> bool {
-        *self == Self::BeforeRestoredBackup
+        matches!(
+            self,
+            Self::BeforeRestoredBackup
+                | Self::EntriesRecovered(WalEvidence::AppliedToDbBeforeRestoredBackup)
+        )
     }
 
     /// Whether a file with this reason counts as no loss, but the user should still be told that it

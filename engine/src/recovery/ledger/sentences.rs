@@ -47,6 +47,9 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         BeforeRestoredBackup => {
             "the recovered data was restored from a later backup, and no conflicting keys were found"
         }
+        MayBeDiscardedByEarlierRestore => {
+            "the recovered data was restored from a later backup, and no conflicting keys were found. However, it has compacted the last revisions in these files, so etcdsnap cannot rule out that an earlier restore discarded those writes"
+        }
         NewerThanRecoveredData => "this db is newer than the recovered data",
         AfterRestoredRevision { revision } => &format!(
             "the recovered data comes from a cluster that was restored at revision {revision}"
@@ -248,6 +251,9 @@ fn describe_wal_evidence(evidence: WalEvidence) -> &'static str {
         WalEvidence::Applied => "the entries in this WAL were applied to the recovered data",
         WalEvidence::RestoredAndOverwritten => {
             "the recovered data comes from a restore of this cluster, and contains each write in this WAL or a later change of its key"
+        }
+        WalEvidence::AppliedToDbBeforeRestoredBackup => {
+            "the recovered data was restored from a backup that is later than these entries"
         }
         WalEvidence::RestoredFromItsEnd => {
             "the recovered data comes from a cluster that was restored to the last revision in this WAL"

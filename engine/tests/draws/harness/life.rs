@@ -140,6 +140,11 @@ impl Life {
         life
     }
 
+    /// The input at `path`, or the only one in that directory.
+    pub fn input(&self, path: &str) -> &Input {
+        self.inputs.iter().find(|input| input.path.starts_with(path)).unwrap()
+    }
+
     /// `moment` and its ancestors, the newest first.
     pub fn lineage(&self, moment: usize) -> impl Iterator<Item = usize> {
         std::iter::successors(Some(moment), |n| self.moments[*n].parent)

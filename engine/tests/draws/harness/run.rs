@@ -41,6 +41,7 @@ const RARE: &[u64] = &[
     314_405, // The root page of a restored db has its earlier content.
     315_429, // The same for a db of 3.4 whose last write was a lease.
     403_826, // A bare db has lost the only write of its own history, which no input shows.
+    3513, // A data dir has writes that the first of two restores discarded.
 ];
 
 /// What is checked besides that no exit 0 is wrong. By default, nothing.

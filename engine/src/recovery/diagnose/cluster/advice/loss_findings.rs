@@ -50,20 +50,16 @@ pub(super) fn findings_about_losses(
         }
     }
 
-    // Older dirs are checked through newer ones, so one assumption can affect them all.
-    let mut reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    let is_only_assumed =
-        reports.any(|report| report.cause.is_assumed_to_precede_restored_backup());
-    let fate_of_writes = if is_only_assumed {
-        "No lost write was found, but an earlier restore may have discarded some of its writes"
-    } else {
-        "The recovered data contains all of its writes"
-    };
-    for diverged_but_recovered_dir in &checked.dirs_of_other_histories {
-        let message = format!(
-            "{} is on a diverged timeline, so do not start it. {fate_of_writes}",
-            gathered.path(*diverged_but_recovered_dir)
-        );
+    for &dir in &checked.dirs_of_other_histories {
+        let path = gathered.path(dir);
+        let mut message = format!("{path} is on a diverged timeline, so do not start it");
+
+        let mut reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+        let may_lack_its_writes =
+            reports.any(|report| report.input_index == dir && report.is_possible_loss());
+        if !may_lack_its_writes {
+            message += ". The recovered data contains all of its writes";
+        }
         findings.push(warning(Code::TwoHistories, message));
     }
     findings

@@ -109,8 +109,13 @@ impl RecoveryProposal {
     }
 
     /// The files with acknowledged writes that the state lacks or may lack.
+    ///
+    /// Writes that an earlier restore may have discarded are reported to the user, but do not
+    /// affect the choice, because the cluster has gone on without them through another restore.
     pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.loss_report.possible_losses()
+        self.loss_report
+            .possible_losses()
+            .filter(|report| report.cause != LossCheckOutcome::MayBeDiscardedByEarlierRestore)
     }
 
     pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
