@@ -9,6 +9,7 @@ mod answers;
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 mod harness;
 mod nights;
+mod outvoted;
 mod packed;
 mod restored_twice;
 #[path = "../it/sweep.rs"]

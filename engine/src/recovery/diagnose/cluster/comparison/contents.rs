@@ -170,13 +170,14 @@ impl Contents {
 
         for &input in inputs {
             let is_first_input = groups.is_empty();
-            let mut differs_from_some_group = false;
+            let mut revision_of_difference = None;
             let mut equal_groups = Vec::new();
             for group in &mut groups {
                 match compare_data(group.representative, input)? {
                     DataComparison::Equal => equal_groups.push(group),
                     DataComparison::Different(difference) => {
-                        differs_from_some_group = true;
+                        let revision = difference.first_revision.unwrap_or(difference.keys_at);
+                        revision_of_difference = revision_of_difference.max(Some(revision));
                         differences.push(Differing {
                             one: group.representative.input().as_usize(),
                             other: input.input().as_usize(),
@@ -188,9 +189,13 @@ impl Contents {
             }
 
             match equal_groups.as_mut_slice() {
-                [] if is_first_input || differs_from_some_group => {
+                [] if is_first_input || revision_of_difference.is_some() => {
                     for group in &mut groups {
-                        group.remove_inputs_that_also_match(input, &compare_data)?;
+                        group.remove_inputs_that_predate_divergence(
+                            input,
+                            revision_of_difference,
+                            &compare_data,
+                        )?;
                     }
                     groups.push(EqualDataGroup {
                         representative: input,
@@ -310,15 +315,22 @@ struct EqualDataGroup<'s, 'a> {
 }
 
 impl<'a> EqualDataGroup<'_, 'a> {
-    /// An input that agrees with another group too does not show which group is right.
-    fn remove_inputs_that_also_match(
+    /// An input that agrees with another group too does not show which group is right. Neither does
+    /// an old copy that cannot be compared with that group, and ends before the difference.
+    fn remove_inputs_that_predate_divergence(
         &mut self,
         input_of_other_group: &Content<'a>,
+        revision_of_difference: Option<i64>,
         compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
     ) -> Result<(), Error> {
         for input in std::mem::take(&mut self.inputs_matching_representative) {
-            let predates_divergence =
-                matches!(compare_data(input, input_of_other_group)?, DataComparison::Equal);
+            let ends_before_difference = revision_of_difference
+                .is_some_and(|revision| input.space.current_revision() < revision);
+            let predates_divergence = match compare_data(input, input_of_other_group)? {
+                DataComparison::Equal => true,
+                DataComparison::Different(_) => false,
+                DataComparison::Unknown => ends_before_difference,
+            };
             if !predates_divergence {
                 self.inputs_matching_representative.push(input);
             }
