@@ -11,6 +11,7 @@ mod harness;
 mod nights;
 mod outvoted;
 mod packed;
+mod replayed_compaction;
 mod restored_twice;
 #[path = "../it/sweep.rs"]
 mod sweep;

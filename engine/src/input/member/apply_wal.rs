@@ -266,10 +266,11 @@ impl<'wal> StateBuilder<'_, 'wal> {
         db_file: Option<Source>,
         page_findings: Option<Vec<Finding>>,
     ) -> Result<BuiltState, Error> {
-        // Entries are only applied to an intact page tree. If the WAL could replace the db, the
-        // records are checked too.
+        // Entries are only applied to an intact page tree. The records are checked too if the WAL
+        // could replace the db, or if later checks could no longer see that some are missing.
         let can_wal_replace_damaged_db = self.wal_facts.can_rebuild_db();
-        let scope = if can_wal_replace_damaged_db {
+        let may_replay_hide_revision_gap = || self.will_replay_compact_own_db(db_file.as_ref());
+        let scope = if can_wal_replace_damaged_db || may_replay_hide_revision_gap() {
             CheckScope::PagesAndRecords(self.options.record_check_depth())
         } else {
             CheckScope::PagesOnly
@@ -302,6 +303,20 @@ impl<'wal> StateBuilder<'_, 'wal> {
                 Ok(BuiltState::after_failed_replay(startup.base, base_db, db_check, error))
             }
         }
+    }
+
+    fn will_replay_compact_own_db(&self, db_file: Option<&Source>) -> bool {
+        if self.may_db_be_unrelated_to_wal {
+            return false;
+        }
+        let Some(Ok(db)) = db_file.map(parse_member_db) else { return false };
+        let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) else { return false };
+
+        let consistent_index = meta.consistent_index.unwrap_or_default();
+        let unapplied_entries =
+            self.wal.entries.iter().filter(|logged| logged.entry.index > consistent_index);
+        let mut unapplied_requests = unapplied_entries.filter_map(|logged| logged.request());
+        unapplied_requests.any(|request| request.compaction.is_some())
     }
 
     fn plan_startup_like_etcd(

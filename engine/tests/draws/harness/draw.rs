@@ -37,6 +37,14 @@ pub struct Drawn<'l> {
     pub layout: Layout,
 }
 
+/// One of the `small_lives`, or sometimes the life of Kubernetes.
+pub fn choose_life<'l>(small_lives: &'l [Life], rng: &mut Rng) -> &'l Life {
+    match rng.u32(..10) {
+        0 => Life::kubernetes(),
+        _ => rng.choice(small_lives).expect("testdata/lives has lives"),
+    }
+}
+
 /// One to five inputs in a random order, each followed by the copy that lies in it, if any.
 pub fn draw<'l>(life: &'l Life, rng: &mut Rng) -> Vec<Drawn<'l>> {
     // Inputs from all over a life mostly have two histories, so that nothing but a refusal would be tested.

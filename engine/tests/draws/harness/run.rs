@@ -15,7 +15,7 @@ use etcdsnap_engine::{
 };
 
 use super::{
-    draw::{Drawn, draw},
+    draw::{Drawn, choose_life, draw},
     judge::{Judge, Verdict},
     layout::{Layout, pack},
     life::Life,
@@ -42,6 +42,7 @@ const RARE: &[u64] = &[
     315_429, // The same for a db of 3.4 whose last write was a lease.
     403_826, // A bare db has lost the only write of its own history, which no input shows.
     3513, // A data dir has writes that the first of two restores discarded.
+    19_525, // A compaction in the WAL would hide the revisions that a stale page has lost.
 ];
 
 /// What is checked besides that no exit 0 is wrong. By default, nothing.
@@ -166,10 +167,7 @@ impl Written {
 impl Run<'_> {
     fn one(&self, seed: u64) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let life = match rng.u32(..10) {
-            0 => Life::kubernetes(),
-            _ => rng.choice(&self.lives).expect("testdata/lives has lives"),
-        };
+        let life = choose_life(&self.lives, &mut rng);
         let drawn = draw(life, &mut rng);
         if let Ok(wanted) = env::var("ETCDSNAP_DRAW_ONLY") {
             let words = life.name.clone() + &String::from_iter(drawn.iter().map(Drawn::words));
