@@ -1,9 +1,9 @@
 //! The rules: compares an outcome with what the drawn inputs show.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use super::{
-    draw::Drawn,
+    draw::{Drawn, is_segment},
     life::{Kind, Life},
     outcome::Outcome,
     shown::Shown,
@@ -89,6 +89,25 @@ impl<'d> Judge<'d> {
             return Ok(());
         }
         Err((fault, format!("otherwise: {}", other.words())))
+    }
+
+    /// Packing must not change the result. But a tar file of a data dir that has lost both its db
+    /// and its WAL is read as the one leftover copy in it, so it may give a better result.
+    pub fn same_when_packed(&self, packed: &Outcome, unpacked: &Outcome) -> Verdict {
+        let has_only_leftovers = |one: &Drawn<'_>| {
+            let is_own_file = |path: &PathBuf| {
+                one.layout.place(path) == *path && (is_segment(path) || path.ends_with("snap/db"))
+            };
+            one.input.kind == Kind::Dir
+                && one.layout.packed.is_some()
+                && !one.files.keys().any(is_own_file)
+        };
+        let is_better = packed.exit() < unpacked.exit() && packed.revision() >= unpacked.revision();
+        if is_better && self.drawn.iter().any(has_only_leftovers) {
+            return Ok(());
+        }
+
+        Self::same(packed, unpacked, Fault::PackingMatters)
     }
 
     /// The state of `all` inputs, which has exit 0, must have every write of the state of `fewer`.

@@ -42,6 +42,7 @@ const RARE: &[u64] = &[
     315_429, // The same for a db of 3.4 whose last write was a lease.
     403_826, // A bare db has lost the only write of its own history, which no input shows.
     3513, // A data dir has writes that the first of two restores discarded.
+    4354, // A tar has nothing of its data dir but a renamed db.
     19_525, // A compaction in the WAL would hide the revisions that a stale page has lost.
 ];
 
@@ -218,11 +219,7 @@ impl Run<'_> {
             verdicts.push(Err((Fault::FalseAlarm, "want exit 0".into())));
         }
         if self.checks.choice && *paths != written.unpacked {
-            verdicts.push(Judge::same(
-                &outcome,
-                &recover(&written.unpacked),
-                Fault::PackingMatters,
-            ));
+            verdicts.push(judge.same_when_packed(&outcome, &recover(&written.unpacked)));
         }
         // Each of these doubles the cost of a draw, so each gets a quarter of them.
         if self.checks.choice && paths.len() > 1 {
