@@ -13,6 +13,7 @@ mod outvoted;
 mod packed;
 mod replayed_compaction;
 mod restored_twice;
+mod stale_index;
 #[path = "../it/sweep.rs"]
 mod sweep;
 
