@@ -67,6 +67,10 @@ impl LoggedEntry<'_> {
         }
     }
 
+    pub(crate) fn is_compaction(&self) -> bool {
+        self.request().is_some_and(|request| request.compaction.is_some())
+    }
+
     /// Whether the entry can change the members, the versions or the v2 store. Few do, and this is much faster than decoding.
     pub(crate) fn may_concern_cluster(&self) -> bool {
         // A v2 request, or its method if it is not wrapped; the version, a member's name, a downgrade and its test.

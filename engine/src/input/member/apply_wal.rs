@@ -35,6 +35,8 @@ pub(super) struct DbAndWal {
     /// Set if the db does not belong to the WAL's member. Then the contents must show that the WAL
     /// continues from it.
     pub may_db_be_unrelated_to_wal: bool,
+    /// Set if the caller checks the records of the db as it is before the replay.
+    pub does_caller_check_records: bool,
 }
 
 pub(super) fn apply_wal(
@@ -48,6 +50,7 @@ pub(super) fn apply_wal(
         still_compressed_db,
         member_files,
         may_db_be_unrelated_to_wal,
+        does_caller_check_records,
     } = input;
 
     let (raft_files, page_findings) = parallel::join(
@@ -78,6 +81,7 @@ pub(super) fn apply_wal(
         wal_facts: &facts,
         raft_snapshots,
         may_db_be_unrelated_to_wal,
+        does_caller_check_records,
         still_compressed_db: still_compressed_db.as_deref(),
         options,
         progress,
@@ -255,6 +259,7 @@ struct StateBuilder<'b, 'wal> {
     wal_facts: &'b WalFacts,
     raft_snapshots: Vec<ReadSnapfile>,
     may_db_be_unrelated_to_wal: bool,
+    does_caller_check_records: bool,
     still_compressed_db: Option<&'b StillCompressedDb>,
     options: &'b Options,
     progress: &'b dyn Progress,
@@ -269,7 +274,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
         // Entries are only applied to an intact page tree. The records are checked too if the WAL
         // could replace the db, or if later checks could no longer see that some are missing.
         let can_wal_replace_damaged_db = self.wal_facts.can_rebuild_db();
-        let may_replay_hide_revision_gap = || self.will_replay_compact_own_db(db_file.as_ref());
+        let may_replay_hide_revision_gap =
+            || !self.does_caller_check_records && self.will_replay_compact(db_file.as_ref());
         let scope = if can_wal_replace_damaged_db || may_replay_hide_revision_gap() {
             CheckScope::PagesAndRecords(self.options.record_check_depth())
         } else {
@@ -305,18 +311,14 @@ impl<'wal> StateBuilder<'_, 'wal> {
         }
     }
 
-    fn will_replay_compact_own_db(&self, db_file: Option<&Source>) -> bool {
-        if self.may_db_be_unrelated_to_wal {
-            return false;
-        }
+    fn will_replay_compact(&self, db_file: Option<&Source>) -> bool {
         let Some(Ok(db)) = db_file.map(parse_member_db) else { return false };
         let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) else { return false };
 
         let consistent_index = meta.consistent_index.unwrap_or_default();
-        let unapplied_entries =
+        let mut unapplied_entries =
             self.wal.entries.iter().filter(|logged| logged.entry.index > consistent_index);
-        let mut unapplied_requests = unapplied_entries.filter_map(|logged| logged.request());
-        unapplied_requests.any(|request| request.compaction.is_some())
+        unapplied_entries.any(|logged| logged.is_compaction())
     }
 
     fn plan_startup_like_etcd(

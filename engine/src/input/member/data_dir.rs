@@ -41,6 +41,7 @@ pub(super) fn open_member(
         still_compressed_db: None,
         member_files,
         may_db_be_unrelated_to_wal: false,
+        does_caller_check_records: false,
     };
     apply_wal(input, options, progress)
 }

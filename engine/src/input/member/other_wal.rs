@@ -33,6 +33,7 @@ pub(super) fn apply_wal_from_other_dir(
         still_compressed_db: None,
         member_files,
         may_db_be_unrelated_to_wal: true,
+        does_caller_check_records: false,
     };
     apply_wal(input, options, progress)
 }
@@ -111,7 +112,8 @@ impl Opened {
         })
     }
 
-    /// A copy of this state with the WAL in `wal_dir` applied, which must continue from it.
+    /// A copy of this state with the WAL in `wal_dir` applied, which must continue from it. The
+    /// caller must check the records of this state, because the WAL may compact it.
     pub(crate) fn copy_with_wal(
         &self,
         wal_dir: &Path,
@@ -124,6 +126,7 @@ impl Opened {
             db_file: Some(self.clone_db_bytes()?),
             still_compressed_db: self.still_compressed_db.clone(),
             may_db_be_unrelated_to_wal: true,
+            does_caller_check_records: true,
         };
 
         let replayed = apply_wal(input, options, progress)?;
@@ -156,6 +159,7 @@ impl Opened {
             still_compressed_db: self.still_compressed_db.clone(),
             member_files,
             may_db_be_unrelated_to_wal: false,
+            does_caller_check_records: false,
         };
         let replayed = apply_wal(input, options, progress)?;
         Ok(Some(Self { meta_before_replay: self.meta_before_replay(), ..replayed }))

@@ -41,6 +41,13 @@ impl Judged {
         let mut findings =
             verify(&Image::without_trailer(bytes), options.limits, progress)?.findings;
         findings.retain(|finding| finding.severity != Severity::Note);
+        let damaged = damaged_records(&db, &findings)?;
+
+        let is_revision_gap = |finding: &Finding| finding.code == Code::RevisionGap;
+        if !findings.iter().any(is_revision_gap) {
+            findings.extend_from_slice(&saved.gaps_before_compaction);
+        }
+
         let space = KeySpace::open(&Store::new(db))?;
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
         let replayed = saved.named.as_ref().map(|named| |key: &[u8]| named.contains(key));
@@ -50,9 +57,8 @@ impl Judged {
             compact_revision: space.compact_revision(),
             live_keys: index.live_keys(),
             doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
-            damaged: damaged_records(&db, &findings)?,
-            freed_may_help: !options.include_freed
-                && findings.iter().any(|finding| finding.code == Code::RevisionGap),
+            damaged,
+            freed_may_help: !options.include_freed && findings.iter().any(is_revision_gap),
             findings,
             report,
         })

@@ -2,10 +2,12 @@
 
 use super::{LogUse, Options, named::Named};
 use crate::{
+    base::finding::{Code, Finding, Place},
     base::{progress::Progress, source::Source},
     error::{Error, Hint},
     forensics::salvage::Report,
     formats::bolt::{Db, patch::Patched},
+    formats::wal::LoggedEntry,
     input::datadir::MemberFiles,
     input::member::{self, Committed, NotReplayed},
     input::replay::{self, Base, RaftFiles},
@@ -13,6 +15,7 @@ use crate::{
         Input,
         reading::salvage::{ApplicableWal, DbFilledFromWal, WalMismatch},
     },
+    keyspace::snapshot::{Depth, verify_records},
 };
 
 /// Opens the WAL of `input`. Returns `None` if `input` is not a member or the caller does not want the WAL.
@@ -45,6 +48,8 @@ pub(super) struct Saved {
     pub(super) committed: Option<Committed>,
     /// The keys that the WAL may have had to change; `None` unless entries were applied to an incomplete db.
     pub(super) named: Option<Named>,
+    /// The revisions that the db lacked before the WAL compacted it. The result may not show them.
+    pub(super) gaps_before_compaction: Vec<Finding>,
 }
 
 impl Saved {
@@ -73,14 +78,26 @@ impl Saved {
             }
             Err(error) => return Ok(Self::without_log(source, Some(error.to_string()))),
         };
+
+        let applied_entries = || log.entries_after_db_up_to(replayed.report.target.index);
+        let gaps_before_compaction = if applied_entries().any(LoggedEntry::is_compaction) {
+            find_revision_gaps(&db, progress)?
+        } else {
+            Vec::new()
+        };
+
         let source = match &replayed.patched {
             Some(patched) => source.overlaid(patched.offset, &patched.writes())?,
             None => source,
         };
         let is_incomplete = replayed.report.applied > 0 && !report.keys_are_whole();
-        let named = is_incomplete
-            .then(|| Named::by(log.entries_after_db_up_to(replayed.report.target.index)));
-        Ok(Self { patched: replayed.patched, named, ..Self::replayed(source, &replayed.report) })
+        let named = is_incomplete.then(|| Named::by(applied_entries()));
+        Ok(Self {
+            patched: replayed.patched,
+            named,
+            gaps_before_compaction,
+            ..Self::replayed(source, &replayed.report)
+        })
     }
 
     /// Describes a db that contains the result of the replay `report`.
@@ -95,7 +112,7 @@ impl Saved {
             entries_uncommitted: report.entries_uncommitted(),
             revision_committed: Some(report.revision_committed),
         };
-        Self { source, patched: None, log, committed: Some(committed), named: None }
+        Self::unpatched(source, log, Some(committed))
     }
 
     /// Describes `source`, a copy of the `filled` db.
@@ -107,11 +124,33 @@ impl Saved {
             ..LogUse::default()
         };
         let committed = Some(filled.commit_status).filter(|it| it.entries_uncommitted > 0);
-        Self { source, patched: None, log, committed, named: None }
+        Self::unpatched(source, log, committed)
     }
 
     fn without_log(source: Source, not_applied: Option<String>) -> Self {
         let log = LogUse { not_applied, ..LogUse::default() };
-        Self { source, patched: None, log, committed: None, named: None }
+        Self::unpatched(source, log, None)
     }
+
+    fn unpatched(source: Source, log: LogUse, committed: Option<Committed>) -> Self {
+        Self {
+            source,
+            patched: None,
+            log,
+            committed,
+            named: None,
+            gaps_before_compaction: Vec::new(),
+        }
+    }
+}
+
+fn find_revision_gaps(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Error> {
+    let findings = verify_records(db, Depth::All, progress)?;
+    let gaps = findings.iter().filter(|finding| finding.code == Code::RevisionGap);
+
+    let describe = |gap: &Finding| {
+        let message = format!("before the WAL was applied, {}", gap.message);
+        Finding::damage(Code::RevisionGap, Place::File, message)
+    };
+    Ok(gaps.map(describe).collect())
 }
