@@ -534,7 +534,7 @@ catalogue! {
         "If the files are a copy, compare their sizes with those of the originals. Otherwise, no action is needed, because etcd removes the incomplete record when it starts.", []),
     /// Members of one cluster have diverged.
     TwoHistories("two-histories", Cluster, [Damage, Warning],
-        "The histories of these members have diverged. This happens after etcd is started with its force-new-cluster flag, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side has no writes of its own, so you lose nothing by choosing the other side.",
+        "The histories of these members have diverged. This happens after etcd is started with its force-new-cluster flag, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side is not known to have writes of its own, so the other side was chosen. Any possible data loss is reported separately.",
         "Keep copies of all data dirs. Decide which of the diverged timelines to keep, and run doctor only on the members that share that timeline. Manually copy any keys that you need from the other members.", [Diff, DiagnoseAll]),
     /// The WAL contains possibly uncommitted entries.
     Uncommitted("uncommitted", Member, [Note],
