@@ -150,6 +150,11 @@ impl Writing {
         match self.bucket.look(&self.key) {
             Ok(Some(found)) if own(&found.attributes) => Ok(()),
             Ok(Some(_)) => Err(taken("")),
+            // Another run may have pruned the object since. The error kind lets `save DIR/` try the next name.
+            Ok(None) if is_taken => Err(io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "the store refused the upload because the name was taken, but no such object exists now: run the command again",
+            )),
             Err(_) if self.bucket.has_stopped() => {
                 (self.bucket.user.warn)(&format!(
                     "warning: the store may still complete the upload of {}",

@@ -28,15 +28,16 @@ const BOTH: [&str; 2] = ["small.db", "big.db"];
 type Night = fn(&Bucket) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let quick_nights: [(&str, Night); 6] = [
+    let quick_nights: &[(&str, Night)] = &[
         ("a_signal_ends_and_aborts_an_upload", terminated),
         ("object_lock_gets_checksums", locked),
         ("a_lost_answer_is_a_success", lost_answer),
+        ("a_name_whose_object_was_pruned_is_skipped", name_of_pruned_object),
         ("profiles_work_or_are_refused_by_name", profiles),
         ("another_region_is_named", region),
         ("mistakes_are_named_before_any_work", mistakes),
     ];
-    let slow_nights: [(&str, Night); 6] = [
+    let slow_nights: &[(&str, Night)] = &[
         ("a_link_of_3_mbit_finishes", slow),
         ("a_silent_store_is_asked_again", silent),
         ("credentials_that_only_write_save", write_only),
@@ -46,7 +47,7 @@ pub fn trials(suite: &mut Suite) {
     ];
     for (server, needs) in s3_servers() {
         for (nights, is_slow) in [(quick_nights, false), (slow_nights, true)] {
-            for (name, night) in nights {
+            for &(name, night) in nights {
                 let name = format!("buckets::{name}_in_{server}");
                 suite.for_release_if(is_slow && server == "moto_server").add(
                     name,
@@ -225,6 +226,34 @@ fn unconditional(bucket: &Bucket) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// The store refuses the first name as taken, but has no such object when the program looks for it. This happens if
+/// another run saves a backup under that name, and a third run prunes it.
+fn name_of_pruned_object(bucket: &Bucket) -> Result<()> {
+    let refusing_first_name = || {
+        let is_first = AtomicBool::new(true);
+        bucket.through(move |request| {
+            if request.creates() && is_first.swap(false, SeqCst) {
+                return request.refuse(412, "PreconditionFailed", "");
+            }
+            request.pass()
+        })
+    };
+
+    // A generated name moves on by one second. It needs a cluster id, which only a data dir has.
+    bucket.desk.ok("etcdsnap restore small.db --data-dir data")?;
+    let program = refusing_first_name()?;
+    let save_into_directory =
+        format!("{program} save data s3://bucket/nightly/ --created 1700000000");
+    bucket.desk.expect(&save_into_directory, 0, &["nightly/etcd-20231114T221321Z-"])?;
+    bucket.desk.ok("etcdsnap verify s3://bucket/nightly/")?;
+
+    // A name that the user chose is not changed, and the advice works.
+    let program = refusing_first_name()?;
+    let save_as_file = format!("{program} save small.db s3://bucket/chosen.db");
+    bucket.desk.expect(&save_as_file, 2, &["run the command again"])?;
+    bucket.desk.ok(&save_as_file).map(drop)
 }
 
 /// The store takes the object, and then answers 503 or nothing.
