@@ -54,6 +54,8 @@ fn skipped(dir: &Path, line: Line) -> Result<()> {
     let said = ward.json(ALL_DIRS)?;
     ensure!(said["nextStep"] == "save the data of m0, then replace m0", "{said:#}");
     ensure!(!said.to_string().contains("endpoint health"), "{said:#}");
+    // A learner can be promoted several seconds before it serves clients.
+    ensure!(commands(&said, "endpoint status --write-out=json && break") == 1, "{said:#}");
     let said = ward.json("etcdsnap doctor ../m0 ../m1")?;
     ensure!(commands(&said, "snapshot save") == 3, "{said:#}");
     ensure!(commands(&said, "member remove") == 0, "{said:#}");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     context::{Gathered, applied_index, has_recoverable_db},
-    etcdctl::EtcdctlCommands,
+    etcdctl::{EtcdctlCommands, with_retries},
     node_commands::ClusterNodes,
     roster::MemberRoster,
     running_member_steps::save_snapshot_step,
@@ -257,8 +257,9 @@ pub(super) fn verify_equal_revisions_step(
 
     let why = format!(
         "check that members with the same raftAppliedIndex have the same revision. A diverged \
-         member passes a health check{}",
+         member passes a health check. A new member may not answer at first, so the command \
+         retries{}",
         etcdctl.password_hint()
     );
-    step(why, etcdctl.status())
+    step(why, with_retries(&etcdctl.status()))
 }
