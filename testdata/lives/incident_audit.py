@@ -106,10 +106,16 @@ class AuditLog:
         ]
 
     def written(self, change: Change) -> dict[str, Any] | None:
-        """The object as the API server returned it, if it did."""
+        """The object as the API server returned it, if it did so in the stored form."""
         responses = (it.response for it in self.by_revision.get(change.revision, []))
-        whole = (it for it in responses if it and it["kind"] != "Scale")
-        return next(whole, None) if change.value else None
+        stored = (it for it in responses if it and has_stored_form(it))
+        return next(stored, None) if change.value else None
+
+
+def has_stored_form(response: dict[str, Any]) -> bool:
+    """A Scale is a part of an object, and all Events are stored with the fields of v1."""
+    is_converted_event = response["apiVersion"].startswith("events.k8s.io/")
+    return response["kind"] != "Scale" and not is_converted_event
 
 
 def is_terminating(value: bytes) -> bool:

@@ -103,6 +103,7 @@ class Recorder:
         self.work(workload, 30)
         for _ in range(4):
             workload.report()
+        workload.report_through_events_api()
         self.work(workload, 10)
 
     def record(self) -> Incident:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from control_plane import ControlPlane
+from incident_truth import Unrecorded
 
 Object = dict[str, Any]
 NAMESPACE = "shop"
@@ -247,6 +248,22 @@ class Workload:
             self.send("DELETE", f"{CORE}/events/event-{self.events}")
         elif draw < 0.5:
             self.send("DELETE", f"{CORE}/events")
+
+    def report_through_events_api(self) -> None:
+        """Creates an Event in the form that the API server's own controllers use."""
+        event = {
+            "metadata": {"name": "repair"},
+            "eventTime": "2025-01-01T00:00:00.000000Z",
+            "regarding": {"kind": "Service", "namespace": NAMESPACE, "name": "web"},
+            "reportingController": "shop.test/repair",
+            "reportingInstance": "repair-1",
+            "action": "Repair",
+            "reason": "Seen",
+            "type": "Warning",
+        }
+        folder = f"/apis/events.k8s.io/v1/namespaces/{NAMESPACE}/events"
+        if not self.send("POST", folder, event, client=CLIENTS[0]):
+            raise Unrecorded("the API server refused an Event of events.k8s.io")
 
     def step(self) -> None:
         if self.rng.random() < 0.07:
