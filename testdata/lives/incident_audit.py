@@ -113,9 +113,20 @@ class AuditLog:
 
 
 def has_stored_form(response: dict[str, Any]) -> bool:
-    """A Scale is a part of an object, and all Events are stored with the fields of v1."""
+    """Whether a response shows the object as it was stored at its `resourceVersion`."""
+    # All Events are stored with the field names of core v1.
     is_converted_event = response["apiVersion"].startswith("events.k8s.io/")
-    return response["kind"] != "Scale" and not is_converted_event
+
+    # An update that removes the last finalizer deletes the object instead of storing
+    # it, and its response has the `resourceVersion` of the write before.
+    metadata = response["metadata"]
+    was_deleted = (
+        "deletionTimestamp" in metadata
+        and not metadata.get("finalizers")
+        and not metadata.get("deletionGracePeriodSeconds")
+    )
+
+    return response["kind"] != "Scale" and not is_converted_event and not was_deleted
 
 
 def is_terminating(value: bytes) -> bool:
