@@ -106,7 +106,7 @@ class AuditLog:
         ]
 
     def written(self, change: Change) -> dict[str, Any] | None:
-        """The object as the API server returned it, if it did so in the stored form."""
+        """The stored object, if a response of the API server shows it."""
         responses = (it.response for it in self.by_revision.get(change.revision, []))
         stored = (it for it in responses if it and has_stored_form(it))
         return next(stored, None) if change.value else None
