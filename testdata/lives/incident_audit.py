@@ -58,10 +58,7 @@ class Request:
     @property
     def may_delete(self) -> bool:
         """An update that removes the last finalizer deletes the object too."""
-        is_ending = "deletionTimestamp" in self.metadata
-        return self.verb.startswith("delete") or (
-            is_ending and not self.metadata.get("finalizers")
-        )
+        return self.verb.startswith("delete") or is_finalized(self.metadata)
 
 
 class AuditLog:
@@ -118,15 +115,17 @@ def has_stored_form(response: dict[str, Any]) -> bool:
     is_converted_event = response["apiVersion"].startswith("events.k8s.io/")
 
     # An update that removes the last finalizer deletes the object instead of storing
-    # it, and its response has the `resourceVersion` of the write before.
+    # it, and its response has the `resourceVersion` of the previous write.
     metadata = response["metadata"]
-    was_deleted = (
-        "deletionTimestamp" in metadata
-        and not metadata.get("finalizers")
-        and not metadata.get("deletionGracePeriodSeconds")
-    )
+    has_grace_period = bool(metadata.get("deletionGracePeriodSeconds"))
+    was_deleted = is_finalized(metadata) and not has_grace_period
 
     return response["kind"] != "Scale" and not is_converted_event and not was_deleted
+
+
+def is_finalized(metadata: dict[str, Any]) -> bool:
+    """Whether an object is being deleted and has no finalizers left."""
+    return "deletionTimestamp" in metadata and not metadata.get("finalizers")
 
 
 def is_terminating(value: bytes) -> bool:
