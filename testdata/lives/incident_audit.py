@@ -58,7 +58,8 @@ class Request:
     @property
     def may_delete(self) -> bool:
         """An update that removes the last finalizer deletes the object too."""
-        return self.verb.startswith("delete") or is_finalized(self.metadata)
+        is_delete_request = self.verb.startswith("delete")
+        return is_delete_request or is_terminating_without_finalizers(self.metadata)
 
 
 class AuditLog:
@@ -118,13 +119,12 @@ def has_stored_form(response: dict[str, Any]) -> bool:
     # it, and its response has the `resourceVersion` of the previous write.
     metadata = response["metadata"]
     has_grace_period = bool(metadata.get("deletionGracePeriodSeconds"))
-    was_deleted = is_finalized(metadata) and not has_grace_period
+    was_deleted = is_terminating_without_finalizers(metadata) and not has_grace_period
 
     return response["kind"] != "Scale" and not is_converted_event and not was_deleted
 
 
-def is_finalized(metadata: dict[str, Any]) -> bool:
-    """Whether an object is being deleted and has no finalizers left."""
+def is_terminating_without_finalizers(metadata: dict[str, Any]) -> bool:
     return "deletionTimestamp" in metadata and not metadata.get("finalizers")
 
 
