@@ -154,9 +154,12 @@ fn recover(request: &Request, path: &Path) -> Request {
     }
 }
 
-/// This command line with `flags` instead of `--plan-from`.
+/// This command line with `flags` instead of `--plan-from`. It is never a dry run, and `--rev` replaces a time.
 pub fn current_command_with_node_flags(flags: &[(&str, &String)]) -> String {
-    let request = Request::of_process().without(&["--plan-from"]);
+    let mut request = Request::of_process().without(&["--plan-from", "--dry-run"]);
+    if flags.iter().any(|(flag, _)| *flag == "--rev") {
+        request = request.without(&["--at", "--before"]);
+    }
     flags.iter().fold(request, |request, (flag, value)| request.with(flag, value)).to_string()
 }
 

@@ -5,12 +5,12 @@ use anyhow::Result;
 use etcdsnap_engine::{
     jobs::{
         restore,
-        restore_nodes::{self, Given, Node, Nodes, Options, Step},
+        restore_nodes::{self, Given, Node, Nodes, Options, Step, VerifiedPlan},
     },
     manifest::Change,
     staging::Owner,
 };
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::report::{
     print_keys_with_missing_lease, render_answer, render_bump_warning, summarize_restore,
@@ -27,16 +27,30 @@ use crate::{
 const KUBEADM_MANIFEST_PATH: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
 /// The plan for restoring a cluster node by node.
-#[derive(Serialize)]
 pub struct PerNodePlan<'n> {
-    #[serde(flatten)]
     pub nodes: &'n Nodes,
     /// The command that restores a node when it runs there.
     pub command: &'n str,
 }
 
+impl Serialize for PerNodePlan<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Json<'n> {
+            #[serde(flatten)]
+            nodes: Nodes,
+            command: &'n str,
+        }
+
+        let mut nodes = self.nodes.clone();
+        nodes.next.insert(0, self.first_step("Create the new data dir"));
+        Json { nodes, command: self.command }.serialize(serializer)
+    }
+}
+
 /// Restores the data dirs of nodes, and prints the remaining steps. For several nodes without a
-/// common directory for their data dirs, only prints the command that restores each of them.
+/// common directory for their data dirs, verifies the input and prints the command that restores
+/// each of them.
 pub fn restore_from_manifests(
     context: &Context,
     args: &args::Restore,
@@ -51,19 +65,14 @@ pub fn restore_from_manifests(
         options.wal_root.clone_from(&args.wal_dir);
     }
 
-    let cluster = restore_nodes::nodes(&options)?;
     let bump_warning = render_bump_warning(args.bump_revision == 0);
 
     let only_prints_plan = args.manifest.is_none() && args.all_members.is_none();
     if only_prints_plan {
-        let plan = PerNodePlan { nodes: &cluster, command: &command_for_each_node(args, &cluster) };
-        let text = match context.global.format {
-            Format::Json => output::json(&plan)?,
-            _ => plan.render("Restore the same snapshot", &bump_warning),
-        };
-        return Ok(Answer::success(text));
+        return print_plan(context, args, &options, &bump_warning);
     }
 
+    let cluster = restore_nodes::nodes(&options)?;
     options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
     let result = restore_nodes::restore(&args.path, &options, &context.ui)
         .inspect_err(print_keys_with_missing_lease)?;
@@ -72,6 +81,29 @@ pub fn restore_from_manifests(
     let next_steps = render_remaining_steps(&result.nodes, &bump_warning);
     let summary = summarize_restore(&result.restored, next_steps);
     render_answer(context, &result.restored, &result, summary)
+}
+
+fn print_plan(
+    context: &Context,
+    args: &args::Restore,
+    options: &Options,
+    bump_warning: &str,
+) -> Result<Answer> {
+    let VerifiedPlan { restored, nodes, .. } =
+        restore_nodes::plan(&args.path, options, &context.ui)
+            .inspect_err(print_keys_with_missing_lease)?;
+    warn_of_missing_checksum(context, &restored);
+    context.print_wal_replay_notes(&restored.state);
+
+    let command = command_for_each_node(args, &nodes, options.restore.plan.contents.revision);
+    let plan = PerNodePlan { nodes: &nodes, command: &command };
+    Ok(Answer::success(match context.global.format {
+        Format::Json => output::json(&plan)?,
+        _ => {
+            output::fact_lines(&[("verified", restored.verified)])
+                + &plan.render("Restore the same snapshot", bump_warning)
+        }
+    }))
 }
 
 pub fn owner_from_systemd_units(context: &Context, cluster: &Nodes) -> Option<Owner> {
@@ -149,7 +181,7 @@ fn manifest_overrides_from_args(args: &args::Restore) -> Given {
 }
 
 /// Returns this command line, changed so that it restores the node on which it runs.
-fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
+fn command_for_each_node(args: &args::Restore, cluster: &Nodes, revision: Option<i64>) -> String {
     let manifest = unit_or_manifest_path_on_node(cluster);
     let mut flags =
         vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
@@ -157,22 +189,34 @@ fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
     if !command_already_has_token {
         flags.push(("--initial-cluster-token", &cluster.initial_cluster_token));
     }
+    // A relative or local time would select another revision on each node.
+    let revision = revision.map(|revision| revision.to_string());
+    flags.extend(revision.iter().map(|revision| ("--rev", revision)));
     suggest::current_command_with_node_flags(&flags)
 }
 
 impl PerNodePlan<'_> {
+    /// The step that writes the new data dirs, while etcd is still running.
+    fn first_step(&self, instruction: &str) -> Step {
+        let mut step = Step::default();
+        step.on = self.nodes.nodes.iter().map(|node| node.name.clone()).collect();
+        step.why = format!(
+            "{instruction} on each of these nodes: {}. This does not affect a running etcd.",
+            step.on.join(", ")
+        );
+        step.commands = vec![self.command.to_owned()];
+        step
+    }
+
     pub fn render(&self, instruction: &str, warning: &str) -> String {
         let cluster = self.nodes;
-        let node_names = Vec::from_iter(cluster.nodes.iter().map(|node| node.name.as_str()));
-        let mut restore_step = Step::default();
-        restore_step.why = format!(
-            "{instruction} on each of these nodes: {}. Then follow the steps printed on each node.",
-            node_names.join(", ")
-        );
-        restore_step.commands = vec![self.command.to_owned()];
-
         // Only the node knows its mount points and drop-ins, so the later steps come from there.
-        let steps = [steps_to_stop_all_nodes(cluster), vec![restore_step]].concat();
+        let mut last_step = Step::default();
+        "On each node, follow the remaining steps that step 1 printed there."
+            .clone_into(&mut last_step.why);
+        let steps =
+            [vec![self.first_step(instruction)], steps_to_stop_all_nodes(cluster), vec![last_step]]
+                .concat();
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
         let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();

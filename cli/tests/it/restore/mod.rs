@@ -2,4 +2,5 @@
 
 pub mod kubeadm;
 pub mod placed;
+pub mod plans;
 pub mod services;

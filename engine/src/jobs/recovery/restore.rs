@@ -51,6 +51,9 @@ pub struct Options {
     pub skip_hash_check: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
+    /// Whether a dry run stands for a restore on another machine, so that the free space here does
+    /// not matter.
+    pub(crate) is_for_other_machine: bool,
 }
 
 /// The data dirs that were created, or would be created.

@@ -78,7 +78,9 @@ impl<'r> DataDirWriter<'r> {
         let Some(mut files) = files_unless_dry_run else {
             let outcome = new_db_contents.outcome(self.progress).map_err(restore_error)?;
             let required_space = Planned { space: outcome.space.clone(), ..Planned::default() };
-            required_space.check()?;
+            if !self.options.is_for_other_machine {
+                required_space.check()?;
+            }
             return Ok(StagedDataDirs::DryRun(outcome));
         };
 

@@ -4,6 +4,7 @@
 //! and other files override them, so the steps leave them alone and move the new data to the old path.
 
 pub(crate) mod launcher;
+mod plan;
 mod read;
 pub(super) mod service;
 mod steps;
@@ -22,6 +23,7 @@ use serde::{Serialize, Serializer};
 use read::Read;
 use steps::{Made, afterwards, back, steps};
 
+pub use plan::{VerifiedPlan, plan};
 pub use steps::Step;
 
 use super::restore::{self, Restored};
@@ -96,7 +98,7 @@ pub struct Nodes {
     pub left_out: Vec<String>,
     /// The nodes, in the order of their manifests.
     pub nodes: Vec<Node>,
-    /// Steps for the user, in order. The restore itself follows the first step.
+    /// Steps for the user, in order. They follow the restore itself.
     pub next: Vec<Step>,
     /// Steps that bring the old data back.
     pub back: Vec<Step>,
@@ -284,8 +286,8 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     }
     let wal_root = wal_root(&nodes, options)?;
     let made = options.root.as_deref().map(|root| Made { root, wal_root: wal_root.as_deref() });
-    let mut next = steps(&nodes, made.as_ref(), site);
     let is_alone = cluster.names().count() == 1;
+    let mut next = steps(&nodes, made.as_ref(), is_alone, site);
     next.extend(afterwards(&nodes, &left_out, is_alone, options.restore.plan.bump_revision > 0));
     Ok(Nodes {
         next,
@@ -307,13 +309,19 @@ pub fn restore(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<RestoredNodes, Error> {
+    let options = with_own_wal_dir(path, options);
+    let sources = sources(path, &options.restore.reading);
+    restore_with(&sources, &options, progress, |options| restore::restore(path, options, progress))
+}
+
+/// If `path` is the data dir of a node, reads it with the WAL dir from that node's manifest.
+fn with_own_wal_dir(path: &Path, options: &Options) -> Options {
     let mut options = options.clone();
     if path.is_dir() && !options.restore.reading.no_wal && options.restore.reading.wal_dir.is_none()
     {
         options.restore.reading.wal_dir = log_of(path, &options.manifests);
     }
-    let sources = sources(path, &options.restore.reading);
-    restore_with(&sources, &options, progress, |options| restore::restore(path, options, progress))
+    options
 }
 
 /// The WAL dir that one of the `manifests` sets beside the data dir `path`, if it may have a log.
@@ -348,11 +356,7 @@ pub(crate) fn restore_with(
     restore: impl FnOnce(&restore::Options) -> Result<Restored, Error>,
 ) -> Result<RestoredNodes, Error> {
     let nodes = unchecked(options, &Site::new(options, sources))?;
-    let mut restoring = options.restore.clone();
-    restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
-    restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
-    restoring.plan.target = target(&nodes.nodes, options)?;
-    restoring.plan.contents.server = nodes.nodes.iter().filter_map(|node| node.release).min();
+    let mut restoring = restore_options(&nodes, options, target(&nodes.nodes, options)?);
     let owner = nodes.nodes.first().and_then(|first| first.owner);
     if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
         restoring.plan.owner = owner;
@@ -385,6 +389,16 @@ pub(crate) fn restore_with(
             .map_err(|error| error.while_doing(context))?;
     }
     Ok(RestoredNodes { restored, nodes })
+}
+
+/// Returns the options that restore the cluster of `nodes` to `target`.
+fn restore_options(nodes: &Nodes, options: &Options, target: Target) -> restore::Options {
+    let mut restoring = options.restore.clone();
+    restoring.plan.initial_cluster.clone_from(&nodes.initial_cluster);
+    restoring.plan.initial_cluster_token.clone_from(&nodes.initial_cluster_token);
+    restoring.plan.target = target;
+    restoring.plan.contents.server = nodes.nodes.iter().filter_map(|node| node.release).min();
+    restoring
 }
 
 /// Returns where to create the data dirs.

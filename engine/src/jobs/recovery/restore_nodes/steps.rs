@@ -29,13 +29,22 @@ pub(super) struct Made<'p> {
 }
 
 /// Returns the steps up to the start of etcd. `made` is `None` if the data dirs are created on their nodes.
-pub(super) fn steps(nodes: &[Node], made: Option<&Made<'_>>, site: &Site<'_>) -> Vec<Step> {
-    let mut steps = each(nodes, stop);
-    steps.extend(made.map(|made| Step {
+pub(super) fn steps(
+    nodes: &[Node],
+    made: Option<&Made<'_>>,
+    is_alone: bool,
+    site: &Site<'_>,
+) -> Vec<Step> {
+    let waits_for_others = made.is_none() && !is_alone;
+    // A copy can fail, so etcd keeps running until every node has its new data.
+    let mut steps = Vec::from_iter(made.map(|made| Step {
         why: "Copy the new data dirs to their nodes.".to_owned(),
         commands: nodes.iter().flat_map(|node| copied(node, made)).collect(),
         on: Vec::new(),
     }));
+    let when =
+        if waits_for_others { ", but only after every node has its new data dir" } else { "" };
+    steps.extend(each(nodes, |node| stop(node, when)));
     steps.extend(each(nodes, settings));
     steps.extend(each(nodes, |node| {
         let Some(old) = old_data(node, site) else {
@@ -85,10 +94,10 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
     if starts.is_empty() {
         return starts;
     }
-    [each(nodes, stop), starts, vec![restart_clients(nodes)]].concat()
+    [each(nodes, |node| stop(node, "")), starts, vec![restart_clients(nodes)]].concat()
 }
 
-fn stop(node: &Node) -> Option<(String, Vec<String>)> {
+fn stop(node: &Node, when: &str) -> Option<(String, Vec<String>)> {
     let first = match node.is_unit_unknown {
         true => {
             "set UNIT to the name of the etcd unit, which could not be determined from the files. Then "
@@ -96,7 +105,7 @@ fn stop(node: &Node) -> Option<(String, Vec<String>)> {
         false => "",
     };
     let why = format!(
-        "{first}stop etcd and its clients. Do so on every node of the cluster before you continue."
+        "{first}stop etcd and its clients{when}. Do so on every node of the cluster before you continue."
     );
     Some((why, vec![format!("etcdsnap node stop --yes {}", node.selector)]))
 }
