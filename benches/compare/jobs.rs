@@ -82,6 +82,8 @@ pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
 /// The jobs after a crash. They only run if they are requested.
 pub const CRASH: [&str; 3] = ["info", "doctor", "recover"];
 
+/// Keeps the history of Kubernetes data, so that etcdsnap does the same work as etcdutl.
+pub(super) const NO_BUMP: &str = "--bump-revision=0";
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
@@ -118,7 +120,11 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         // Both files have the same keys, so every record is compared with another one.
         job("diff", all.ours("diff", &[given, db]), &[named("cat", &[], &[given, db])]),
         job("save", writing(all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out])), &[]),
-        job("restore", all.restored(ours("restore")), &[tools(&|tool| all.restore(tool))]),
+        job(
+            "restore",
+            all.restored(ours("restore").with([NO_BUMP])),
+            &[tools(&|tool| all.restore(tool))],
+        ),
         job("restore-all", all.restore_all(), &[tools(&|tool| all.three_restores(tool))]),
         job(
             "compact",
@@ -181,7 +187,7 @@ impl Commands<'_> {
         let data = self.work.join("data");
         self.ours("restore", &[self.input.given])
             .with(["--all-members".as_ref(), data.as_path()])
-            .with(["--initial-cluster", CLUSTER])
+            .with(["--initial-cluster", CLUSTER, NO_BUMP])
             .making(vec![data])
     }
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{
     contender::{Contender, Finish, OURS, Until},
-    jobs::{CRASH, Job, NAMES, other, words_of},
+    jobs::{CRASH, Job, NAMES, NO_BUMP, other, words_of},
     peers::{Installation, Peer, Peers},
     server::Member,
 };
@@ -95,8 +95,8 @@ impl Commands<'_> {
             finish(Contender { commands: commands.collect(), ..restore.clone() })
         });
         let ours = words_of(self.program, &["restore", "--all-members"], &[self.root, self.input]);
-        let job =
-            Job::new(outage.name, finish(Contender::new(OURS, ours)), theirs.into_iter().collect());
+        let ours = Contender::new(OURS, ours).with(outage.flags.is_empty().then_some(NO_BUMP));
+        let job = Job::new(outage.name, finish(ours), theirs.into_iter().collect());
         Job { more: outage.more, ..job }
     }
 
@@ -117,7 +117,7 @@ impl Commands<'_> {
                 .with([format!("{endpoint}/etcdserverpb.Maintenance/Snapshot")])
         });
         let ours = writing(Contender::new(OURS, words_of(self.program, &save, &[&out])));
-        let restore = ["restore", "-q", "--skip-hash-check", "--data-dir"];
+        let restore = ["restore", "-q", "--skip-hash-check", NO_BUMP, "--data-dir"];
         let restore = words_of(self.program, &restore, &[&member.data, self.input]);
         let job = Job::new(LIVE, ours, etcdctl.chain(curl).collect());
         Ok(Job { beside: Some((self.etcd.clone(), member, restore)), ..job })

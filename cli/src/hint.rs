@@ -50,6 +50,7 @@ pub fn said(hint: Hint) -> String {
         Hint::EmptyValues => "dump the keys again without --keys-only. If the values really are empty, pass --allow-empty-values".to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "pass both --bump-revision and --mark-compacted, or neither".to_owned(),
+        Hint::NewTokenAndBump { token, bump } => format!("on every node, restore with --initial-cluster-token after-{token:x} --bump-revision {bump} --mark-compacted"),
         Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),
@@ -134,9 +135,6 @@ pub fn command(action: Action) -> &'static str {
             "etcdsnap restore PATH --data-dir DIR --bump-revision N --mark-compacted"
         }
         Action::RestoreUnchecked => "etcdsnap restore PATH --data-dir DIR --skip-hash-check",
-        Action::RestoreWithToken => {
-            "etcdsnap restore PATH --data-dir DIR --initial-cluster-token TOKEN"
-        }
         Action::RestoreWithoutAlarms => "etcdsnap restore PATH --data-dir DIR --clear-alarms",
         Action::RestoreWithoutDowngrade => {
             "etcdsnap restore PATH --data-dir DIR --cancel-downgrade"

@@ -79,6 +79,13 @@ pub enum Hint {
     SaveIntoStream,
     /// Raise the revision and mark it as compacted, or do neither.
     BumpAndMark,
+    /// Restore every node with a new token and a larger revision bump.
+    NewTokenAndBump {
+        /// A number that makes the token differ from those of earlier restores.
+        token: u64,
+        /// A bump that leaves the revisions of the old cluster behind.
+        bump: u64,
+    },
     /// The data dir is in use: choose another one.
     OtherDataDir,
     /// Say what becomes of keys attached to leases that no longer exist.

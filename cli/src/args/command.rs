@@ -24,8 +24,7 @@ Example:
   etcdsnap restore backup.db --manifest /etc/kubernetes/manifests/etcd.yaml
   etcdsnap restore backup.db --plan-from cp1.yaml cp2.yaml --all-members /new
   etcdsnap restore backup.db --all-members /restored \\
-    --initial-cluster cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380 \\
-    --initial-cluster-token restore-1
+    --initial-cluster cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380
   etcdsnap restore backup.db --data-dir /restored \\
     --drop-prefix /registry/events/ --compact";
 
@@ -95,8 +94,7 @@ Example:
   etcdsnap salvage broken.db --output saved.db
   etcdsnap salvage broken.db --output /restored --name cp1 \\
     --initial-cluster cp1=https://10.0.0.1:2380 \\
-    --initial-advertise-peer-urls https://10.0.0.1:2380 \\
-    --initial-cluster-token restore-1 -w json > loss.json";
+    --initial-advertise-peer-urls https://10.0.0.1:2380 -w json > loss.json";
 
 const BENCH_HELP: &str = "The basic jobs are status, hashkv, check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
 compact, compress and save-live (from a running server).

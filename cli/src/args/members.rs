@@ -47,9 +47,9 @@ pub struct Restore {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub skip_hash_check: bool,
-    /// Bump the revision by N, so that clients never see the same revision twice.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub bump_revision: u64,
+    /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision. [default: 1000000000 for Kubernetes data and with --rev or --before, otherwise 0]
+    #[arg(long, value_name = "N")]
+    pub bump_revision: Option<u64>,
     /// Mark the bumped revision as compacted. Required with --bump-revision.
     ///
     /// Watches then end instead of missing events, and the history is left out.
@@ -148,9 +148,9 @@ pub struct Salvage {
     /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
     pub for_etcd: Option<ReleaseLine>,
-    /// Bump the revision by N, so that clients never see the same revision twice.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub bump_revision: u64,
+    /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision. [default: 1000000000 for Kubernetes data, otherwise 0]
+    #[arg(long, value_name = "N")]
+    pub bump_revision: Option<u64>,
     /// Mark the bumped revision as compacted. Required with --bump-revision.
     #[arg(long)]
     pub mark_compacted: bool,
@@ -197,7 +197,7 @@ pub struct Membership {
     /// [default: default=http://localhost:2380]
     #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
-    /// The token of the new cluster. A new token keeps the members of the old cluster out. [default: etcd-cluster]
+    /// The token of the new cluster, on which its IDs depend. [default: derived from the restored data, so that no old member can join]
     #[arg(long, value_name = "TOKEN")]
     pub initial_cluster_token: Option<String>,
     /// Peer URLs of this member, separated by commas. [default: http://localhost:2380]
@@ -205,7 +205,7 @@ pub struct Membership {
     pub initial_advertise_peer_urls: Option<String>,
 }
 
-/// The values with etcdutl's defaults.
+/// The values with their defaults.
 impl Membership {
     /// Name of this member.
     pub fn name(&self) -> &str {
@@ -217,9 +217,9 @@ impl Membership {
         self.initial_cluster.as_deref().unwrap_or("default=http://localhost:2380")
     }
 
-    /// Token of the new cluster.
+    /// Token of the new cluster. The engine derives one if it is empty.
     pub fn initial_cluster_token(&self) -> &str {
-        self.initial_cluster_token.as_deref().unwrap_or("etcd-cluster")
+        self.initial_cluster_token.as_deref().unwrap_or_default()
     }
 
     /// Peer URLs of this member.

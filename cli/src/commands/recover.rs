@@ -212,9 +212,7 @@ impl Recovering<'_> {
             .found
             .data_dirs(cluster, &self.context.ui)
             .inspect_err(restore::print_keys_with_missing_lease)?;
-        let next = restore::render_bump_warning(restored.is_unraised_kubernetes)
-            + &self.others(&restored)
-            + &restore::render_start_commands(&restored.restored);
+        let next = self.others(&restored) + &restore::render_start_commands(&restored.restored);
         let summary = self.summary_of_data_dirs(&restored, next);
         restore::render_answer(self.context, &restored, &self.json(&restored), summary)
     }
@@ -230,7 +228,7 @@ impl Recovering<'_> {
             ];
             let command = suggest::current_command_with_node_flags(&flags);
             let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
-            let steps = plan.render("Recover from the same inputs", "");
+            let steps = plan.render("Recover from the same inputs");
             return Ok(Answer::success(match context.global.format {
                 Format::Json => output::json(&self.json(plan))?,
                 Format::Simple => {
@@ -246,7 +244,7 @@ impl Recovering<'_> {
         let done = found
             .nodes(cluster, manifests, &context.ui)
             .inspect_err(restore::print_keys_with_missing_lease)?;
-        let next = self.others(&done.restored) + &nodes::render_remaining_steps(&done.nodes, "");
+        let next = self.others(&done.restored) + &nodes::render_remaining_steps(&done.nodes);
         let summary = self.summary_of_data_dirs(&done.restored, next);
         restore::render_answer(context, &done.restored, &self.json(&done), summary)
     }

@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 
 use super::{
     Context,
-    restore::{NO_BUMP_WARNING, render_bump_warning, render_start_commands, should_show_finding},
+    restore::{render_start_commands, should_show_finding},
     written::{DRY_RUN, Fact},
 };
 use crate::{
@@ -37,9 +37,6 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     if context.global.format != Format::Simple {
         let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
-        if answer.is_unraised_kubernetes {
-            context.warn(NO_BUMP_WARNING);
-        }
     }
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
@@ -67,7 +64,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
             ("--cancel-downgrade", args.cancel_downgrade),
             ("--disable-auth", args.disable_auth),
             ("--for-etcd", args.for_etcd.is_some()),
-            ("--bump-revision", args.bump_revision != 0),
+            ("--bump-revision", args.bump_revision.is_some_and(|bump| bump > 0)),
             ("--mark-compacted", args.mark_compacted),
         ];
         if let Some((flag, _)) = given.into_iter().find(|(_, given)| *given) {
@@ -97,7 +94,8 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     options.contents.cancel_downgrade = args.cancel_downgrade;
     options.contents.disable_auth = args.disable_auth;
     options.contents.for_etcd = args.for_etcd;
-    options.bump_revision = args.bump_revision;
+    options.contents.keep_revision = args.bump_revision == Some(0);
+    options.bump_revision = args.bump_revision.unwrap_or_default();
     options.mark_compacted = args.mark_compacted;
     options.owner = owner;
     Ok(Destination::DataDirs(Box::new(options)))
@@ -312,15 +310,9 @@ fn other_findings(answer: &Salvaged) -> Vec<Finding> {
 
 /// Describes what was created, and the commands to run next.
 fn next(answer: &Salvaged) -> String {
-    let mut text = render_bump_warning(answer.is_unraised_kubernetes);
+    let mut text = String::new();
     if let Some(old) = &answer.old_cluster {
-        let flags = shell::line([
-            "--all-members",
-            "--initial-cluster",
-            old,
-            "--initial-cluster-token",
-            "NEW-TOKEN",
-        ]);
+        let flags = shell::line(["--all-members", "--initial-cluster", old]);
         text += "To keep the old members, run salvage with these flags:\n";
         text += &output::command_line("  ", &for_terminal(flags.as_bytes()));
     }

@@ -1,5 +1,6 @@
 //! What the records of one database mean, and how a snapshot of it is verified and rewritten. Nothing here reads a log.
 
+pub(crate) mod derived_id;
 pub mod mvcc;
 pub mod rewrite;
 pub mod schema;

@@ -60,7 +60,7 @@ fn the_json_fields_of_answers_do_not_change() {
     let mut options = dry_restore_in(dir.path());
     let one = "dryRun name memberId dataDir walDir start restored ";
     let all = "clusterId members revision keys sourceRevision compactRevision entriesReplayed entriesUncommitted \
-               revisionCommitted v2Keys verified checked removed files space findings owner";
+               revisionCommitted v2Keys verified checked removed files space findings owner bumpRevision";
     let restored = restore::restore(&snapshot, &options, &Silent).unwrap();
     assert_eq!(fields(&restored), format!("{one}{all}"));
     options.plan.initial_cluster = "a=http://a:1,b=http://b:1".to_owned();

@@ -10,8 +10,7 @@ use etcdsnap_engine::jobs::restore::restore;
 pub(super) use self::{
     options::{options_from_args, restore_contents_from_args},
     report::{
-        NO_BUMP_WARNING, print_keys_with_missing_lease, render_answer, render_bump_warning,
-        render_start_commands, should_show_finding,
+        print_keys_with_missing_lease, render_answer, render_start_commands, should_show_finding,
     },
 };
 use super::Context;
@@ -30,8 +29,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
         restore(&args.path, &options, &context.ui).inspect_err(print_keys_with_missing_lease)?;
     report::warn_of_missing_checksum(context, &restored);
 
-    let mut next_steps =
-        render_bump_warning(report::is_kubernetes_without_revision_bump(&restored));
+    let mut next_steps = String::new();
     if !restored.dry_run {
         next_steps += &finding_line(RUNNING_ETCD_UNAFFECTED_NOTE);
     }

@@ -13,8 +13,7 @@ use etcdsnap_engine::{
 use serde::{Serialize, Serializer};
 
 use super::report::{
-    print_keys_with_missing_lease, render_answer, render_bump_warning, summarize_restore,
-    warn_of_missing_checksum,
+    print_keys_with_missing_lease, render_answer, summarize_restore, warn_of_missing_checksum,
 };
 use crate::{
     args::{self, Format},
@@ -65,11 +64,9 @@ pub fn restore_from_manifests(
         options.wal_root.clone_from(&args.wal_dir);
     }
 
-    let bump_warning = render_bump_warning(args.bump_revision == 0);
-
     let only_prints_plan = args.manifest.is_none() && args.all_members.is_none();
     if only_prints_plan {
-        return print_plan(context, args, &options, &bump_warning);
+        return print_plan(context, args, &options);
     }
 
     let cluster = restore_nodes::nodes(&options)?;
@@ -78,30 +75,25 @@ pub fn restore_from_manifests(
         .inspect_err(print_keys_with_missing_lease)?;
     warn_of_missing_checksum(context, &result.restored);
 
-    let next_steps = render_remaining_steps(&result.nodes, &bump_warning);
+    let next_steps = render_remaining_steps(&result.nodes);
     let summary = summarize_restore(&result.restored, next_steps);
     render_answer(context, &result.restored, &result, summary)
 }
 
-fn print_plan(
-    context: &Context,
-    args: &args::Restore,
-    options: &Options,
-    bump_warning: &str,
-) -> Result<Answer> {
+fn print_plan(context: &Context, args: &args::Restore, options: &Options) -> Result<Answer> {
     let VerifiedPlan { restored, nodes, .. } =
         restore_nodes::plan(&args.path, options, &context.ui)
             .inspect_err(print_keys_with_missing_lease)?;
     warn_of_missing_checksum(context, &restored);
     context.print_wal_replay_notes(&restored.state);
 
-    let command = command_for_each_node(args, &nodes, options.restore.plan.contents.revision);
+    let command = command_for_each_node(&nodes, options.restore.plan.contents.revision);
     let plan = PerNodePlan { nodes: &nodes, command: &command };
     Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&plan)?,
         _ => {
             output::fact_lines(&[("verified", restored.verified)])
-                + &plan.render("Restore the same snapshot", bump_warning)
+                + &plan.render("Restore the same snapshot")
         }
     }))
 }
@@ -146,12 +138,11 @@ pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
     }
 }
 
-pub fn render_remaining_steps(cluster: &Nodes, extra_warning: &str) -> String {
+pub fn render_remaining_steps(cluster: &Nodes) -> String {
     let mut text: String = cluster.nodes.iter().map(render_manifest_changes).collect();
     text += &output::finding_line(
         "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
     );
-    text += extra_warning;
 
     text += "What is left to do:\n";
     text += &render_numbered_steps(&cluster.next);
@@ -181,14 +172,10 @@ fn manifest_overrides_from_args(args: &args::Restore) -> Given {
 }
 
 /// Returns this command line, changed so that it restores the node on which it runs.
-fn command_for_each_node(args: &args::Restore, cluster: &Nodes, revision: Option<i64>) -> String {
+fn command_for_each_node(cluster: &Nodes, revision: Option<i64>) -> String {
     let manifest = unit_or_manifest_path_on_node(cluster);
     let mut flags =
         vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
-    let command_already_has_token = args.membership.initial_cluster_token.is_some();
-    if !command_already_has_token {
-        flags.push(("--initial-cluster-token", &cluster.initial_cluster_token));
-    }
     // A relative or local time would select another revision on each node.
     let revision = revision.map(|revision| revision.to_string());
     flags.extend(revision.iter().map(|revision| ("--rev", revision)));
@@ -208,7 +195,7 @@ impl PerNodePlan<'_> {
         step
     }
 
-    pub fn render(&self, instruction: &str, warning: &str) -> String {
+    pub fn render(&self, instruction: &str) -> String {
         let cluster = self.nodes;
         // Only the node knows its mount points and drop-ins, so the later steps come from there.
         let mut last_step = Step::default();
@@ -220,7 +207,7 @@ impl PerNodePlan<'_> {
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
         let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();
-        format!("{heading}{changes}{warning}What to do:\n{}", render_numbered_steps(&steps))
+        format!("{heading}{changes}What to do:\n{}", render_numbered_steps(&steps))
     }
 }
 

@@ -37,12 +37,14 @@ pub fn options_from_args(
 }
 
 fn cluster_options_from_args(args: &args::Restore) -> Result<ClusterOptions> {
+    let mut contents = restore_contents_from_args(&args.parts)?;
+    contents.keep_revision = args.bump_revision == Some(0);
     Ok(ClusterOptions {
         initial_cluster: args.membership.initial_cluster().to_owned(),
         initial_cluster_token: args.membership.initial_cluster_token().to_owned(),
         target: target_dirs_from_args(args),
-        contents: restore_contents_from_args(&args.parts)?,
-        bump_revision: args.bump_revision,
+        contents,
+        bump_revision: args.bump_revision.unwrap_or_default(),
         mark_compacted: args.mark_compacted,
         owner: args.owner,
     })

@@ -22,9 +22,6 @@ use crate::{
     output::{self, Table, Tone, command_line, escape, finding_line, wrapped},
 };
 
-pub const NO_BUMP_WARNING: &str = "warning: the revision is not bumped, so kubelets and controllers that watched the old cluster can miss changes. \
-Restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
-
 pub fn render_answer(
     context: &Context,
     restored: &Restored,
@@ -52,10 +49,6 @@ fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
     findings_not_yet_on_stderr(restored)
         .for_each(|finding| context.warn(&output::finding(finding)));
     render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
-
-    if is_kubernetes_without_revision_bump(restored) {
-        context.warn(NO_BUMP_WARNING);
-    }
 }
 
 pub fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
@@ -76,17 +69,15 @@ pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'st
     let keys = counted(restored.keys, "key", "keys");
     let verdict = output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"));
 
-    let mut facts = vec![("revision", restored.revision.to_string())];
+    let revision = match restored.bump_revision {
+        0 => restored.revision.to_string(),
+        bump => format!("{} (bumped by {bump})", restored.revision),
+    };
+    let mut facts = vec![("revision", revision)];
     facts
         .extend(describe_applied_wal_entries(restored.state.entries_applied(), restored.committed));
 
     Summary { verdict, facts, next_steps, ..Summary::default() }
-}
-
-/// Kubelets and controllers keep watching across a restore, and ignore objects whose revisions are
-/// lower than those that they have seen.
-pub fn render_bump_warning(lacks_revision_bump: bool) -> String {
-    if lacks_revision_bump { finding_line(NO_BUMP_WARNING) } else { String::new() }
 }
 
 /// The findings about the new cluster. Those about the input are on standard error already.
@@ -201,14 +192,7 @@ fn format_owner(owner: Owner) -> String {
 fn render_hint_to_keep_old_members(restored: &Restored) -> String {
     let Some(old_cluster) = &restored.old_cluster else { return String::new() };
 
-    let flags = shell::line([
-        "--all-members",
-        "ROOT",
-        "--initial-cluster",
-        old_cluster,
-        "--initial-cluster-token",
-        "NEW-TOKEN",
-    ]);
+    let flags = shell::line(["--all-members", "ROOT", "--initial-cluster", old_cluster]);
     let single_member_hint = "To restore only one member, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
     format!(
         "To keep the old members, restore with:\n{}{}",
@@ -250,10 +234,6 @@ fn member_fields(restored: &Restored, member: &DataDir) -> [(&'static str, Strin
 
 pub fn new_data_dirs(restored: &Restored) -> &[DataDir] {
     &restored.restored
-}
-
-pub fn is_kubernetes_without_revision_bump(restored: &Restored) -> bool {
-    restored.is_unraised_kubernetes
 }
 
 fn is_missing_checksum(finding: &Finding) -> bool {

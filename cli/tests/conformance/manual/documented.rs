@@ -105,7 +105,10 @@ fn compare(dir: &Path) -> Result<()> {
             let with =
                 |etcdctl, etcdutl| line.replace("etcdctl", etcdctl).replace("etcdutl", etcdutl);
             let theirs = outcome(format!("theirs-{number}"), &with(&etcdctl, &etcdutl))?;
-            let ours = outcome(format!("ours-{number}"), &with("etcdsnap", "etcdsnap"))?;
+            // Without a token, the member IDs differ on purpose.
+            let lacks_token = line.contains(" restore ") && !line.contains("$CLUSTER");
+            let token = if lacks_token { " --initial-cluster-token etcd-cluster" } else { "" };
+            let ours = outcome(format!("ours-{number}"), &(with("etcdsnap", "etcdsnap") + token))?;
             ensure!(
                 ours == theirs && ours.len() > ".\n".len(),
                 "{line}\nours: {ours}\ntheirs: {theirs}"

@@ -2,6 +2,7 @@
 
 pub mod all_members;
 pub mod bumped;
+pub mod defaults;
 pub mod filtered;
 pub mod manifests;
 pub mod places;
@@ -20,6 +21,7 @@ use crate::support::suite::Suite;
 pub fn trials(suite: &mut Suite) {
     restoring::trials(suite);
     bumped::trials(suite);
+    defaults::trials(suite);
     ready::trials(suite);
     point_in_time::trials(suite);
     filtered::trials(suite);

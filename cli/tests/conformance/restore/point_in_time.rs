@@ -72,7 +72,7 @@ fn is_what_it_was(set: &Dataset, dir: &Path) -> Result<()> {
 fn at(set: &Dataset, old: &Member, revision: i64, earlier: i64, dir: &Path) -> Result<()> {
     let mark = set.latest().compact_revision;
     let flags = RestoreFlags::single(dir.to_path_buf(), &free_url()?);
-    let more = ["--rev", &revision.to_string(), "--orphan-leases", "keep"];
+    let more = ["--rev", &revision.to_string(), "--orphan-leases", "keep", "--bump-revision=0"];
     let said = ours::restored(&set.snapshot, &flags, &more)?;
     let db = flags.data_dir.join("member/snap/db");
     ensure!(said["revision"] == revision, "{said}");
@@ -155,7 +155,7 @@ fn orphans(story: &Story, dir: &Path) -> Result<()> {
 
 fn treated(story: &Story, flags: &RestoreFlags, treatment: &str) -> Result<()> {
     let at = story.point.to_string();
-    let more = ["--rev", &at, "--orphan-leases", treatment];
+    let more = ["--rev", &at, "--orphan-leases", treatment, "--bump-revision=0"];
     let said = ours::restored(&story.snapshot, flags, &more)?;
     ensure!(said["orphanLeases"]["treatment"] == treatment, "{said}");
     let listed = list(&said["orphanLeases"]["keys"]);

@@ -10,6 +10,7 @@ pub struct RestoreFlags {
     pub data_dir: PathBuf,
     /// `name=url,…`
     pub initial_cluster: String,
+    /// Without a token, the flag is omitted.
     pub token: String,
     pub advertise: String,
     pub wal_dir: Option<PathBuf>,
@@ -39,11 +40,12 @@ impl RestoreFlags {
             self.data_dir.clone().into(),
             "--initial-cluster".into(),
             self.initial_cluster.clone().into(),
-            "--initial-cluster-token".into(),
-            self.token.clone().into(),
             "--initial-advertise-peer-urls".into(),
             self.advertise.clone().into(),
         ];
+        if !self.token.is_empty() {
+            args.extend(["--initial-cluster-token".into(), self.token.clone().into()]);
+        }
         if let Some(dir) = &self.wal_dir {
             args.extend(["--wal-dir".into(), dir.clone().into()]);
         }

@@ -129,7 +129,9 @@ fn storm(line: Line, dir: &Path) -> Result<()> {
     random.shuffle(&mut seen);
     for Seen { sent, content, hash } in &seen[..moments] {
         let revision = content.revision;
-        desk.ok(&format!("rm -rf r; etcdsnap restore a --rev {revision} --data-dir r"))?;
+        desk.ok(&format!(
+            "rm -rf r; etcdsnap restore a --rev {revision} --data-dir r --bump-revision 0"
+        ))?;
         compare_content(&ours::content(&dir.join("r"), &[])?, content)
             .with_context(|| format!("revision {revision}"))?;
         ensure!(ours::hashkv(&dir.join("r"), 0, &[])? == *hash, "not {hash:?}");

@@ -10,7 +10,7 @@ use crate::{
 
 /// Restores `input`, and compares the result with the server's revision, keys and HashKV.
 fn restores(dir: &Path, input: &str, (revision, keys, hash): (u64, u64, u64)) {
-    let restored = said(dir, &format!("restore {input} --data-dir restored"), 0);
+    let restored = said(dir, &format!("restore {input} --data-dir restored --bump-revision 0"), 0);
     assert_eq!((&restored["revision"], &restored["keys"]), (&revision.into(), &keys.into()));
     assert_eq!(said(dir, "hashkv restored", 0)["hash"], hash);
     fs::remove_dir_all(dir.join("restored")).unwrap();

@@ -27,7 +27,7 @@ pub fn told(answer: &Value, code: &str) -> String {
 /// Restores `input` to `restored`, and checks its revision and the number of its keys.
 pub fn restores(dir: &Path, input: &str, (revision, keys): (u64, u64)) -> Value {
     let _ = fs::remove_dir_all(dir.join("restored"));
-    let answer = said(dir, &format!("restore {input} --data-dir restored"), 0);
+    let answer = said(dir, &format!("restore {input} --data-dir restored --bump-revision 0"), 0);
     assert_eq!((&answer["revision"], &answer["keys"]), (&revision.into(), &keys.into()), "{input}");
     answer
 }

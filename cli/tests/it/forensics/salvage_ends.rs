@@ -54,8 +54,8 @@ fn salvage_warns_like_a_restore() {
     );
     let told = shown(
         case("restore-kubernetes-unbumped").path(),
-        "salvage backup.db --output s --dry-run",
+        "salvage backup.db --output s --dry-run --bump-revision 0",
         0,
     );
-    assert!(told.contains("the revision is not bumped"), "{told}");
+    assert!(told.contains("is not bumped"), "{told}");
 }

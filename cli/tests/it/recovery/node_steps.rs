@@ -59,18 +59,20 @@ fn the_steps_restart_the_kubelets_whenever_the_revision_goes_back() {
 }
 
 #[test]
-fn only_a_store_of_kubernetes_gets_the_warning_to_raise_its_revision() {
+fn only_kubernetes_data_whose_bump_is_turned_off_gets_a_warning() {
     let (kubernetes, plain) =
         (case("restore-kubernetes-unbumped"), case("members-dropped-silently"));
-    let warning = "the revision is not bumped";
-    let told = shown(kubernetes.path(), "snapshot restore backup.db --data-dir new", 0);
+    let (warning, off) = ("is not bumped", "--bump-revision 0");
+    let told =
+        shown(kubernetes.path(), &format!("snapshot restore backup.db --data-dir new {off}"), 0);
     assert!(told.contains(warning) && told.contains("revision:  209\n"), "{told}");
-    assert!(shown(kubernetes.path(), "restore backup.db --dry-run -w json", 0).contains(warning));
-    assert!(
-        !shown(kubernetes.path(), "restore backup.db --bump-revision 9 --mark-compacted", 0)
-            .contains(warning)
-    );
-    assert!(!shown(plain.path(), "restore three.db", 0).contains(warning));
+    let told = shown(kubernetes.path(), &format!("restore backup.db --dry-run -w json {off}"), 0);
+    assert!(told.contains(warning), "{told}");
+    for flags in ["", "--bump-revision 9 --mark-compacted"] {
+        let told = shown(kubernetes.path(), &format!("restore backup.db --dry-run {flags}"), 0);
+        assert!(!told.contains(warning), "{told}");
+    }
+    assert!(!shown(plain.path(), &format!("restore three.db {off}"), 0).contains(warning));
 }
 
 /// Moves the WAL of `data` to `log`, and writes the manifest `etcd.json` that names both.

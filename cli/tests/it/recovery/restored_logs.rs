@@ -40,8 +40,10 @@ fn night(bump: i64, requests: &[InternalRaftRequest]) -> tempfile::TempDir {
     let dir = case("restored-cluster-db-lost");
     let flags =
         if bump > 0 { format!("--bump-revision {bump} --mark-compacted") } else { String::new() };
-    shown(dir.path(), &format!("restore lastweek.db --data-dir m {flags}"), 0);
-    shown(dir.path(), "restore lastweek.db --data-dir older --rev 91", 0);
+    // This gives the cluster ID of etcdutl, which shows neither the backup nor the bump.
+    let token = "--initial-cluster-token etcd-cluster";
+    shown(dir.path(), &format!("restore lastweek.db --data-dir m {token} {flags}"), 0);
+    shown(dir.path(), "restore lastweek.db --data-dir older --rev 91 --bump-revision 0", 0);
     shown(dir.path(), "save older older.db", 0);
     append(&dir.path().join("m/member/wal"), requests);
     fs::remove_file(dir.path().join("m/member/snap/db")).unwrap();

@@ -121,7 +121,7 @@ fn flags_win_over_the_manifest_and_the_contradiction_is_said() {
         url,
         "What is left to do:",
     ];
-    for line in lines.into_iter().chain(["the revision is not bumped"]) {
+    for line in lines.into_iter().chain(["Restart the kubelet on every node"]) {
         assert!(said.contains(line), "{line} is not in {said}");
     }
     let members = json(&["members", text(&elsewhere), "-w", "json"]);
@@ -278,12 +278,12 @@ fn manifests_of_all_nodes_make_one_cluster() {
     let planned = json(&args);
     assert_eq!(planned["initialCluster"], cluster);
     let token = planned["initialClusterToken"].as_str().unwrap();
-    assert!(token.starts_with("restored-2"), "{token}");
+    assert!(token.starts_with("restored-"), "{token}");
     let command = planned["command"].as_str().unwrap();
     let same = format!(
-        "--compact --write-out json --manifest /etc/kubernetes/manifests/etcd.yaml --initial-cluster {cluster} --initial-cluster-token {token}"
+        "--compact --write-out json --manifest /etc/kubernetes/manifests/etcd.yaml --initial-cluster {cluster}"
     );
-    assert!(command.contains(&same), "{command}");
+    assert!(command.ends_with(&same), "{command}");
 
     let root = dir.path().join("all");
     let flags = ["--all-members", text(&root), "--initial-cluster-token", "t", "-w", "json"];

@@ -1,5 +1,6 @@
 //! Where and how restored data dirs are written.
 
+pub mod defaults;
 pub mod kubeadm;
 pub mod placed;
 pub mod plans;

@@ -144,10 +144,10 @@ fn before_leaves_out_what_happened_at_that_time() {
         assert_eq!(chosen["hashRevision"], certain.unwrap()["revision"], "{time}");
     }
     let target = dir.path().join("restored");
-    for command in [&["restore"][..], &["recover", "--bump-revision", "0"]] {
+    for command in [&["restore", "--bump-revision", "0"], &["recover", "--bump-revision", "0"]] {
         let flags = [data, "--data-dir", text(&target), "--orphan-leases", "detach", "--dry-run"];
         let time = ["--before", "2026-11-23T21:25:10Z", "-w", "json"];
-        let ran = etcdsnap(&[command, &flags, &time].concat());
+        let ran = etcdsnap(&[&command[..], &flags, &time].concat());
         let said = String::from_utf8(ran.stderr).unwrap();
         assert!(said.contains("before 2026-11-23T21:25:10Z: revision 560, written"), "{said}");
         assert!(said.contains("left out: revisions 561 to 565 may also have been"), "{said}");

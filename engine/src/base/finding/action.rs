@@ -38,8 +38,6 @@ pub enum Action {
     RestoreHigherRevision,
     /// Restore a snapshot whose digest is wrong or missing.
     RestoreUnchecked,
-    /// Restore under another token.
-    RestoreWithToken,
     /// Restore without the alarms.
     RestoreWithoutAlarms,
     /// Restore with the downgrade ended.

@@ -466,8 +466,8 @@ catalogue! {
         "Take a snapshot from the running etcd, and do not stop a member that its cluster needs for quorum. If the cluster has no leader, stop etcd and use its files, because a snapshot taken without a leader would be missing acknowledged writes.", [SnapshotFromServer]),
     /// The new cluster has the same ID as the old one.
     SameClusterId("same-cluster-id", Restore, [Warning],
-        "The member names, the URLs and the cluster token are the same as in the old cluster. An old member that is still running would accept the new members as part of its own cluster, and the data of the two clusters could be mixed.",
-        "Make sure that no old member can start again, or restore with a new cluster token.", [RestoreWithToken]),
+        "The URLs and the cluster token that you passed are the same as in the old cluster. An old member that is still running would accept the new members as part of its own cluster, and the data of the two clusters could be mixed.",
+        "Make sure that no old member can start again, or restore without a cluster token.", [Restore]),
     /// The member that sent the snapshot may be missing acknowledged writes.
     SenderBehind("sender-behind", Snapshot, [Warning],
         "The snapshot is intact, but it contains only the writes that this member had applied. The member is behind its leader, has no leader or is a learner, or the leader could not be queried.",

@@ -26,6 +26,7 @@ mod data_dir;
 mod db_check;
 mod db_file;
 mod delta_chain;
+mod derived_id;
 mod error;
 mod foreign_files;
 mod kept_open;
@@ -65,6 +66,7 @@ pub(crate) use backups::{
 pub use committed::Committed;
 pub(crate) use committed::RevisionBounds;
 pub use db_check::DbState;
+pub(crate) use derived_id::restored_cluster;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kept_open::{get_cached_or_open_with, open_cached};
 pub(crate) use kind::{InputKind, LikelihoodOfHavingWal};

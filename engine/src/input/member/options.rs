@@ -81,6 +81,9 @@ pub(crate) enum NeededContent {
     /// These parts of an intact compressed snapshot. Any other packed backup is unpacked. The db
     /// file, or the live records, go to this directory.
     ScanOrElseUnpack(StreamingScanNeeds, Option<PathBuf>),
+    /// The same if the index of a compressed snapshot lists one of these keys, and otherwise its
+    /// pages.
+    ScanIfAnyKeyIsLive(&'static [&'static [u8]], StreamingScanNeeds, Option<PathBuf>),
 }
 
 impl NeededContent {
@@ -93,7 +96,7 @@ impl NeededContent {
 
     pub(super) fn parts_to_scan_instead_of_unpacking(&self) -> Option<StreamingScanNeeds> {
         match self {
-            Self::UnpackedDbFile(_) => None,
+            Self::UnpackedDbFile(_) | Self::ScanIfAnyKeyIsLive(..) => None,
             Self::Records => {
                 Some(StreamingScanNeeds { reads_values: true, ..StreamingScanNeeds::default() })
             }
@@ -102,16 +105,19 @@ impl NeededContent {
     }
 
     fn forbid_moving_unpacked_file_to_output(&mut self) {
-        if let Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) = self {
+        if let Self::UnpackedDbFile(output_dir)
+        | Self::ScanOrElseUnpack(_, output_dir)
+        | Self::ScanIfAnyKeyIsLive(_, _, output_dir) = self
+        {
             *output_dir = None;
         }
     }
 
     pub(super) fn output_dir_if_any(&self) -> Option<&Path> {
         match self {
-            Self::UnpackedDbFile(output_dir) | Self::ScanOrElseUnpack(_, output_dir) => {
-                output_dir.as_deref()
-            }
+            Self::UnpackedDbFile(output_dir)
+            | Self::ScanOrElseUnpack(_, output_dir)
+            | Self::ScanIfAnyKeyIsLive(_, _, output_dir) => output_dir.as_deref(),
             Self::Records => None,
         }
     }

@@ -55,9 +55,11 @@ pub(super) fn simulate_restore_and_retry_if_replay_failed(
     }
 
     let Ok(db) = backup.database() else { return Ok(backup) };
-    let unknown_revision_bump = None;
-    let inferred_restore =
-        restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
+    let (log, unknown_revision_bump) = (wal.raft_files.as_log(), None);
+    let inferred_restore = match backup.restore_proven_by(log, progress) {
+        Ok(Some(proven)) => Ok(Ok(proven)),
+        _ => restored::infer_restore(&[db], log, unknown_revision_bump, progress),
+    };
     let revision_after_restore = match inferred_restore {
         Ok(Ok(restore)) => {
             let is_bump_known_and_plausible =

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    Error, InputKind, Opened, Options,
+    Error, InputKind, NeededContent, Opened, Options,
     data_dir::open_packed_member,
     db_file::{
         DbWithoutBuckets, open_db_file, refuse_bbolt_db_of_other_program, verify_and_strip_checksum,
@@ -102,7 +102,13 @@ fn unpack_if_packed(
         return Ok(None);
     };
 
-    if let Some(wanted_parts) = options.needed_content.parts_to_scan_instead_of_unpacking() {
+    let parts_to_scan = match &options.needed_content {
+        NeededContent::ScanIfAnyKeyIsLive(keys, parts, _) => {
+            lists_any_key(&archive, keys)?.then_some(*parts)
+        }
+        needed => needed.parts_to_scan_instead_of_unpacking(),
+    };
+    if let Some(wanted_parts) = parts_to_scan {
         if wanted_parts.reads_values {
             archive = archive.download_if_remote(unpacking, progress)?;
         }
@@ -120,4 +126,17 @@ fn unpack_if_packed(
     let content = archive.unpack(unpacking, output_dir, options.access, progress)?;
     let Some((source, unpacked)) = content else { return Ok(None) };
     Ok(Some(Opened::without_wal(located.clone(), source).unpacked_from(unpacked)))
+}
+
+/// Whether `archive` is a compressed snapshot whose index lists one of `keys`.
+fn lists_any_key(archive: &Archive, keys: &[&[u8]]) -> Result<bool, archive::Error> {
+    let Some(container) = archive.container()? else { return Ok(false) };
+    let mut is_listed = false;
+    for key in keys {
+        container.keys(key, |next| {
+            is_listed |= next.key == *key;
+            false
+        })?;
+    }
+    Ok(is_listed)
 }

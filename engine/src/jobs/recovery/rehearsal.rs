@@ -60,7 +60,7 @@ impl Rehearsal {
     /// If plaintext must not go to a disk, and as [`restore`](super::restore::restore).
     pub fn restore(
         self,
-        plan: restore::Options,
+        mut plan: restore::Options,
         is_in_memory: bool,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
@@ -72,6 +72,8 @@ impl Rehearsal {
                 .require_disk()
                 .map_err(archive_error_at(&input.located().path))?;
         }
+        // The server must report the revision and the hash of the backup.
+        plan.contents.keep_revision = true;
         let options = Options { reading, plan, ..Options::default() };
         let plan = restore_plan(&[], &options.plan, progress)?;
         let restored =

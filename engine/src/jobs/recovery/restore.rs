@@ -3,6 +3,7 @@
 mod checked;
 mod from_compressed;
 mod handover;
+mod repeated;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -14,6 +15,7 @@ use serde::{Serialize, Serializer};
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
 pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning};
+pub(crate) use self::repeated::ReplacedMember;
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -34,7 +36,7 @@ use crate::{
     keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
     recovery::diagnose::unused_data_warnings,
-    recovery::restore::{self, Member, Outcome, Plan},
+    recovery::restore::{self, LaterHistory, Member, Outcome, Plan, USUAL_KUBERNETES_KEYS},
     recovery::voters::OldMembership,
 };
 
@@ -54,6 +56,8 @@ pub struct Options {
     /// Whether a dry run stands for a restore on another machine, so that the free space here does
     /// not matter.
     pub(crate) is_for_other_machine: bool,
+    /// The member whose data dir the new one is going to replace, if that is known.
+    pub(crate) replaced: ReplacedMember,
 }
 
 /// The data dirs that were created, or would be created.
@@ -111,9 +115,11 @@ pub struct Restored {
     /// Length of each member's db in bytes.
     #[serde(skip)]
     pub db_bytes: u64,
-    /// Whether this is the store of a Kubernetes cluster, and its revision was not raised.
+    /// By how much the revision was raised.
+    pub bump_revision: u64,
+    /// The token that the member ids were computed from.
     #[serde(skip)]
-    pub is_unraised_kubernetes: bool,
+    pub(crate) token: String,
     /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
     #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
@@ -208,18 +214,21 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
         _ => None,
     };
 
-    let copies_pages_with_all_history = plan.is_copy();
-    let needed_content = if copies_pages_with_all_history {
-        NeededContent::UnpackedDbFile(temp_dir_override)
+    let integrity_level = if options.skip_hash_check {
+        IntegrityLevel::PageTree
     } else {
-        let verify_without_sha256 = IntegrityLevel::PageTree;
-        let verify_with_sha256 = IntegrityLevel::TreeAndDigest;
-        let integrity_level =
-            if options.skip_hash_check { verify_without_sha256 } else { verify_with_sha256 };
-        let reads_values = !options.dry_run;
-        let scan_without_unpacking =
-            StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
-        NeededContent::ScanOrElseUnpack(scan_without_unpacking, temp_dir_override)
+        IntegrityLevel::TreeAndDigest
+    };
+    let reads_values = !options.dry_run;
+    let scan =
+        StreamingScanNeeds { reads_values, integrity_level, ..StreamingScanNeeds::default() };
+    let needed_content = if plan.rewrites_db() {
+        NeededContent::ScanOrElseUnpack(scan, temp_dir_override)
+    } else if plan.may_bump_automatically() && !plan.contents.keep_history {
+        // A bump drops the history, so Kubernetes data need not be unpacked.
+        NeededContent::ScanIfAnyKeyIsLive(&USUAL_KUBERNETES_KEYS, scan, temp_dir_override)
+    } else {
+        NeededContent::UnpackedDbFile(temp_dir_override)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();
@@ -282,33 +291,32 @@ pub(crate) fn restore_opened_input(
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
-    let new_cluster_options = &options.plan;
-    let startup_advisor = ClusterStartupAdvisor::new(
-        input,
-        &options.reading,
-        &store,
-        plan,
-        new_cluster_options,
-        known,
-    )?;
+    let startup_advisor =
+        ClusterStartupAdvisor::new(input, &options.reading, &store, plan, &options.plan, known)?;
     let input_summary = InputSummary::read(input, options, known);
 
-    let writer =
+    let mut writer =
         DataDirWriter { input, plan, options, earlier_verification: known.verification, progress };
+    let later_history = LaterHistory {
+        is_cut_off: options.reading.moment.is_some(),
+        highest_revision: startup_advisor.highest_revision_of_old_cluster,
+    };
+    let bumped_plan = writer.plan_with_automatic_bump(&store, later_history)?;
+    writer.plan = &bumped_plan;
+
     let RestoreInProgress { new_db_contents, files_unless_dry_run, verification } =
         writer.verify_input_and_start_writing()?;
+    let plan = new_db_contents.plan();
     let staged = writer.finish_data_dirs(&new_db_contents, files_unless_dry_run)?;
+    options.replaced.refuse_reuse(plan, staged.outcome())?;
 
-    // These read the input, so they run before its last check and before anything gets its name.
-    let is_kubernetes_without_revision_bump =
-        startup_advisor.is_kubernetes_without_revision_bump()?;
-    let warnings = startup_advisor.warnings(staged.outcome())?;
+    // This reads the input, so it runs before its last check and before anything gets its name.
+    let warnings = startup_advisor.warnings(plan, staged.outcome())?;
 
     input.require_unchanged_since_opening()?;
     let outcome = staged.publish(progress)?;
 
-    let finished =
-        FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump };
+    let finished = FinishedRestore { outcome, verification, warnings };
     Ok(describe_restore(finished, input_summary, startup_advisor, plan, options))
 }
 
@@ -339,7 +347,6 @@ struct FinishedRestore {
     outcome: Outcome,
     verification: Verification,
     warnings: Vec<Finding>,
-    is_kubernetes_without_revision_bump: bool,
 }
 
 fn describe_restore(
@@ -349,8 +356,7 @@ fn describe_restore(
     plan: &Plan,
     options: &Options,
 ) -> Restored {
-    let FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump } =
-        finished;
+    let FinishedRestore { outcome, verification, warnings } = finished;
     let kept_and_dropped = &outcome.cut;
     let removed = Removed {
         records: outcome.records_removed,
@@ -361,7 +367,7 @@ fn describe_restore(
 
     Restored {
         dry_run: options.dry_run,
-        restored: startup_advisor.data_dirs(&outcome),
+        restored: startup_advisor.data_dirs(plan, &outcome),
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
@@ -380,7 +386,8 @@ fn describe_restore(
         owner: plan.effective_owner(),
         old_cluster: startup_advisor.old_initial_cluster,
         db_bytes: outcome.db_bytes,
-        is_unraised_kubernetes: is_kubernetes_without_revision_bump,
+        bump_revision: plan.bump_revision,
+        token: plan.token.clone(),
         state: input.how_input_was_read,
     }
 }

@@ -4,6 +4,7 @@
 //! of each key at a revision. [`hash_kv`] computes etcd's HashKV. The module `rules` verifies the whole history.
 
 pub(crate) mod abridged;
+mod bump;
 mod by_key;
 mod cut;
 mod deprecated;
@@ -24,6 +25,7 @@ mod versions;
 mod view;
 
 pub(crate) use abridged::ValueEncoding;
+pub(crate) use bump::{REVISION_BUMP_UNIT, bump_past};
 pub use cut::{Cut, CutSummary, Decision, LeaseOrphans, Orphan, Part, Prefixes};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Fate;
@@ -128,6 +130,12 @@ impl<'a> KeySpace<'a> {
     /// The revision of the last record, or 0 if there is none. `snapshot status` shows this one.
     pub fn last_record(&self) -> i64 {
         self.last_record
+    }
+
+    /// The revision to which a restore adds its bump. etcdutl counts from the last record, but a
+    /// compaction may have removed later ones. It is 0 for an empty store, as in `snapshot status`.
+    pub(crate) fn revision_to_bump(&self) -> i64 {
+        self.last_record.max(self.compact_revision)
     }
 
     /// Returns 0 if there is no record.

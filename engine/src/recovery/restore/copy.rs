@@ -42,7 +42,7 @@ impl DraftDb {
     }
 }
 
-impl Prepared<'_, '_> {
+impl Prepared<'_> {
     /// Copies the pages of the input to all `paths`, and reads them only once.
     pub(super) fn copy_input_without_free_pages(
         &self,

@@ -72,10 +72,7 @@ pub(super) fn prepare_db<'a>(
         Some(compaction) => compaction.main,
         None => key_space.compact_revision(),
     };
-    // For an empty store, servers report revision 1 and `snapshot status` reports 0; this is the
-    // revision from which to raise. etcdutl counts from the last record, but a compaction may have
-    // removed later ones.
-    let source_revision = key_space.last_record().max(key_space.compact_revision());
+    let source_revision = key_space.revision_to_bump();
     let mut revision = record_selection
         .map_or(source_revision, |selection| selection.revision().min(source_revision));
 

@@ -6,7 +6,7 @@ use std::io;
 use super::{Error, Outcome, Prepared};
 use crate::{base::progress::Progress, formats::bolt};
 
-impl Prepared<'_, '_> {
+impl Prepared<'_> {
     /// Writes the data dirs. Calls `check_input_unchanged` before they get their names.
     ///
     /// # Errors

@@ -44,7 +44,7 @@ pub(crate) struct UnverifiedRestoreFiles {
     pub reuses_prewritten_file: bool,
 }
 
-impl Prepared<'_, '_> {
+impl Prepared<'_> {
     /// Writes all planned files under temporary names and syncs them. The caller must publish them
     /// after checking that the input did not change.
     ///
@@ -66,8 +66,7 @@ impl Prepared<'_, '_> {
         for unit in self.plan.layout.units() {
             staging.create_under_temporary_name(unit)?;
         }
-        let defers_raft_files = self.db.has_compressed_values();
-        if !defers_raft_files {
+        if !self.defers_raft_files() {
             self.write_raft_files(&staging)?;
         }
 
@@ -111,6 +110,12 @@ impl Prepared<'_, '_> {
             db_summary,
             reuses_prewritten_file,
         })
+    }
+
+    /// Whether the raft files are written last. Their syncs would wait for all leaves of the first
+    /// pass over a compressed input, and a copy begins before its ids are derived.
+    fn defers_raft_files(&self) -> bool {
+        self.db.has_compressed_values() || (self.plan.derives_id && self.plan.is_copy())
     }
 
     fn temporary_db_paths(&self, staging: &StagingArea<'_>) -> Vec<PathBuf> {
@@ -183,10 +188,7 @@ impl Prepared<'_, '_> {
         let UnverifiedRestoreFiles { stages, db_paths, dbs, mut db_summary, .. } = draft;
         let staging = StagingArea { stages, owner: self.plan.owner, progress };
 
-        // During the draft, the syncs of the raft files would wait for all leaves of the first
-        // pass.
-        let were_raft_files_deferred = self.db.has_compressed_values();
-        if were_raft_files_deferred {
+        if self.defers_raft_files() {
             self.write_raft_files(&staging)?;
         }
 

@@ -1,8 +1,8 @@
 //! Restores a snapshot into new data dirs that etcd starts on.
 //!
 //! Most callers need [`jobs::restore`](mod@crate::jobs::restore), which also verifies the input.
-//! [`Options`] describes the new cluster. Clients see the same store as after etcdutl with the same
-//! options.
+//! [`Options`] describes the new cluster. With a token and without an automatic bump, clients see
+//! the same store as after etcdutl.
 //!
 //! The work has three steps, so that a failure leaves nothing behind. `Plan` checks the options.
 //! `Prepared` reads the input and computes the content of every file. `Prepared::write` writes the
@@ -10,11 +10,13 @@
 
 mod copy;
 mod db;
+mod defaults;
 mod deprecated;
 mod error;
 mod execute;
 pub mod identity;
 mod json;
+mod kubernetes;
 #[deprecated(note = "use the module `url`")]
 pub mod peer_url {
     //! The URLs of members.
@@ -34,7 +36,9 @@ mod warnings;
 
 pub(crate) use self::{
     db::add_revision_bump,
+    defaults::LaterHistory,
     execute::UnverifiedRestoreFiles,
+    kubernetes::USUAL_KEYS as USUAL_KUBERNETES_KEYS,
     place::describe_files_in_the_way,
     start::start_with_quota,
     warnings::{dropped_members, warnings_given_old_cluster_revision},

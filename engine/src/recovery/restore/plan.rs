@@ -8,6 +8,7 @@ use super::{
     place::{MemberPaths, TargetLayout},
 };
 use crate::{
+    base::ids::StableHasher,
     base::staging::{Owner, check_parent, followed},
     keyspace::mvcc::{LeaseOrphans, Prefixes},
 };
@@ -18,14 +19,16 @@ pub struct Options {
     /// All members of the new cluster, such as `m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380`.
     /// The default is `default=http://localhost:2380`.
     pub initial_cluster: String,
-    /// The cluster's token. All ids depend on it, so members of the old cluster cannot join a
-    /// cluster with a new token.
+    /// The cluster's token, on which all ids depend. If it is empty, which is the default, the ids
+    /// are derived from the restored data and the members, so that no old member can join.
     pub initial_cluster_token: String,
     /// Which members get a data dir, and where.
     pub target: Target,
     /// Which parts of the input are restored.
     pub contents: Contents,
-    /// How much to raise the revision; 0 keeps it.
+    /// How much to raise the revision. With 0, the default, Kubernetes data and an earlier revision
+    /// are bumped automatically, unless [`Contents::keep_revision`] is set. An automatic bump also
+    /// changes the cluster id.
     pub bump_revision: u64,
     /// Whether to mark the raised revision as compacted. The restore then writes only the newest
     /// record of each live key.
@@ -52,11 +55,11 @@ impl Options {
 }
 
 impl Default for Options {
-    /// Returns etcdutl's defaults: one member named `default`, in `default.etcd`.
+    /// Returns one member named `default`, in `default.etcd`, as etcdutl does.
     fn default() -> Self {
         Self {
             initial_cluster: "default=http://localhost:2380".to_owned(),
-            initial_cluster_token: "etcd-cluster".to_owned(),
+            initial_cluster_token: String::new(),
             target: Target::One {
                 name: "default".to_owned(),
                 initial_advertise_peer_urls: "http://localhost:2380".to_owned(),
@@ -112,6 +115,8 @@ pub struct Contents {
     /// Whether to leave the compaction of [`Options::mark_compacted`] to the server, as etcdutl
     /// does.
     pub keep_history: bool,
+    /// Whether to turn the automatic revision bump off.
+    pub keep_revision: bool,
     /// Whether to leave out alarms.
     pub clear_alarms: bool,
     /// Whether to end a downgrade that is under way.
@@ -129,9 +134,33 @@ impl Contents {
     pub(super) fn ends_downgrade(&self) -> bool {
         self.cancel_downgrade || self.for_etcd.is_some()
     }
+
+    /// Adds the options that select or change the data, except `clear_alarms`. Cluster ids depend
+    /// on the result, so it must never change.
+    pub(crate) fn hash_changes(&self, hasher: &mut StableHasher) {
+        hasher.optional(self.revision.map(i64::to_le_bytes));
+        hasher.optional(self.orphans.map(|orphans| match orphans {
+            LeaseOrphans::Keep => [0],
+            LeaseOrphans::DropKeys => [1],
+            LeaseOrphans::Detach => [2],
+        }));
+        for prefixes in [&self.keys.keep, &self.keys.drop] {
+            hasher.length(prefixes.len());
+            for prefix in prefixes {
+                hasher.bytes(prefix);
+            }
+        }
+        hasher.fixed(&[self.cancel_downgrade.into()]);
+        // Without these two options, the hash stays that of the releases that lacked them.
+        if self.disable_auth || self.for_etcd.is_some() {
+            hasher.fixed(&[self.disable_auth.into()]);
+            hasher.optional(self.for_etcd.map(|line| line.minor().to_le_bytes()));
+        }
+    }
 }
 
-/// A checked restore.
+/// A checked restore. The ids and the bump may still depend on the input, so read them from
+/// [`Prepared::plan`](super::Prepared::plan).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The new cluster.
@@ -145,6 +174,13 @@ pub struct Plan {
     /// The owner of all created files; `None` for the current user.
     pub owner: Option<Owner>,
     pub(super) layout: TargetLayout,
+    pub(super) initial_cluster: InitialCluster,
+    /// Empty until it is derived, unless the caller has passed one.
+    pub(crate) token: String,
+    /// Whether the cluster id depends on the data.
+    pub(crate) derives_id: bool,
+    /// Whether the bump was chosen because the caller passed none.
+    pub(crate) is_bump_automatic: bool,
 }
 
 /// A member that gets a data dir.
@@ -198,6 +234,10 @@ impl Plan {
             bump_revision: options.bump_revision,
             owner,
             layout,
+            initial_cluster: InitialCluster::parse(&options.initial_cluster)?,
+            token: options.initial_cluster_token.clone(),
+            derives_id: options.initial_cluster_token.is_empty(),
+            is_bump_automatic: false,
         })
     }
 
@@ -297,7 +337,7 @@ fn place_all_members(
     Ok(PlacedCluster { cluster, members, layout })
 }
 
-fn find_member(
+pub(super) fn find_member(
     cluster: &Cluster,
     initial_cluster: &InitialCluster,
     name: &str,

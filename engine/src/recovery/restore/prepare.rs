@@ -3,7 +3,7 @@
 use std::{fs::File, path::PathBuf, sync::OnceLock};
 
 use super::{
-    Error, Plan,
+    Error, LaterHistory, Plan,
     db::{self, EditedDb, NewDb},
     place::PathInUnit,
     raft,
@@ -15,14 +15,14 @@ use crate::{
     formats::bolt::{Db, check::used_pages, page_set::PageSet, patch::Patched},
     formats::snapfile::SnapfileName,
     formats::wal::SEGMENT_BYTES,
-    keyspace::mvcc::{Cut, CutSummary},
-    keyspace::rewrite::Rewritten,
+    keyspace::mvcc::{self, Cut, CutSummary},
+    keyspace::{rewrite::Rewritten, schema::Store, status_hash::status_hash},
 };
 
 /// A restore that is ready to be executed.
 #[derive(Debug)]
-pub struct Prepared<'p, 'a> {
-    pub(super) plan: &'p Plan,
+pub struct Prepared<'a> {
+    pub(super) plan: Plan,
     pub(super) db: Db<'a>,
     pub(super) edited: EditedDb<'a>,
     pub(super) snapfile_name: SnapfileName,
@@ -72,24 +72,37 @@ pub(super) enum FileContent {
     Snapfile,
 }
 
-impl<'p, 'a> Prepared<'p, 'a> {
-    /// Reads from `db` what the plan depends on. The caller must have verified `db`.
+impl<'a> Prepared<'a> {
+    /// Reads from `db` what the plan depends on, including its automatic bump and its derived ids.
+    /// The caller must have verified `db`.
     ///
     /// # Errors
     /// If the revision does not exist, keys are attached to missing leases and the options do not
     /// say what to do with them, or the input cannot be edited.
-    pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
+    pub fn new(plan: &Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
+        let store = Store::new(*db);
+        let mut plan = plan.with_automatic_bump(&store, LaterHistory::default())?;
+        if plan.derives_id {
+            let status = status_hash(db, progress).map_err(mvcc::Error::from)?;
+            plan = plan.with_derived_ids(&store, status)?;
+        }
         Self::with_record_selection(plan, db, None, progress)
     }
 
-    /// Like [`Prepared::new`]. The caller may already know which records the plan keeps.
+    /// The plan with its final ids and bump.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Like [`Prepared::new`], but takes `plan` as it is. The caller may already know which records
+    /// it keeps.
     pub(crate) fn with_record_selection(
-        plan: &'p Plan,
+        plan: Plan,
         db: &Db<'a>,
         preselected_records: Option<Cut<'a>>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let edited = db::prepare_db(db, plan, preselected_records, progress)?;
+        let edited = db::prepare_db(db, &plan, preselected_records, progress)?;
         let (snapfile_name, snapfile_bytes) = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,
@@ -105,9 +118,16 @@ impl<'p, 'a> Prepared<'p, 'a> {
         let files = prepared.planned_files();
         prepared.filesystems = files
             .iter()
-            .map(|file| Filesystem::of(&plan.layout.final_path(&file.location)))
+            .map(|file| Filesystem::of(&prepared.plan.layout.final_path(&file.location)))
             .collect();
         Ok(prepared)
+    }
+
+    /// Replaces the ids of a copy that has begun before they were derived.
+    pub(crate) fn with_final_ids(self, plan: Plan, progress: &dyn Progress) -> Result<Self, Error> {
+        let edited = db::prepare_db(&self.db, &plan, None, progress)?;
+        let (snapfile_name, snapfile_bytes) = raft::snapfile(&plan.cluster);
+        Ok(Self { plan, edited, snapfile_name, snapfile_bytes, ..self })
     }
 
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of

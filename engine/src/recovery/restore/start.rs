@@ -33,7 +33,7 @@ pub(crate) fn start_with_quota(
     };
     let nodes: Vec<Node> = plan.cluster.members.iter().map(to_node).collect();
     let mut command_builder = Start::new(&nodes, old_members, &options.initial_cluster);
-    command_builder.token = Some(&options.initial_cluster_token);
+    command_builder.token = Some(&plan.token);
     command_builder.db_bytes = outcome.db_bytes;
 
     plan.members

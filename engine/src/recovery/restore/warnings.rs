@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Outcome, Plan};
+use super::{Outcome, Plan, kubernetes::is_kubernetes_store};
 use crate::{
     base::collections::StableSort,
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
@@ -53,7 +53,12 @@ pub(crate) fn warnings_given_old_cluster_revision(
 ) -> Result<Vec<Finding>, bolt::Error> {
     let (mut meta, _) = MetaRecords::read(store)?;
     let mut findings = Vec::new();
-    findings.extend(check_revision_drop(plan, outcome, highest_old_revision));
+    let revision_drop = check_revision_drop(plan, outcome, highest_old_revision);
+    if revision_drop.is_none() && plan.bump_revision == 0 && is_kubernetes_store(store)? {
+        let message = "the revision of this Kubernetes data is not bumped, as requested: restart all API servers, controllers and kubelets, or they will miss changes";
+        findings.push(Finding::warning(Code::RevisionLower, Place::File, message));
+    }
+    findings.extend(revision_drop);
     const EMPTY_STORE_REVISION: i64 = 1;
     if outcome.source_revision <= EMPTY_STORE_REVISION {
         findings.push(Finding::warning(
@@ -66,7 +71,7 @@ pub(crate) fn warnings_given_old_cluster_revision(
 
     if reuses_cluster_id(store, &meta, plan, old_cluster_id)? {
         let message = format!(
-            "the new cluster would reuse the old cluster id {}, so any old members that are still running would join it: use a new cluster token",
+            "the new cluster would reuse the old cluster id {}, so any old members that are still running would join it: omit the cluster token, or use a new one",
             plan.cluster.id
         );
         findings.push(Finding::warning(Code::SameClusterId, Place::File, message));
@@ -180,6 +185,9 @@ fn reuses_cluster_id(
 ) -> Result<bool, bolt::Error> {
     if old_cluster_id == Some(plan.cluster.id) {
         return Ok(true);
+    }
+    if plan.derives_id {
+        return Ok(false);
     }
 
     let mut old_member_ids: BTreeSet<u64> = BTreeSet::new();

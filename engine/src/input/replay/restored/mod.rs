@@ -1,6 +1,6 @@
 //! Finds the backup and the revision from which the log of a restored cluster continues.
 //!
-//! Such a log names neither, and a wrong guess turns transactions around. But clients name revisions in their compares and
+//! Unless its cluster id was derived from the backup, such a log names neither, and a wrong guess turns transactions around. But clients name revisions in their compares and
 //! compactions. Each guess gets a [`Trial`], which applies the log and notes the revisions that the guess explains. A guess
 //! is taken only if it beats every other one that gives another state. [`image`] then does to the backup what the restore did.
 
@@ -43,6 +43,24 @@ pub(crate) struct InferredRestore {
     pub explained_revision_count: usize,
     /// A bump that the log shows, if the caller gave another one and that changes the result.
     pub bump_shown_by_wal: Option<u64>,
+    /// Whether the cluster id proves the backup and the bump.
+    pub is_proven: bool,
+}
+
+impl InferredRestore {
+    /// A restore that needs no evidence from the entries, because its cluster id proves it.
+    pub fn proven(start_revision: i64, bump: u64) -> Self {
+        Self {
+            backup_index: 0,
+            start_revision,
+            bump_if_known: Some(bump),
+            is_bump_plausible: true,
+            unexplained_revision_count: 0,
+            explained_revision_count: 0,
+            bump_shown_by_wal: None,
+            is_proven: true,
+        }
+    }
 }
 
 /// Why a restored log cannot be applied.
@@ -141,6 +159,7 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<InferredRestore, Uncertai
         is_bump_plausible: given.is_some() || !is_known || best.start.usual() > 0,
         unexplained_revision_count: best.doubts,
         explained_revision_count: best.explained.len(),
+        is_proven: false,
     })
 }
 

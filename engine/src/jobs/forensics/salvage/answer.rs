@@ -50,9 +50,6 @@ pub struct Salvaged {
     /// If the input has more voters than the new cluster has members: these voters, as `name=url,…`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub old_cluster: Option<String>,
-    /// Whether the data dirs have the store of a Kubernetes cluster, and its revision was not raised.
-    #[serde(skip)]
-    pub is_unraised_kubernetes: bool,
     /// How much of the saved state is known to be committed.
     #[serde(flatten)]
     pub committed: Committed,
@@ -120,7 +117,6 @@ pub(super) struct Made {
     pub(super) cluster_id: Option<ClusterId>,
     pub(super) restored: Vec<DataDir>,
     pub(super) old_cluster: Option<String>,
-    pub(super) is_unraised_kubernetes: bool,
     /// Latest and compacted revision of the data dirs, if they differ from those of the saved db.
     pub(super) revisions: Option<(i64, i64)>,
     pub(super) planned: Planned,
@@ -157,7 +153,6 @@ impl Salvaged {
             cluster_id: made.cluster_id,
             restored: made.restored,
             old_cluster: made.old_cluster,
-            is_unraised_kubernetes: made.is_unraised_kubernetes,
             committed: committed.unwrap_or(all),
             planned: made.planned,
             findings,

@@ -50,7 +50,7 @@ impl Destination {
 /// A destination that was checked: it is writable and lies outside the input.
 pub(super) enum Place<'d> {
     File(Target, Option<Owner>),
-    DataDirs(restore::Plan, &'d restore::Options),
+    DataDirs(Box<restore::Plan>, &'d restore::Options),
 }
 
 impl<'d> Place<'d> {
@@ -64,7 +64,7 @@ impl<'d> Place<'d> {
                 Place::File(file_target(sources, path, progress)?, *owner)
             }
             Destination::DataDirs(options) => {
-                Place::DataDirs(restore_plan(sources, options, progress)?, options)
+                Place::DataDirs(restore_plan(sources, options, progress)?.into(), options)
             }
         })
     }

@@ -249,6 +249,7 @@ impl Salvaging<'_> {
             &KnownInputFacts::default(),
         )?;
         let prepared = Prepared::new(plan, store.db(), self.progress).map_err(restore_error)?;
+        let plan = prepared.plan();
         let outcome = if self.options.dry_run {
             prepared.outcome(self.progress)?
         } else {
@@ -256,13 +257,13 @@ impl Salvaging<'_> {
             self.input.settle()?;
             written.publish(self.progress)?
         };
-        let (mut findings, restored) = (handover.warnings(&outcome)?, handover.data_dirs(&outcome));
+        let (mut findings, restored) =
+            (handover.warnings(plan, &outcome)?, handover.data_dirs(plan, &outcome));
         findings.extend(separate_wal_dir_warning(reading.wal_dir.as_deref(), &restored));
         Ok(Made {
             kind: "data-dir",
             cluster_id: Some(plan.cluster.id),
             restored,
-            is_unraised_kubernetes: handover.is_kubernetes_without_revision_bump()?,
             old_cluster: handover.old_initial_cluster,
             revisions: Some((outcome.revision, outcome.compact_revision)),
             planned: Planned::new(outcome.files, planned.space),

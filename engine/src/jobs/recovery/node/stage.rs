@@ -28,8 +28,8 @@ use crate::{
             restore_nodes::refused,
         },
     },
+    keyspace::mvcc::{REVISION_BUMP_UNIT, bump_past},
     keyspace::schema::{MetaRecords, Store, servers::Server},
-    recovery::diagnose::cluster::REVISION_BUMP_UNIT,
     recovery::restore::Target,
     recovery::start_command::fits_quota,
 };
@@ -373,7 +373,7 @@ impl Staged {
 }
 
 impl Order {
-    /// The bump for a state at `newest`, whose inputs reach `highest`. Half a step is left for the writes that no file shows.
+    /// The bump for a state at `newest`, whose inputs reach `highest`.
     fn bump(&self, newest: i64, highest: i64, now: Time) -> u64 {
         /// 2026-01-01.
         const EPOCH: i64 = 1_767_225_600;
@@ -382,11 +382,7 @@ impl Order {
         let own = self.revision.filter(|own| *own >= newest).unwrap_or(by_clock);
         let chosen = self.restore.plan.contents.revision.filter(|it| *it > 0).unwrap_or(newest);
         let gap = own.max(highest).max(self.earlier_revision).abs_diff(chosen);
-        let bump = gap
-            .saturating_add(REVISION_BUMP_UNIT / 2)
-            .div_ceil(REVISION_BUMP_UNIT)
-            .saturating_mul(REVISION_BUMP_UNIT);
-        bump.max(self.restore.plan.bump_revision)
+        bump_past(gap).max(self.restore.plan.bump_revision)
     }
 }
 

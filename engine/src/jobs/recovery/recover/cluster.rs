@@ -32,7 +32,7 @@ pub struct Cluster {
     /// All members, as `name=url,…`. By default, they are the old voters.
     pub initial_cluster: Option<String>,
     /// The token. By default, it is a hash of the old cluster id, the members and the state: equal states form one cluster
-    /// on every node, and different ones cannot join each other.
+    /// on every node, and different ones cannot join each other. Without `bump_revision`, that hash is appended to a token.
     pub initial_cluster_token: Option<String>,
     /// How much to raise the revision. With 0, the history stays.
     pub bump_revision: Option<u64>,
@@ -61,7 +61,7 @@ impl Cluster {
             name: self.name.clone(),
             initial_advertise_peer_urls: self.initial_advertise_peer_urls.clone(),
             initial_cluster: self.initial_cluster.clone(),
-            initial_cluster_token: Some(String::new()),
+            initial_cluster_token: None,
             data_dir: of_one(&self.data_dir),
             wal_dir: of_one(&self.wal_dir),
         };
@@ -86,8 +86,12 @@ impl Found {
             ..Default::default()
         };
         // An alarm belongs to a member of the old cluster, and all new members have the same db.
-        options.plan.contents =
-            Contents { clear_alarms: true, compact: true, ..cluster.contents.clone() };
+        options.plan.contents = Contents {
+            clear_alarms: true,
+            compact: true,
+            keep_revision: true,
+            ..cluster.contents.clone()
+        };
         (options.plan.bump_revision, options.plan.mark_compacted) = (bump, bump > 0);
         options.plan.owner = cluster.owner;
         Ok(options)
@@ -155,14 +159,25 @@ impl Found {
         members: &str,
         progress: &dyn Progress,
     ) -> Result<String, Error> {
-        if let Some(token) = &cluster.initial_cluster_token {
+        let given = cluster.initial_cluster_token.as_ref().filter(|token| !token.is_empty());
+        if let (Some(token), Some(_)) = (given, cluster.bump_revision) {
             return Ok(token.clone());
         }
         let (state, recovery) = self.state()?;
         let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
         let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
         let state = hashed.map_err(|error| state.replace_with_root_cause(error))?;
-        Ok(founding::token((self.cluster, &self.stored), members, (state, bump), &cluster.contents))
+        let derived = founding::token(
+            (self.cluster, &self.stored),
+            members,
+            (state, bump),
+            &cluster.contents,
+        );
+        // Each node computes the bump from its own inputs, and nodes that disagree must not join.
+        Ok(match given {
+            Some(token) => format!("{token}-{derived}"),
+            _ => derived,
+        })
     }
 
     /// The options for the nodes of `manifests`, and what differs from the stored members. A single node keeps the others.

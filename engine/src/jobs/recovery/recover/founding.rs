@@ -10,11 +10,11 @@ use crate::{
     input::member::Opened,
     jobs::recovery::mark::Mark,
     keyspace::{
-        mvcc::LeaseOrphans,
+        mvcc::REVISION_BUMP_UNIT,
         schema::{MetaRecords, Store},
     },
     recovery::diagnose::{
-        cluster::{Examined, REVISION_BUMP_UNIT, RecoveryOutcome},
+        cluster::{Examined, RecoveryOutcome},
         fingerprint,
     },
     recovery::restore::{Contents, InitialCluster},
@@ -47,30 +47,8 @@ pub(super) fn token(
     }
     hasher.number(state);
     hasher.number(bump);
-    hash_contents(&mut hasher, contents);
+    contents.hash_changes(&mut hasher);
     format!("recovered-{:016x}", hasher.finish())
-}
-
-/// Adds the options that change what the new cluster contains.
-fn hash_contents(hasher: &mut StableHasher, contents: &Contents) {
-    hasher.optional(contents.revision.map(i64::to_le_bytes));
-    hasher.optional(contents.orphans.map(|orphans| match orphans {
-        LeaseOrphans::Keep => [0],
-        LeaseOrphans::DropKeys => [1],
-        LeaseOrphans::Detach => [2],
-    }));
-    for prefixes in [&contents.keys.keep, &contents.keys.drop] {
-        hasher.length(prefixes.len());
-        for prefix in prefixes {
-            hasher.bytes(prefix);
-        }
-    }
-    hasher.fixed(&[contents.cancel_downgrade.into()]);
-    // Without these two options, the token stays that of the releases that lacked them.
-    if contents.disable_auth || contents.for_etcd.is_some() {
-        hasher.fixed(&[contents.disable_auth.into()]);
-        hasher.optional(contents.for_etcd.map(|line| line.minor().to_le_bytes()));
-    }
 }
 
 /// A cluster id has shown its state.

@@ -21,7 +21,7 @@ impl DataDirWriter<'_> {
     pub(super) fn write_db_from_compressed_snapshot(
         &self,
         compressed_snapshot: &StillCompressedDb,
-        new_db_contents: &Prepared<'_, '_>,
+        new_db_contents: &Prepared<'_>,
         unfinished_files: &mut UnverifiedRestoreFiles,
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;

@@ -11,8 +11,7 @@ use crate::{
     error::Error,
     input::member,
     jobs::{Input, writing::nearest_existing_ancestor},
-    keyspace::mvcc::Record,
-    keyspace::schema::{MetaRecords, Store, bucket, members},
+    keyspace::schema::{MetaRecords, Store, members},
     recovery::restore::{self, Outcome, Plan, Target, warnings_given_old_cluster_revision},
     recovery::voters::OldMembership,
 };
@@ -20,11 +19,11 @@ use crate::{
 /// What is known about the old cluster before anything is written.
 pub(crate) struct ClusterStartupAdvisor<'h> {
     store: &'h Store<'h>,
-    plan: &'h Plan,
     options: &'h restore::Options,
     old_members: Vec<members::Member>,
     old_cluster_id: Option<ClusterId>,
-    highest_revision_of_old_cluster: i64,
+    /// 0 unless something besides the db shows it.
+    pub highest_revision_of_old_cluster: i64,
     quota_bytes: Option<u64>,
     plan_warnings: Vec<Finding>,
     /// If the new cluster has fewer members: the old voters, as `name=url,…`.
@@ -40,7 +39,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
         input: &Input,
         reading: &member::Options,
         store: &'h Store<'h>,
-        plan: &'h Plan,
+        plan: &Plan,
         options: &'h restore::Options,
         known: &KnownInputFacts<'_>,
     ) -> Result<Self, Error> {
@@ -69,7 +68,6 @@ impl<'h> ClusterStartupAdvisor<'h> {
             input.position_in_wal_archive().map_or(0, |archived| archived.highest_revision);
         Ok(Self {
             store,
-            plan,
             options,
             old_members: known.old_members_with_urls.map_or(members_in_db, <[_]>::to_vec),
             old_cluster_id: input.raft_identity(reading).map(|identity| identity.cluster),
@@ -81,10 +79,10 @@ impl<'h> ClusterStartupAdvisor<'h> {
     }
 
     /// The warnings to read before the new cluster starts.
-    pub fn warnings(&self, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
+    pub fn warnings(&self, plan: &Plan, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
         let data_warnings = warnings_given_old_cluster_revision(
             self.store,
-            self.plan,
+            plan,
             outcome,
             self.old_cluster_id,
             self.highest_revision_of_old_cluster,
@@ -92,13 +90,9 @@ impl<'h> ClusterStartupAdvisor<'h> {
         Ok(self.plan_warnings.iter().cloned().chain(data_warnings).collect())
     }
 
-    pub fn is_kubernetes_without_revision_bump(&self) -> Result<bool, Error> {
-        Ok(self.plan.bump_revision == 0 && is_kubernetes_store(self.store)?)
-    }
-
-    pub fn data_dirs(&self, outcome: &Outcome) -> Vec<DataDir> {
+    pub fn data_dirs(&self, plan: &Plan, outcome: &Outcome) -> Vec<DataDir> {
         let start_commands = restore::start_with_quota(
-            self.plan,
+            plan,
             self.options,
             outcome,
             &self.old_members,
@@ -106,7 +100,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
         );
 
         let mut data_dirs = Vec::new();
-        for (planned, start_command) in self.plan.members.iter().zip(start_commands) {
+        for (planned, start_command) in plan.members.iter().zip(start_commands) {
             data_dirs.push(DataDir {
                 name: planned.member.name.clone(),
                 member_id: planned.member.id,
@@ -154,31 +148,6 @@ pub(crate) fn separate_wal_dir_warning(
         new_wal_dir.display()
     );
     Some(Finding::warning(Code::OldWalDir, Place::File, message))
-}
-
-/// Whether a verified store has the objects that an API server writes first. Few clusters ever
-/// change them all, so they stay among the oldest records, and a restore need not read the others
-/// twice.
-fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, Error> {
-    const RECORDS_TO_SEARCH: usize = 5000;
-    const BOOTSTRAP_KEY_SUFFIXES: [&[u8]; 3] = [
-        b"/namespaces/default",
-        b"/namespaces/kube-public",
-        b"/priorityclasses/system-node-critical",
-    ];
-    let is_bootstrap_key =
-        |key: &[u8]| BOOTSTRAP_KEY_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
-
-    let Some(key_bucket) = store.bucket(bucket::KEY)? else { return Ok(false) };
-    let whole_bucket_as_one_subtree = 1;
-    let subtrees = key_bucket.subtrees(whole_bucket_as_one_subtree);
-    let mut oldest_records = subtrees
-        .iter()
-        .flat_map(|subtree| subtree.items().flatten())
-        .take(RECORDS_TO_SEARCH)
-        .filter_map(|item| Record::decode(&item).ok());
-
-    Ok(oldest_records.any(|record| is_bootstrap_key(record.kv.key)))
 }
 
 /// `--initial-cluster` gives all URLs with the same name to one member,

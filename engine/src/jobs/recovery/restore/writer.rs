@@ -12,11 +12,11 @@ use crate::{
         Input, Planned,
         writing::{restore_error, scratch, verified_with, write_while_verifying},
     },
-    keyspace::mvcc::{Cut, KeySpace, NonCurrentRecordSet, rules::ScanStorage},
+    keyspace::mvcc::{self, Cut, KeySpace, NonCurrentRecordSet, rules::ScanStorage},
     keyspace::rewrite,
     keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
-    recovery::restore::{Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
+    recovery::restore::{LaterHistory, Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
 };
 
 pub(super) struct DataDirWriter<'r> {
@@ -29,7 +29,7 @@ pub(super) struct DataDirWriter<'r> {
 
 /// A restore whose input has an intact structure.
 pub(super) struct RestoreInProgress<'r> {
-    pub new_db_contents: Prepared<'r, 'r>,
+    pub new_db_contents: Prepared<'r>,
     pub files_unless_dry_run: Option<UnverifiedRestoreFiles>,
     pub verification: Verification,
 }
@@ -58,6 +58,21 @@ impl StagedDataDirs<'_> {
 }
 
 impl<'r> DataDirWriter<'r> {
+    /// The bump decides whether the db is copied or rewritten, so it is chosen before the
+    /// verification.
+    pub fn plan_with_automatic_bump(
+        &self,
+        store: &Store<'_>,
+        later: LaterHistory,
+    ) -> Result<Plan, Error> {
+        let mut plan = self.plan.with_automatic_bump(store, later).map_err(|error| {
+            self.prefer_verification_error(&self.image_to_verify(), restore_error(error))
+        })?;
+        // A snapshot that was left compressed has no pages to copy.
+        plan.contents.compact |= plan.is_copy() && self.input.still_compressed_db().is_some();
+        Ok(plan)
+    }
+
     pub fn verify_input_and_start_writing(&self) -> Result<RestoreInProgress<'r>, Error> {
         let copies_db_file = !self.plan.rewrites_db()
             && !self.options.dry_run
@@ -72,7 +87,7 @@ impl<'r> DataDirWriter<'r> {
 
     pub fn finish_data_dirs<'p>(
         &self,
-        new_db_contents: &'p Prepared<'_, '_>,
+        new_db_contents: &'p Prepared<'_>,
         files_unless_dry_run: Option<UnverifiedRestoreFiles>,
     ) -> Result<StagedDataDirs<'p>, Error> {
         let Some(mut files) = files_unless_dry_run else {
@@ -97,22 +112,33 @@ impl<'r> DataDirWriter<'r> {
     /// A copy does not follow the pages, so it can begin before anything is verified.
     fn copy_while_verifying(&self) -> Result<RestoreInProgress<'r>, Error> {
         let keep_all_records = None;
-        let new_db_contents = self
-            .prepare_contents(keep_all_records)
+        let draft = self
+            .prepare_contents(self.plan.clone(), keep_all_records)
             .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
 
-        let copy = |progress: &dyn Progress| new_db_contents.write_unverified_files(progress);
+        let copy = |progress: &dyn Progress| draft.write_unverified_files(progress);
         let verify = || {
             let without_collecting_obsolete_records = None;
             let verification =
                 self.verify(&self.image_to_verify(), without_collecting_obsolete_records)?;
-            let used_pages_for_new_freelist = verification.used_pages.clone();
-            new_db_contents.set_used_pages(used_pages_for_new_freelist);
-            Ok(verification)
+            draft.set_used_pages(verification.used_pages.clone());
+            Ok((verification, self.plan_with_final_ids()?))
         };
-        let (files, verification) = write_while_verifying(self.progress, copy, verify)?;
+        let (files, (verification, plan)) = write_while_verifying(self.progress, copy, verify)?;
+        let files_unless_dry_run = Some(files?);
 
-        Ok(RestoreInProgress { new_db_contents, files_unless_dry_run: Some(files?), verification })
+        // The copy has none of the ids yet. They are in the patch and in the raft files.
+        let new_db_contents = draft.with_final_ids(plan, self.progress).map_err(restore_error)?;
+        Ok(RestoreInProgress { new_db_contents, files_unless_dry_run, verification })
+    }
+
+    /// Call this after the verification, which has checked the pages and left them in memory.
+    fn plan_with_final_ids(&self) -> Result<Plan, Error> {
+        if !self.plan.derives_id {
+            return Ok(self.plan.clone());
+        }
+        let status = self.input.status_hash(self.progress).map_err(mvcc::Error::from)?;
+        self.plan.with_derived_ids(&Store::new(self.input.db()?), status).map_err(restore_error)
     }
 
     /// Choosing records needs intact pages. All cores check them first, so that the disk can begin
@@ -145,8 +171,10 @@ impl<'r> DataDirWriter<'r> {
         let records_to_keep = obsolete_record_collector.and_then(|obsolete| {
             self.try_select_live_records_without_rescan(obsolete, &verification)
         });
-        let new_db_contents =
-            self.prepare_contents(records_to_keep).map_err(prefer_full_verification_error)?;
+        let new_db_contents = self
+            .plan_with_final_ids()
+            .and_then(|plan| self.prepare_contents(plan, records_to_keep))
+            .map_err(prefer_full_verification_error)?;
         let used_pages_for_new_freelist = verification.used_pages.clone();
         new_db_contents.set_used_pages(used_pages_for_new_freelist);
 
@@ -234,10 +262,11 @@ impl<'r> DataDirWriter<'r> {
 
     fn prepare_contents(
         &self,
+        plan: Plan,
         records_to_keep: Option<Cut<'r>>,
-    ) -> Result<Prepared<'r, 'r>, Error> {
+    ) -> Result<Prepared<'r>, Error> {
         match Prepared::with_record_selection(
-            self.plan,
+            plan,
             &self.input.db()?,
             records_to_keep,
             self.progress,

@@ -21,12 +21,15 @@ use std::{
 use serde::{Serialize, Serializer};
 
 use read::Read;
-use steps::{Made, afterwards, back, steps};
+use steps::{Made, afterwards, back, restart_clients, steps};
 
 pub use plan::{VerifiedPlan, plan};
 pub use steps::Step;
 
-use super::restore::{self, Restored};
+use super::{
+    node::revision_in,
+    restore::{self, ReplacedMember, Restored},
+};
 use crate::{
     base::collections::StableSort,
     base::finding::Code,
@@ -35,6 +38,7 @@ use crate::{
     base::staging::{IoError, Owner, Stage, is_mount_point, parent},
     base::time::Time,
     error::{Cause, Error},
+    input::{datadir::raft_identity, member},
     jobs::{
         reading::json,
         writing::{apart, file_target, report_remains, sources},
@@ -77,7 +81,7 @@ pub struct Given {
     pub initial_advertise_peer_urls: Option<String>,
     /// All members, as `name=url,…`.
     pub initial_cluster: Option<String>,
-    /// Token of the new cluster; `None` to generate one.
+    /// Token of the new cluster; `None` to derive one from the restored data.
     pub initial_cluster_token: Option<String>,
     /// The data dir of the only member.
     pub data_dir: Option<PathBuf>,
@@ -92,7 +96,7 @@ pub struct Given {
 pub struct Nodes {
     /// All members, as `name=url,…`.
     pub initial_cluster: String,
-    /// Token of the new cluster.
+    /// Token of the new cluster. A derived token is empty until the input has been read.
     pub initial_cluster_token: String,
     /// Names of members that a manifest lists, but that the new cluster does not have.
     pub left_out: Vec<String>,
@@ -102,6 +106,17 @@ pub struct Nodes {
     pub next: Vec<Step>,
     /// Steps that bring the old data back.
     pub back: Vec<Step>,
+}
+
+impl Nodes {
+    /// Takes over the token and the bump, which may depend on the data.
+    fn update_from(&mut self, restored: &Restored) {
+        self.initial_cluster_token.clone_from(&restored.token);
+        if restored.bump_revision > 0 {
+            let needless = restart_clients(&self.nodes);
+            self.next.retain(|step| *step != needless);
+        }
+    }
 }
 
 /// A node and its new manifest.
@@ -177,6 +192,16 @@ impl Node {
     fn files(&self) -> impl Iterator<Item = (PathBuf, &Copied)> {
         let base = self.new_manifest.with_extension("");
         self.copies.iter().map(move |copy| (with_suffix(&base, &copy.suffix), copy))
+    }
+
+    /// Reads the member in the old data dir, on which etcd may be running.
+    fn replaced_member(&self, reading: &member::Options) -> ReplacedMember {
+        let member_dir = self.old_data_dir.join("member");
+        let wal_dir = self.old_wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
+        ReplacedMember {
+            cluster: raft_identity(&wal_dir).map(|identity| identity.cluster),
+            revision: revision_in(&member_dir.join("snap/db"), reading),
+        }
     }
 
     /// The end of the new manifest's name.
@@ -268,11 +293,6 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let initial_cluster = given.initial_cluster.clone().unwrap_or_else(derived);
     let cluster =
         InitialCluster::parse(&initial_cluster).map_err(crate::recovery::restore::Error::from)?;
-    if cluster.names().count() > manifests.len() && given.initial_cluster_token.is_none() {
-        let message = "members that are restored separately require the same --initial-cluster-token: specify a token";
-        return Err(refused(message));
-    }
-    let token = || format!("restored-{}", Time::from(SystemTime::now()).whole());
     let mut left_out: Vec<String> =
         read.iter().flat_map(|one| &one.others).map(|one| one.name.clone()).collect();
     left_out.retain(|name| cluster.peer_urls(name).is_none());
@@ -293,7 +313,7 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
         next,
         back: back(&nodes, site),
         nodes,
-        initial_cluster_token: given.initial_cluster_token.clone().unwrap_or_else(token),
+        initial_cluster_token: given.initial_cluster_token.clone().unwrap_or_default(),
         initial_cluster,
         left_out,
     })
@@ -355,13 +375,14 @@ pub(crate) fn restore_with(
     progress: &dyn Progress,
     restore: impl FnOnce(&restore::Options) -> Result<Restored, Error>,
 ) -> Result<RestoredNodes, Error> {
-    let nodes = unchecked(options, &Site::new(options, sources))?;
+    let mut nodes = unchecked(options, &Site::new(options, sources))?;
     let mut restoring = restore_options(&nodes, options, target(&nodes.nodes, options)?);
     let owner = nodes.nodes.first().and_then(|first| first.owner);
     if restoring.plan.owner.is_none() && nodes.nodes.iter().all(|node| node.owner == owner) {
         restoring.plan.owner = owner;
     }
     if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
+        restoring.replaced = one.replaced_member(&restoring.reading);
         let mut read = sources.to_vec();
         read.extend(one.copies.iter().map(|copy| copy.of.as_path()));
         for (path, _) in one.files() {
@@ -375,6 +396,7 @@ pub(crate) fn restore_with(
         nodes.nodes.iter().for_each(|node| report_remains(&node.new_manifest, progress));
     }
     let mut restored = restore(&restoring)?;
+    nodes.update_from(&restored);
     if nodes.nodes.iter().all(|node| node.old_wal_dir.is_some()) {
         // The steps move it.
         restored.findings.retain(|finding| finding.code != Code::OldWalDir);

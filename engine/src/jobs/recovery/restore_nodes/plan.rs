@@ -34,7 +34,7 @@ pub fn plan(
     progress: &dyn Progress,
 ) -> Result<VerifiedPlan, Error> {
     let options = with_own_wal_dir(path, options);
-    let nodes = nodes(&options)?;
+    let mut nodes = nodes(&options)?;
     let first = nodes.nodes.first().ok_or_else(|| refused("a plan requires a manifest"))?;
     // The paths in the manifests belong to other machines, so the dry run gets one that is unused here.
     let unused = format!("etcdsnap-plan-{}-{}", stamp(), std::process::id());
@@ -48,5 +48,6 @@ pub fn plan(
     (dry_run.dry_run, dry_run.is_for_other_machine, dry_run.plan.owner) = (true, true, None);
     let mut restored = restore::restore(path, &dry_run, progress)?;
     (restored.restored, restored.planned) = (Vec::new(), Planned::default());
+    nodes.update_from(&restored);
     Ok(VerifiedPlan { restored, nodes })
 }

@@ -122,7 +122,7 @@ fn old_data(node: &Node, site: &Site<'_>) -> Option<PathBuf> {
 }
 
 /// A client that has seen a higher revision waits for it, and misses every change until then.
-fn restart_clients(nodes: &[Node]) -> Step {
+pub(super) fn restart_clients(nodes: &[Node]) -> Step {
     let on = nodes.iter().map(|node| node.name.clone()).collect();
     if nodes.iter().any(|node| node.installed.is_some()) {
         let why = "Restart every client that watches keys, because the revision goes backwards. In Kubernetes, this means all API servers, \

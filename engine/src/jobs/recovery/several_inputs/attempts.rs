@@ -5,9 +5,11 @@ use std::path::Path;
 use super::{BackupFolder, Examiner, Preference, Slot, UserStatedFacts, earlier};
 use crate::{
     error::Error,
+    input::member::restored_cluster,
     input::{archive::real_path, datadir},
     recovery::diagnose::cluster::{Examined, Recovery, RecoveryOutcome},
     recovery::ledger::{ReportedFileKind, ReportedFileOrigin},
+    recovery::restore::identity::cluster_id,
 };
 
 /// How many of the latest backups are tried as the source of a restore.
@@ -36,6 +38,13 @@ pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
             .iter()
             .any(|line| line.is_open() && line.origin == ReportedFileOrigin::InputItself)
     })
+}
+
+/// Whether a restore began the WAL of `member` with another cluster id than etcd computes from the members.
+fn may_have_derived_id(member: &Examined) -> bool {
+    let raft_files = member.opened.as_ref().and_then(|opened| opened.raft_files());
+    let cluster = raft_files.and_then(|files| restored_cluster(files.as_log()));
+    cluster.is_some_and(|(id, members)| id != cluster_id(members))
 }
 
 impl Examiner<'_> {
@@ -133,31 +142,42 @@ impl Examiner<'_> {
     /// which it was. Tries the few backups before the latest one, and returns the first attempt whose WAL is proven to continue
     /// its backup.
     ///
-    /// Only the revisions that the WAL's transactions compare can prove that. A revision bump in `user_settings` is ignored,
-    /// because with it any backup would be accepted.
+    /// A cluster id that was derived from the backup proves that, and so do the revisions that the WAL's transactions compare.
+    /// A revision bump in `user_settings` is ignored, because with it any backup would be accepted.
     fn with_restored_backup(
         &mut self,
         first: &Attempt,
         user_settings: UserStatedFacts,
     ) -> Result<Option<Attempt>, Error> {
-        let may_identify_backup = recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
-        if earlier::is_confirmed(first)
-            || !may_identify_backup
-            || earlier::restored_members_without_db(first).is_empty()
-        {
+        let is_proven =
+            |attempt: &Attempt| recovery(attempt).is_some_and(|it| it.is_restore_proven);
+        let members = earlier::restored_members_without_db(first);
+        let may_prove_by_id = members.iter().any(|member| may_have_derived_id(member));
+        let may_prove_by_entries = !members.is_empty()
+            && !earlier::is_confirmed(first)
+            && recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
+        if is_proven(first) || !(may_prove_by_id || may_prove_by_entries) {
             return Ok(None);
         }
+
+        let mut confirmed = None;
         let count = self.folders().map(BackupFolder::backup_count).max().unwrap_or_default();
         for steps_back in 1..count.min(SOURCES) {
             let next = self.recovered_with(
                 Preference::Earlier(steps_back),
                 UserStatedFacts { restored_with_bump: None, ..user_settings },
             )?;
-            if earlier::is_confirmed(&next) {
+            if is_proven(&next) {
                 return Ok(Some(next));
             }
+            if may_prove_by_entries && confirmed.is_none() && earlier::is_confirmed(&next) {
+                confirmed = Some(next);
+                if !may_prove_by_id {
+                    break;
+                }
+            }
         }
-        Ok(None)
+        Ok(confirmed)
     }
 
     /// If the `best` attempt so far may lack writes, returns a further input for each given data dir that has backups inside it: the folder

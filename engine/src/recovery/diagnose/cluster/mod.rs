@@ -26,7 +26,6 @@ pub use advice::step::Step;
 pub use advice::task::{NodeAction, Task};
 pub use choice::backup_standing::FileStanding;
 pub use choice::best_state::{Choice, LeftOut, Recovery};
-pub(crate) use choice::final_checks::REVISION_BUMP_UNIT;
 pub use comparison::contents::{Content, Contents, Differing, Held};
 pub use comparison::examined::Examined;
 pub use comparison::facts::{Conf, Facts, LastChange, LogFacts, Mark, Position, StateFacts};

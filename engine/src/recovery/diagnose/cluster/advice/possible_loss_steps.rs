@@ -54,8 +54,9 @@ pub(super) fn steps_to_resolve_possible_loss(
     // The WAL of a restored cluster may have been replayed on the wrong backup.
     let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
     let has_user_confirmed_backup_by_stating_bump = user_options.restored_with_bump.is_some();
-    let is_backup_confirmed =
-        has_user_confirmed_backup_by_stating_bump || user_options.is_restore_source_proven();
+    let is_backup_confirmed = has_user_confirmed_backup_by_stating_bump
+        || recovery.is_restore_proven
+        || user_options.is_restore_source_proven();
     if replays_wal_of_restored_cluster
         && !is_backup_confirmed
         && advisor.is_replayed_wal_unverified()

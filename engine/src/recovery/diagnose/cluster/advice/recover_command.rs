@@ -11,12 +11,10 @@ use super::{
 };
 use crate::{
     base::os::{self, MetadataExt as _},
+    keyspace::mvcc::REVISION_BUMP_UNIT,
     recovery::diagnose::{
         Way,
-        cluster::{
-            choice::final_checks::REVISION_BUMP_UNIT,
-            comparison::{facts::Facts, given::RecoverySettings},
-        },
+        cluster::comparison::{facts::Facts, given::RecoverySettings},
     },
 };
 

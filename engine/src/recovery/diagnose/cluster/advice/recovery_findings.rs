@@ -86,7 +86,7 @@ fn unproven_restore_finding(
     chosen_path: &str,
 ) -> Option<Finding> {
     let restore = checked.restore_origin?;
-    let is_backup_proven = user_options.is_restore_source_proven();
+    let is_backup_proven = restore.is_proven || user_options.is_restore_source_proven();
     if is_backup_proven && restore.bump_if_known.is_some() {
         return None;
     }

@@ -66,6 +66,9 @@ pub struct Recovery {
     /// If it is a backup with the log of a cluster that was restored from it: the bump of that
     /// restore, if that is known.
     pub restored_with_bump: Option<u64>,
+    /// Whether the id of that cluster was derived from the backup.
+    #[serde(skip)]
+    pub(crate) is_restore_proven: bool,
     /// The damage that it does not have, because a log gives the right data.
     #[serde(serialize_with = "finding::alone")]
     pub repairs: Vec<Finding>,

@@ -6,6 +6,7 @@ use super::best_state::RecoveryRule;
 use crate::{
     base::collections::StableSort,
     base::finding::{Code, Finding, Severity},
+    formats::wal::Log,
     input::clock::Clock,
     input::member::{self, Opened, Options},
     input::replay::{
@@ -238,28 +239,12 @@ impl RecoveryCandidate {
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
         let wal = raft_files.log();
 
-        let (backup_dbs, backups): (Vec<_>, Vec<_>) = distinct_backups_newest_first(inputs)?
-            .into_iter()
-            .filter_map(|backup| Some((backup.opened.database().ok()?, backup)))
-            .unzip();
-        let has_any_backup = !backup_dbs.is_empty();
-        let revision_bump = inputs.settings.restore_revision_bump();
-
-        let inference =
-            match restored::infer_restore(&backup_dbs, &wal, revision_bump, inputs.progress) {
-                Ok(inference) => inference,
-                Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
-                // The ledger counts the entries of a WAL that cannot be applied.
-                Err(_wal_cannot_be_applied) => return Ok(None),
-            };
-        let origin = match inference {
-            Ok(origin) => origin,
-            Err(ambiguity) if has_any_backup => return Ok(Some(Err(ambiguity))),
-            Err(_) => return Ok(None),
+        let (backup, origin) = match find_restored_backup(inputs, &wal)? {
+            Some(Ok(found)) => found,
+            Some(Err(ambiguity)) => return Ok(Some(Err(ambiguity))),
+            None => return Ok(None),
         };
 
-        let restored_backup_position = origin.backup_index;
-        let Some(backup) = backups.get(restored_backup_position) else { return Ok(None) };
         let options = inputs.reopen_options(backup.index);
         let Some(replayed) = backup.opened.copy_with_wal_after_restore(
             wal_dir,
@@ -276,6 +261,11 @@ impl RecoveryCandidate {
             ..Self::from_unchanged_input(inputs, backup.index)
         };
         Ok(candidate.adopt_wal_replay(inputs, wal_input, replayed)?.map(Ok))
+    }
+
+    /// Whether this is a backup with the WAL of a restored cluster whose id was derived from it.
+    pub fn is_restore_proven(&self) -> bool {
+        self.restore_origin.is_some_and(|origin| origin.is_proven)
     }
 
     /// Returns a new candidate. `input` is a member with a WAL, or a continuous archive.
@@ -452,6 +442,37 @@ fn summarize_rebuilt_db(
 
     let no_revision_times = Clock::default();
     read_state_facts(&Store::new(opened.database()?), opened, live_key_count, &no_revision_times)
+}
+
+/// A backup and how it was restored, or why the inputs do not show that.
+type RestoredBackup<'f, 'i> = Result<(OpenedInput<'f, 'i>, InferredRestore), UncertainRestore>;
+
+/// Finds the backup whose restore began `wal`: by the cluster id, or else by the revisions that
+/// the entries name. Returns `None` if there is no backup, or if the WAL cannot be applied.
+fn find_restored_backup<'f, 'i>(
+    inputs: &'f RecoveryInputs<'i>,
+    wal: &Log<'_>,
+) -> Result<Option<RestoredBackup<'f, 'i>>, mvcc::Error> {
+    let mut backups = Vec::from_iter(inputs.usable_backups());
+    backups.stable_sort_by_key(|backup| &backup.facts.path);
+    for backup in backups {
+        if let Some(origin) = backup.opened.restore_proven_by(wal, inputs.progress)? {
+            return Ok(Some(Ok((backup, origin))));
+        }
+    }
+
+    let (dbs, backups): (Vec<_>, Vec<_>) = distinct_backups_newest_first(inputs)?
+        .into_iter()
+        .filter_map(|backup| Some((backup.opened.database().ok()?, backup)))
+        .unzip();
+    let bump = inputs.settings.restore_revision_bump();
+    Ok(match restored::infer_restore(&dbs, wal, bump, inputs.progress) {
+        Ok(Ok(origin)) => backups.into_iter().nth(origin.backup_index).map(|it| Ok((it, origin))),
+        Ok(Err(ambiguity)) => (!dbs.is_empty()).then_some(Err(ambiguity)),
+        Err(replay::Error::Interrupted(stop)) => return Err(stop.into()),
+        // The ledger counts the entries of a WAL that cannot be applied.
+        Err(_) => None,
+    })
 }
 
 fn distinct_backups_newest_first<'f, 'i>(

@@ -12,7 +12,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     input::member::Opened,
     input::replay::restored::{InferredRestore, UncertainRestore},
-    keyspace::mvcc::{self, Cut, KeyName, View},
+    keyspace::mvcc::{self, Cut, KeyName, REVISION_BUMP_UNIT, View, bump_past},
     keyspace::rewrite::Rewrite,
     keyspace::schema::{MetaRecords, Store},
     recovery::diagnose::cluster::comparison::{
@@ -28,8 +28,6 @@ use crate::{
     recovery::start_command::DEFAULT_QUOTA,
 };
 
-/// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
-pub(crate) const REVISION_BUMP_UNIT: u64 = 1_000_000_000;
 /// What an earlier bump may have been, if nothing shows it.
 const ALLOWANCE_FOR_UNKNOWN_BUMP: u64 = 1000 * REVISION_BUMP_UNIT;
 /// Fewer unexplained revisions in transaction conditions do not suggest a wrong backup.
@@ -341,6 +339,7 @@ fn describe_recovery(
         revision: state.revision,
         keys: state.keys,
         restored_with_bump: candidate.restore_origin.and_then(|origin| origin.bump_if_known),
+        is_restore_proven: candidate.is_restore_proven(),
         repairs: repaired_or_avoided_damage,
         unsettled: remaining_damage,
         left_out: ledger.reports.iter().filter_map(LeftOut::from_ledger_line).collect(),
@@ -373,9 +372,7 @@ fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) ->
         gap_to_highest_revision += ALLOWANCE_FOR_UNKNOWN_BUMP;
     }
 
-    let safety_margin = REVISION_BUMP_UNIT / 2;
-    let min_bump = gap_to_highest_revision.saturating_add(safety_margin);
-    min_bump.div_ceil(REVISION_BUMP_UNIT).saturating_mul(REVISION_BUMP_UNIT)
+    bump_past(gap_to_highest_revision)
 }
 
 /// Returns a finding if the WAL of a restored cluster seems to have been replayed on the wrong

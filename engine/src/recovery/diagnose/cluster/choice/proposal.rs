@@ -171,10 +171,11 @@ fn check_inputs_for_lost_writes(
 ) -> Result<DataLossLedger, AgainstError> {
     // The WAL of a restored cluster continues the backup that was restored. The candidate's db is
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
-    // proves that an earlier recovery produced it.
+    // proves that a restore or an earlier recovery began with it.
     let has_user_declared_restore = inputs.settings.restored_with_bump.is_some();
-    let is_db_confirmed_as_restored_backup =
-        has_user_declared_restore || inputs.settings.is_restore_source_proven();
+    let is_db_confirmed_as_restored_backup = has_user_declared_restore
+        || candidate.is_restore_proven()
+        || inputs.settings.is_restore_source_proven();
     let state = ledger::RecoveredData {
         opened,
         base_input: candidate.db_input,
