@@ -12,7 +12,7 @@ use crate::{
         Format,
         kube::{CanI, Input, Scope, WhoCan},
     },
-    exit::Answer,
+    exit::{Answer, Exit},
     output::{self, Table, escape},
 };
 
@@ -22,23 +22,26 @@ pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
     let access = access(context, &args.verb, &args.resource, &args.scope);
     let answered =
         objects::told(context, ask_who(&args.input.path, &options, &access, &context.ui)?);
-    say_doubts(context, &args.input, &answered.answer);
+    let exit = say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
-    Ok(Answer::success(match objects::format(context, args.form) {
-        Format::Simple => subjects.iter().map(line).collect(),
-        Format::Fields => {
-            subjects.iter().map(|grant| output::fields(&cells(grant)) + "\n").collect()
-        }
-        Format::Table => {
-            let mut table =
-                Table::new(&["KIND", "SUBJECT", "ONLY", "BINDING", "ROLE"]).left_aligned();
-            subjects.iter().for_each(|grant| {
-                table.row(cells(grant).into_iter().map(|(_, cell)| cell).collect());
-            });
-            table.render()
-        }
-        Format::Json => output::json(&answered)?,
-    }))
+    Ok(Answer::new(
+        match objects::format(context, args.form) {
+            Format::Simple => subjects.iter().map(line).collect(),
+            Format::Fields => {
+                subjects.iter().map(|grant| output::fields(&cells(grant)) + "\n").collect()
+            }
+            Format::Table => {
+                let mut table =
+                    Table::new(&["KIND", "SUBJECT", "ONLY", "BINDING", "ROLE"]).left_aligned();
+                subjects.iter().for_each(|grant| {
+                    table.row(cells(grant).into_iter().map(|(_, cell)| cell).collect());
+                });
+                table.render()
+            }
+            Format::Json => output::json(&answered)?,
+        },
+        exit,
+    ))
 }
 
 /// Answers yes or no, or lists everything that a user may do.
@@ -60,20 +63,26 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let Some((verb, resource)) = action else {
         let answered = rules(path, &options, user, &args.scope.namespace, &context.ui)?;
         let answered = objects::told(context, answered);
-        say_doubts(context, &args.input, &answered.answer);
-        return Ok(Answer::success(match objects::format(context, args.form) {
-            Format::Json => output::json(&answered)?,
-            _ => permissions(&answered.answer.answer.rules),
-        }));
+        let exit = say_doubts(context, &args.input, &answered.answer);
+        return Ok(Answer::new(
+            match objects::format(context, args.form) {
+                Format::Json => output::json(&answered)?,
+                _ => permissions(&answered.answer.answer.rules),
+            },
+            exit,
+        ));
     };
     let access = access(context, verb, resource, &args.scope);
     let answered = objects::told(context, ask(path, &options, user, &access, &context.ui)?);
-    say_doubts(context, &args.input, &answered.answer);
+    let exit = say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
-    Ok(Answer::success(match objects::format(context, args.form) {
-        Format::Json => output::json(&answered)?,
-        _ => answer.to_owned(),
-    }))
+    Ok(Answer::new(
+        match objects::format(context, args.form) {
+            Format::Json => output::json(&answered)?,
+            _ => answer.to_owned(),
+        },
+        exit,
+    ))
 }
 
 /// Roles write these after a slash, as in `pods/exec`. In a question, that is the name of an object, as for kubectl.
@@ -94,8 +103,8 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
     access
 }
 
-/// Warns about everything that could make the answer wrong.
-fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) {
+/// Warns about everything that could make the answer wrong, and returns the exit code.
+fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) -> Exit {
     objects::say_closed(context, args, &allowed.closed);
     if let Some(resource) = &allowed.unknown_resource {
         context
@@ -107,6 +116,7 @@ fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) {
             escape(role)
         ));
     }
+    if allowed.closed.is_empty() { Exit::Success } else { Exit::Damage }
 }
 
 fn subject(grant: &Grant) -> String {

@@ -63,6 +63,27 @@ fn can_i_has_exit_code_0_for_yes_and_no() {
 }
 
 #[test]
+fn an_answer_about_access_without_all_bindings_gives_exit_code_1() {
+    let dir = unpack("kube-36");
+    let mut db = std::fs::read(dir.path().join("data/member/snap/db")).unwrap();
+    let binding = b"k8s\0\n2\n\x1crbac.authorization.k8s.io/v1\x12\x12ClusterRoleBinding";
+    let encrypted = b"k8s:enc:aescbc:v1:key1:";
+    let at = db.windows(binding.len()).enumerate().filter(|(_, bytes)| bytes == binding);
+    for start in Vec::from_iter(at.map(|(start, _)| start)) {
+        db[start..][..encrypted.len()].copy_from_slice(encrypted);
+    }
+    std::fs::write(dir.path().join("closed.db"), db).unwrap();
+    for args in [
+        &["who-can", "closed.db", "get", "secrets"][..],
+        &["can-i", "closed.db", "ann", "get", "secrets"],
+        &["can-i", "closed.db", "ann", "--list"],
+    ] {
+        let (code, _, stderr) = kube(args, dir.path());
+        assert!(code == Some(1) && stderr.contains("not checked"), "{args:?}: {stderr}");
+    }
+}
+
+#[test]
 fn outdated_encryption_gives_exit_code_1() {
     let (dir, other) = (unpack("kube-36"), unpack("kube-37-secretbox"));
     let secrets = |answer: &Value| {
