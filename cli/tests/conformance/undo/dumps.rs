@@ -100,7 +100,7 @@ fn faulty(dir: &Path) -> Result<()> {
     desk.expect(&format!("{PUT_BACK} --allow-empty-values --dry-run"), 0, &["3 created"])?;
 
     fs::write(dir.join("dump.json"), limited?)?;
-    desk.expect(&format!("{PUT_BACK} -q"), 0, &["cut by a limit", "1 of the 3", "1 created"])?;
+    desk.expect(&format!("{PUT_BACK} -q"), 1, &["cut by a limit", "1 of the 3", "1 created"])?;
 
     // The rounded ID is that of another lease.
     gateway.call("lease/grant", &json!({"ID": ROUNDED_LEASE.to_string(), "TTL": 9000}))?;

@@ -661,7 +661,7 @@ catalogue! {
         "If a WAL chunk is lost, you cannot restore to any point in time between that chunk and the next base snapshot. If a base snapshot is lost, no data is lost, as long as an earlier base snapshot and all WAL chunks after that snapshot are intact.",
         "Copy the file from a replica of the backup storage, or restore to a point in time before the lost file.", [Verify]),
     /// The HashKV of a continuous archive differs from that of its member.
-    ArchiveMismatch("archive-mismatch", Snapshot, [Damage, Warning],
+    ArchiveMismatch("archive-mismatch", Snapshot, [Damage],
         "The keys rebuilt from the continuous archive did not match the member's keys. Either the member's db is corrupt, or etcd and etcdsnap applied an entry differently. The archiver then took a new base snapshot, so the data archived since then matches the member.",
         "Compare the HashKV results of all members. To see which keys differ, compare the archived data from before and after the new base snapshot.", [Diff]),
     /// One point in time of a continuous archive was read.
@@ -773,7 +773,7 @@ catalogue! {
         "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot be used to rebuild or verify the db.",
         "Take a new backup. Find out who or what removed the WAL.", [Save]),
     /// A JSON dump does not contain all selected keys.
-    PartialDump("partial-dump", Snapshot, [Warning],
+    PartialDump("partial-dump", Snapshot, [Damage, Warning],
         "The dump was made with a limit, or keys were removed from it afterwards. Only the keys in the dump are written.",
         "If you need the other keys too, make a new dump without a limit, or take them from a backup.", [Keys]),
 }

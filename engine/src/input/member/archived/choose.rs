@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use super::{
     ArchivePosition, Moment, ReplayGoal, ReplayStart,
-    findings::{mismatch_warning, warning},
+    findings::{mismatch_finding, warning},
 };
 use crate::{
     base::finding::{Code, Finding},
@@ -111,7 +111,7 @@ impl BaseSnapshotChooser<'_> {
                 .ok_or_else(|| self.goal_not_reached_error(position, first_base_after_goal));
         }
 
-        remarks.extend(warn_if_replay_may_differ_from_member(position, first_base_after_goal));
+        remarks.extend(check_replay_against_member(position, first_base_after_goal));
         Ok(replayed)
     }
 
@@ -191,12 +191,12 @@ fn was_fetched_after_hashkv_mismatch(snapshot: &BaseSnapshot) -> bool {
     snapshot.origin == BaseSnapshotOrigin::SentAfterHashMismatch
 }
 
-fn warn_if_replay_may_differ_from_member(
+fn check_replay_against_member(
     position: &ArchivePosition,
     first_base_after_goal: Option<&ReplayStart>,
 ) -> Option<Finding> {
     let next_base = &first_base_after_goal?.base_snapshot;
     let relies_on_replayed_entries = position.applied_entries > 0;
     let may_differ = relies_on_replayed_entries && was_fetched_after_hashkv_mismatch(next_base);
-    may_differ.then(|| mismatch_warning(next_base.time))
+    may_differ.then(|| mismatch_finding(next_base.time))
 }

@@ -106,11 +106,11 @@ fn describe_window(window: TimeWindow) -> String {
     format!("between {earliest} and {latest}, an interval of {seconds:.1} s")
 }
 
-pub(super) fn mismatch_warning(noticed_at: Time) -> Finding {
+pub(super) fn mismatch_finding(noticed_at: Time) -> Finding {
     let message = format!(
         "the keys in the continuous archive did not match the member's keys at {noticed_at}, so the data read from the archive may be wrong"
     );
-    warning(Code::ArchiveMismatch, message)
+    Finding::damage(Code::ArchiveMismatch, Place::File, message)
 }
 
 pub(super) fn warning(code: Code, message: String) -> Finding {

@@ -135,7 +135,7 @@ impl Dump {
             let all = selected.map(|count| format!("{count} ")).unwrap_or_default();
             let message =
                 format!("the dump {cause}: it contains only {dumped} of the {all}selected keys");
-            findings.push(Finding::warning(Code::PartialDump, Place::File, message));
+            findings.push(Finding::damage(Code::PartialDump, Place::File, message));
         }
 
         if self.entries_uncommitted > 0 {
