@@ -17,8 +17,6 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          # .ci/api reads the releases from the history.
-          fetch-depth: 0
       - uses: ./.github/actions/tools
       - run: .ci/run
       # The names of these logs have colons, which an artifact may not have.

@@ -44,6 +44,7 @@ mod readable;
 mod reader;
 mod redact;
 mod released;
+mod released_programs;
 mod replay;
 mod report;
 mod restored;

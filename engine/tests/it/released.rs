@@ -1,6 +1,4 @@
 //! Guards against deprecated items that compile but no longer work. Nothing else calls them.
-//!
-//! `.ci/api` checks that they exist, with their released signatures.
 #![expect(deprecated, reason = "these are the items under test")]
 
 use std::{

@@ -3,8 +3,9 @@
 use clap::CommandFactory as _;
 
 use super::{
+    breaks::promised,
     listing::listing,
-    record::{Program, RELEASES, testdata},
+    record::{LAST, Program, testdata},
 };
 
 // Neither the help nor an error shows hidden flags and aliases, so this test asks the program's own parser.
@@ -23,34 +24,23 @@ fn every_released_command_flag_and_value_is_accepted() {
     let is_accepted = |line: &String| {
         today.contains(line) || today.contains(&line.replace('=', " ")) || is_global(line)
     };
-    for release in &RELEASES {
-        release.record("commands.txt", |_| {
-            assert!(
-                env!("COMMIT").starts_with(release.0),
-                "record the parser in the release's tree"
-            );
-            today.iter().cloned().collect()
-        });
-        let gone = release.lines("commands.txt").into_iter().filter(|line| !is_accepted(line));
-        release.assert_kept(&Vec::from_iter(gone.map(|line| format!("not accepted: {line}"))));
-    }
+    LAST.record("commands.txt", |_| {
+        assert!(env!("COMMIT").starts_with(LAST.0), "record the parser in the release's tree");
+        today.iter().cloned().collect()
+    });
+    let gone = promised("commands.txt").into_iter().filter(|line| !is_accepted(line));
+    LAST.assert_kept(&Vec::from_iter(gone.map(|line| format!("not accepted: {line}"))));
 }
 
 #[test]
 #[ignore = "slow: runs in the gate"]
 fn the_program_has_every_released_command() {
     let is_name = |word: &str| word.starts_with(|first: char| first.is_ascii_lowercase());
-    let mut tried = std::collections::HashSet::new();
-    for release in &RELEASES {
-        let lines = release.lines("commands.txt");
-        let commands = lines
-            .iter()
-            .filter(|line| line.split(' ').all(is_name) && tried.insert(line.to_string()));
-        let is_gone = |line: &&String| {
-            let mut help = Program::today().command(&testdata());
-            !help.arg("help").args(line.split(' ').skip(1)).output().unwrap().status.success()
-        };
-        let gone = commands.filter(is_gone).map(|line| format!("not accepted: {line}"));
-        release.assert_kept(&Vec::from_iter(gone));
-    }
+    let commands = promised("commands.txt").into_iter().filter(|line| line.split(' ').all(is_name));
+    let is_gone = |line: &String| {
+        let mut help = Program::today().command(&testdata());
+        !help.arg("help").args(line.split(' ').skip(1)).output().unwrap().status.success()
+    };
+    let gone = commands.filter(is_gone).map(|line| format!("not accepted: {line}"));
+    LAST.assert_kept(&Vec::from_iter(gone));
 }

@@ -1,7 +1,7 @@
 //! Opens the files that a release wrote. Each must give all of its content, and not only be recognised.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     time::{Duration, UNIX_EPOCH},
 };
@@ -11,7 +11,9 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     desk::{Desk, untar},
-    record::{Program, Release, recorded_by_running, with_archives, with_marks, with_nightly_jobs},
+    record::{
+        Program, RELEASES, Release, with_archives, with_kept_backups, with_marks, with_nightly_jobs,
+    },
 };
 use crate::support::sweep::sampled;
 
@@ -22,7 +24,7 @@ const SHELF: (&str, Duration) = ("/tmp/backups", Duration::from_secs(1_700_000_0
 struct Stored(Desk);
 
 fn each_release(test: impl Fn(&Stored)) {
-    recorded_by_running().iter().for_each(|release| test(&Stored::of(release)));
+    RELEASES.iter().for_each(|release| test(&Stored::of(release)));
 }
 
 impl Stored {
@@ -168,6 +170,22 @@ fn the_stored_states_of_sha256_are_those_that_verify_computes() {
 }
 
 #[test]
+fn list_reads_the_revision_of_every_stored_backup() {
+    each_release(|stored| {
+        let names = ["compressed.db.zst", "key.db.zst.age", "plain.db"];
+        fs::create_dir(stored.0.path().join("backups")).unwrap();
+        for name in names {
+            fs::write(stored.0.path().join("backups").join(name), stored.read(name)).unwrap();
+        }
+        let revision = &stored.read_json("keys.json")["header"]["revision"];
+        assert_holds(
+            &stored.run(0, "list backups --identity identity.txt")["backups"],
+            &vec![json!({"revision": revision, "damaged": false}); names.len()].into(),
+        );
+    });
+}
+
+#[test]
 fn a_restored_data_dir_opens_whole() {
     each_release(|stored| {
         untar(&stored.0.path().join("restored.tar.zst"), "restored", stored.0.path());
@@ -207,6 +225,21 @@ fn a_continuous_archive_gives_each_moment_as_the_server_had_it() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
+fn a_continuous_archive_restores_its_last_moment() {
+    for release in with_archives() {
+        let stored = Stored::of(release);
+        untar(&release.path("archives.tar.zst"), "", stored.0.path());
+        let moments = stored.read_json("moments.json");
+        let last = moments.as_array().unwrap().last().unwrap();
+        for command in ["restore", "recover"] {
+            stored.run(0, &format!("{command} plain --data-dir {command}.etcd"));
+            assert_holds(&stored.run(0, &format!("keys {command}.etcd"))["kvs"], &last["kvs"]);
+        }
+    }
+}
+
+#[test]
 fn the_notes_of_an_archive_correct_a_clock_that_was_ahead() {
     for release in with_nightly_jobs() {
         let stored = Stored::of(release);
@@ -232,7 +265,7 @@ fn the_revisions_in_a_stored_index_spare_a_restore_its_second_pass() {
         let is_unpacked = String::from_utf8_lossy(&ran.stderr).contains("\"unpack\"");
         (stored.read(&format!("{input}.etcd/member/snap/db")), is_unpacked)
     };
-    for release in recorded_by_running() {
+    for release in &RELEASES {
         let stored = Stored::of(release);
         stored.assert_unpacks("chunks.db.zst", "blank.db");
         let (db, is_unpacked) = restored(&stored, "chunks.db.zst");
@@ -276,6 +309,47 @@ fn a_nightly_job_opens_and_prunes_the_backups_that_a_release_named() {
         again.args(["save", "restored", "nightly/"]).env("SOURCE_DATE_EPOCH", "1700000000");
         assert!(again.output().unwrap().status.success());
         assert_eq!(names().first(), before.first());
+    }
+}
+
+#[test]
+fn a_kept_backup_opens_whole_and_is_neither_pruned_nor_replaced() {
+    for release in with_kept_backups() {
+        let stored = Stored::of(release);
+        untar(&release.path("kept.tar.zst"), "", stored.0.path());
+        let kept_files = || {
+            let entries = fs::read_dir(stored.0.path().join("kept")).unwrap();
+            let paths = entries.map(|it| format!("kept/{}", it.unwrap().file_name().display()));
+            let kept = paths.filter(|path| path.contains(".kept-r"));
+            BTreeMap::from_iter(kept.map(|path| (path.clone(), stored.read(&path))))
+        };
+        let before = kept_files();
+        let backups = Vec::from_iter(before.keys().filter(|path| !path.contains(".node.tar")));
+        assert_eq!((before.len(), backups.len()), (5, 4));
+
+        let pruned = stored.run(0, "prune kept --keep-last 1 --identity identity.txt");
+        let pruned = pruned["backups"].as_array().unwrap();
+        // Other rules protect some of them too, so only the reason shows that the name was recognised. A plain file is never pruned.
+        let by_name = pruned.iter().filter(|it| it["reasons"].to_string().contains("replaced by"));
+        assert_eq!(by_name.count(), 3, "{pruned:?}");
+
+        for path in backups {
+            if path.ends_with(".age") {
+                let verified = stored.run(0, &format!("verify {path} --identity identity.txt"));
+                assert!(verified["checks"].to_string().contains("node-files"), "{verified}");
+            } else {
+                stored.assert_unpacks(path, "plain.db");
+                let mut replace = Program::today().command(stored.0.path());
+                let ran = replace.args(["convert", "chunks.db.zst", path]).output().unwrap();
+                assert!(String::from_utf8_lossy(&ran.stderr).contains("was kept"), "{ran:?}");
+            }
+        }
+
+        stored.run(0, "convert plain.db kept/last.db.zst");
+        let saved = stored.run(0, "convert member.db.zst kept/last.db.zst");
+        let mut after = kept_files();
+        assert_eq!(saved["keptBackup"]["path"], "kept/last.kept-r328-3.db.zst");
+        assert!(after.remove("kept/last.kept-r328-3.db.zst").is_some() && after == before);
     }
 }
 

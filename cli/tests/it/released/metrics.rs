@@ -11,8 +11,9 @@ use std::{
 };
 
 use super::{
+    breaks::promised,
     desk::Desk,
-    record::{Program, with_nightly_jobs},
+    record::{LAST, Program},
     served::{Server, serve_input},
 };
 
@@ -110,10 +111,8 @@ fn metrics(program: &Program) -> BTreeSet<String> {
 #[test]
 #[ignore = "slow: runs in the gate"]
 fn every_released_metric_keeps_its_name_type_and_labels() {
+    LAST.record("metrics.txt", |program| Vec::from_iter(metrics(program)));
     let today = metrics(&Program::today());
-    for release in with_nightly_jobs() {
-        release.record("metrics.txt", |program| Vec::from_iter(metrics(program)));
-        let gone = release.lines("metrics.txt").into_iter().filter(|line| !today.contains(line));
-        release.assert_kept(&Vec::from_iter(gone.map(|line| format!("gone: {line}"))));
-    }
+    let gone = promised("metrics.txt").into_iter().filter(|line| !today.contains(line));
+    LAST.assert_kept(&Vec::from_iter(gone.map(|line| format!("gone: {line}"))));
 }

@@ -1,6 +1,7 @@
-//! Holds today's program to what each release offered and wrote. Guards against a script that breaks, and a backup that
-//! no longer opens, after an upgrade. `testdata/released/README.md` describes the records, and how to add a release.
+//! Checks the interfaces of the last release, and the stored files of every release. Guards against a script that breaks, and a
+//! backup that no longer opens, after an upgrade. `testdata/released/README.md` describes the records, and how to add a release.
 
+mod breaks;
 mod cluster_ids;
 mod commands;
 mod desk;

@@ -25,40 +25,43 @@ pub fn testdata() -> PathBuf {
 /// A directory of records, named after the commit of its release.
 pub struct Release(pub &'static str);
 
-/// Every release, the oldest first.
+/// The release whose interfaces are recorded.
+pub const LAST: Release = Release("8bd0ec4");
+
+/// The releases whose stored files are recorded, the oldest first. Release 0.1.0 wrote only the formats of etcd.
 pub const RELEASES: [Release; 7] = [
-    Release("865084c"),
     Release("7475492"),
     Release("68d30ab"),
     Release("35720b8"),
     Release("207240a"),
     Release("42d8be2"),
     Release("57ba02f"),
+    LAST,
 ];
 
-/// The releases whose programs were run for their records. The JSON fields of the first are among those of the second.
-pub fn recorded_by_running() -> &'static [Release] {
+/// The releases that write continuous archives.
+pub fn with_archives() -> &'static [Release] {
     &RELEASES[1..]
 }
 
-/// The releases that have `archive` and `put-back`.
-pub fn with_archives() -> &'static [Release] {
-    &RELEASES[2..]
-}
-
-/// The releases that have `save DIR/`, revisions in the index of a compressed snapshot, notes in an archive, and a record of metrics.
+/// The releases that have `save DIR/`, revisions in the index of a compressed snapshot, and notes in an archive.
 pub fn with_nightly_jobs() -> &'static [Release] {
-    &RELEASES[3..]
+    &RELEASES[2..]
 }
 
 /// The releases that have node files and the commands for a node.
 pub fn with_nodes() -> &'static [Release] {
-    &RELEASES[4..]
+    &RELEASES[3..]
 }
 
 /// The releases that mark the id of a new cluster, have a record of tokens, and store the states of SHA-256.
 pub fn with_marks() -> &'static [Release] {
-    &RELEASES[5..]
+    &RELEASES[4..]
+}
+
+/// The releases that keep a backup under another name when a lower revision replaces it.
+pub fn with_kept_backups() -> &'static [Release] {
+    &RELEASES[6..]
 }
 
 impl Release {
@@ -92,7 +95,12 @@ impl Release {
 
     /// Fails the test with all `breaks`, if there are any.
     pub fn assert_kept(&self, breaks: &[String]) {
-        assert!(breaks.is_empty(), "this breaks the release {}:\n{}", self.0, breaks.join("\n"));
+        assert!(
+            breaks.is_empty(),
+            "this breaks the release {}; if that is deliberate, list it in testdata/released/breaks.txt:\n{}",
+            self.0,
+            breaks.join("\n")
+        );
     }
 }
 

@@ -15,9 +15,10 @@ use serde_json::Value;
 use tokio::{net::TcpStream, runtime, time::timeout};
 
 use super::{
+    breaks::promised,
     desk::Desk,
     fields::Fields,
-    record::{Program, Release, recorded_by_running},
+    record::{LAST, Program},
 };
 
 const INPUT: &str = "members/authon-36/snapshot.db";
@@ -85,8 +86,8 @@ fn is_answered(url: &str, method: &str, message: &[u8]) -> bool {
 }
 
 /// Returns the lines of `grpc.txt` that are not true of `program`.
-fn unanswered(release: &Release, program: &Program) -> Vec<String> {
-    let (desk, lines, mut gone) = (Desk::new(), release.lines("grpc.txt"), Vec::new());
+fn unanswered(program: &Program) -> Vec<String> {
+    let (desk, lines, mut gone) = (Desk::new(), promised("grpc.txt"), Vec::new());
     for flags in [&[][..], &["--scratch"]] {
         serve(program, &desk, flags, |url| {
             assert!(!is_answered(url, "etcdserverpb.KV/Invented", b""));
@@ -134,23 +135,15 @@ fn fields(program: &Program) -> Fields {
 
 #[test]
 fn every_released_grpc_method_is_answered() {
-    for release in recorded_by_running() {
-        release.assert_kept(&unanswered(release, &Program::today()));
-    }
+    LAST.assert_kept(&unanswered(&Program::today()));
 }
 
 #[test]
 #[ignore = "slow: runs in the gate"]
 fn every_released_json_field_of_a_server_stays() {
-    for release in recorded_by_running() {
-        release.record("served-fields.txt", |program| {
-            assert_eq!(
-                unanswered(release, program),
-                [""; 0],
-                "grpc.txt does not describe the release"
-            );
-            fields(program).lines()
-        });
-        release.assert_kept(&fields(&Program::today()).breaks(&release.lines("served-fields.txt")));
-    }
+    LAST.record("served-fields.txt", |program| {
+        assert_eq!(unanswered(program), [""; 0], "grpc.txt does not describe the release");
+        fields(program).lines()
+    });
+    LAST.assert_kept(&fields(&Program::today()).breaks(&promised("served-fields.txt")));
 }

@@ -2,7 +2,10 @@
 
 use std::{fs, net::TcpListener, path::Path, process::Output};
 
-use super::record::{Program, RELEASES, testdata};
+use super::{
+    breaks::promised,
+    record::{LAST, Program},
+};
 
 /// Runs `words` with only the variable `name` set to `value`.
 fn run(dir: &Path, words: &[&str], name: &str, value: &str) -> Output {
@@ -11,7 +14,7 @@ fn run(dir: &Path, words: &[&str], name: &str, value: &str) -> Output {
 
 /// Whether the variable `name` has its effect.
 fn is_read(name: &str, dir: &Path) -> bool {
-    let stored = |name| testdata().join("released/7475492/files").join(name).display().to_string();
+    let stored = |name| LAST.path("files").join(name).display().to_string();
     if let Some(flag) = name.strip_prefix("ETCDCTL_") {
         // As in etcdctl, a variable conflicts with its flag, so a program that reads it never connects.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -45,10 +48,7 @@ fn is_read(name: &str, dir: &Path) -> bool {
 #[test]
 #[ignore = "slow: runs in the gate"]
 fn every_released_variable_is_read() {
-    for release in &RELEASES {
-        let dir = tempfile::tempdir().unwrap();
-        let names = release.lines("variables.txt").into_iter();
-        let gone = names.filter(|name| !is_read(name, dir.path()));
-        release.assert_kept(&Vec::from_iter(gone.map(|name| format!("not read: {name}"))));
-    }
+    let dir = tempfile::tempdir().unwrap();
+    let gone = promised("variables.txt").into_iter().filter(|name| !is_read(name, dir.path()));
+    LAST.assert_kept(&Vec::from_iter(gone.map(|name| format!("not read: {name}"))));
 }
