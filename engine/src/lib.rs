@@ -104,7 +104,8 @@
 //!
 //! The summary of each other module begins with "Helper". These are public because the program needs them.
 //!
-//! A released item of any module stays, with its signature. It may become deprecated.
+//! A program that follows the README, the examples or the programs on this page keeps working with the next release, unless the change
+//! log gives an upgrade step. Any other item may change.
 
 // A unit test shares the judge of `tests/draws`, which names the engine as an embedder does.
 #[cfg(test)]
