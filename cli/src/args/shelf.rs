@@ -55,8 +55,6 @@ pub struct Keep {
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_yearly: Option<u64>,
     /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d. Here m means months.
-    ///
-    /// In `archive --keep`, m means minutes instead.
     #[arg(long, value_name = "AGE")]
     pub keep_within: Option<Age>,
 }

@@ -52,10 +52,8 @@ pub struct Archive {
     /// One is taken sooner after a million entries.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub base_every: Duration,
-    /// How long to keep every point in time, such as 36h or 7d. Here m means minutes. [default: forever]
-    ///
-    /// In --keep-within of `prune` and `save`, m means months instead.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// How long to keep every point in time, such as 90min, 36h, 7d or 6months. [default: forever]
+    #[arg(long, value_name = "TIME", value_parser = retention)]
     pub keep: Option<Duration>,
     /// Encrypt with age for this public key or file of public keys. Can be repeated.
     #[arg(long, value_name = "RECIPIENT")]
@@ -127,8 +125,40 @@ fn address(text: &str) -> Result<SocketAddr, &'static str> {
         .map_err(|_| "expected a port, or an IP address with a port, such as 2479 or 0.0.0.0:2479")
 }
 
+/// A bare `m` means months in `--keep-within`, and minutes in other durations. A wrong guess would remove months of history.
+fn retention(text: &str) -> Result<Duration, String> {
+    let parsed = duration(text)?;
+    let is_letter = |it: char| it.is_alphabetic();
+    let is_bare =
+        |&at: &usize| !text[..at].ends_with(is_letter) && !text[at + 1..].starts_with(is_letter);
+    let Some(at) = text.match_indices('m').map(|(at, _)| at).find(is_bare) else {
+        return Ok(parsed);
+    };
+    let (before, after) = (&text[..at], &text[at + 1..]);
+    Err(format!(
+        "the unit m is ambiguous: write {before}min{after} for minutes, or {before}months{after} for months"
+    ))
+}
+
 fn duration(text: &str) -> Result<Duration, &'static str> {
     let parsed =
         humantime::parse_duration(text).ok().filter(|time| *time >= Duration::from_millis(10));
     parsed.ok_or("expected a duration of at least 10ms, such as 500ms, 2h or 7d")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retention_needs_minutes_or_months_spelled_out() {
+        let refusal = retention("6m").unwrap_err();
+        assert!(refusal.contains("6min for minutes, or 6months for months"), "{refusal}");
+        for text in ["6 m", "1y6m", "6m2d", "10ms 6m"] {
+            assert!(retention(text).unwrap_err().contains("ambiguous"), "{text}");
+        }
+        assert_eq!(retention("6min"), Ok(Duration::from_secs(360)));
+        assert_eq!(retention("10ms"), Ok(Duration::from_millis(10)));
+        assert!(retention("6months").unwrap() > Duration::from_secs(180 * 86_400));
+    }
 }

@@ -165,6 +165,7 @@ const EXPLAINED: &[(&str, &str)] = &[
     // A guess could remove, overwrite or reveal data.
     ("prune . --older-than 7", "with a unit"),
     ("prune . --keep 7", "with a unit"),
+    ("archive data a --keep 6m", "6min for minutes, or 6months for months"),
     ("save data ./ --keep-weeks 2", "with a unit"),
     ("save data -o snapshot.db", "usage: etcdsnap save"),
     ("save snapshot.db --input data", "usage: etcdsnap save"),
