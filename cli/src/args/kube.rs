@@ -11,12 +11,12 @@ use super::{At, Format, Period, Reading, Sides};
 pub enum Kube {
     /// Show objects, like `kubectl get`.
     #[command(
-        after_help = "TYPE is a resource type in kubectl syntax, such as pods, po, deployments.apps or a custom resource. Without TYPE, or with `all`, the command shows every resource. If you also pass --clean, the output contains the objects needed to restore the namespace, starting with the Namespace itself. Events and automatically recreated objects are omitted.\n\nThe exit code is 1 if an object is missing or encrypted, or if an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
+        after_help = "TYPE is a resource type in kubectl syntax, such as pods, po, deployments.apps or a custom resource. Without TYPE, or with `all`, the command shows every resource except Secrets. If you also pass --clean, the output contains the objects needed to restore the namespace, or the cluster with -A, including its Secrets. Events and automatically recreated objects are omitted. --clean prints a finished Job or Pod only if you specify its name.\n\nThe exit code is 1 if an object is missing or encrypted, or if an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
     )]
     Get(Box<Get>),
     /// List deleted objects, or print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history (compacted by Kubernetes every five minutes), then in the WAL, and finally on free db pages. A snapshot has no WAL, so more deleted objects can be recovered from a data dir. Copy the data dir as soon as possible, because etcd overwrites free pages.\n\nWithout TYPE, Events are omitted; specify `all` to include them. With --clean and without TYPE, automatically recreated objects (such as the Pods of a Deployment) are also omitted, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history (compacted by Kubernetes every five minutes), then in the WAL, and finally on free db pages. A snapshot has no WAL, so more deleted objects can be recovered from a data dir. Copy the data dir as soon as possible, because etcd overwrites free pages.\n\nWithout TYPE, Events are omitted; specify `all` to include them. With --clean and without TYPE, automatically recreated objects (such as the Pods of a Deployment) are also omitted, and a deleted namespace is printed as it was when its deletion began. --clean prints a finished Job or Pod only if you specify its name.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
     /// Find objects that an API server cannot read, and show how to repair them.
@@ -31,7 +31,7 @@ pub enum Kube {
     Top(Top),
     /// Write every object to its own YAML file.
     #[command(
-        after_help = "Cluster-scoped objects are written to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and automatically recreated objects are omitted. DIR appears only after all objects have been written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db shop -n shop --clean\n  etcdsnap kube export backup.db cluster-as-yaml --clean \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "Cluster-scoped objects are written to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. With --clean, Events, finished Jobs and Pods, and automatically recreated objects are omitted, and objects that kubectl must apply last are written to DIR/webhooks/RESOURCE. DIR appears only after all objects have been written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db shop -n shop --clean\n  etcdsnap kube export backup.db cluster-as-yaml --clean \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Export(Export),
     /// Show when objects changed, which client changed them, and how.
@@ -51,7 +51,7 @@ pub enum Kube {
     Audit(Audit),
     /// List the certificates in objects, with their signer, use and expiry date.
     #[command(
-        after_help = "The command searches Secrets, ConfigMaps, webhooks and other objects. It never shows private keys.\n\nThe exit code is 1 if a certificate has expired or expires within --warn-before, or if an object cannot be read even with --encryption-config. With --strict, any unreadable data results in exit code 1.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "The command searches Secrets, ConfigMaps, webhooks and other objects. It never shows private keys.\n\nThe exit code is 1 if a certificate has expired or expires within --warn-before, or if an object cannot be read, such as an encrypted Secret without --encryption-config.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Certs(Certs),
     /// List the users, groups and service accounts that RBAC allows to do something.
@@ -218,6 +218,9 @@ pub struct Get {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status. Implies -o yaml.
     #[arg(long)]
     pub clean: bool,
+    /// Include Secrets in `all`.
+    #[arg(long)]
+    pub show_secrets: bool,
     /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
@@ -244,6 +247,9 @@ pub struct Deleted {
     /// Output format. With --clean, the default is yaml.
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<Form>,
+    /// Print the content of Secrets even if their type is not specified.
+    #[arg(long)]
+    pub show_secrets: bool,
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
@@ -415,7 +421,7 @@ pub struct Certs {
     /// Also report certificates that expire within this time, such as `30d` or `12h`.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "0s", hide_default_value = true)]
     pub warn_before: Duration,
-    /// Also exit with 1 if an object or a certificate could not be read, such as an encrypted Secret.
+    /// Also exit with 1 if a certificate cannot be parsed, or an object is stored under an invalid key.
     #[arg(long)]
     pub strict: bool,
 }

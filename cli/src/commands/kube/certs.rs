@@ -41,9 +41,7 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
     };
     let closed: usize = found.closed.iter().map(|closed| closed.objects).sum();
     let unread = (closed + found.unreadable.len()) as u64 + answered.state.kube.strays;
-    // After a key has been replaced, a monitoring job must not succeed without looking at the Secrets.
-    let lacks_key = options.encryption_config.is_some() && !found.closed.is_empty();
-    let fails = lacks_key || (args.strict && unread > 0);
+    let fails = !found.is_complete() || (args.strict && unread > 0);
     if unread > 0 {
         let unread = counted(unread, "object or certificate", "objects or certificates");
         let flag = if fails { "" } else { "; pass --strict to exit with code 1 in this case" };

@@ -31,7 +31,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
     options.arguments.clone_from(&args.asked);
     options.namespace.clone_from(&args.namespace);
-    options.clean = args.clean;
+    (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
     options.past = args.past;
     options.objects.skip_hash_check = args.skip_hash_check;
     let form = args.output.unwrap_or(if args.clean { Form::Yaml } else { Form::Table });
@@ -55,6 +55,9 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     let answered = deleted(&args.input.path, &options, &context.ui, render, begin)?;
     let answered = objects::told(context, answered);
     let (summary, text) = (answered.answer.head, answered.answer.sink);
+    if matches!(form, Form::Yaml | Form::Json | Form::Jsonl) {
+        objects::say_hidden(context, &summary.secrets_left_out);
+    }
     let exit = say(context, args, &summary);
     let tail = End { summary, committed: answered.committed };
     let tail = if form == Form::Table && is_json {
@@ -162,7 +165,9 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     objects::offer_key(context, &args.input, summary.unreadable.len());
     let mut notes = Vec::new();
-    let left_out = summary.existing_left_out + summary.remade_left_out;
+    let left_out = summary.existing_left_out
+        + summary.remade_left_out
+        + summary.caveats.finished_left_out.len() as u64;
     if summary.objects + left_out == 0 && summary.missing.is_empty() {
         notes.push(format!("no deleted objects were found{since}"));
     }
@@ -180,10 +185,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         notes.push(format!("{objects} omitted because a new object with the same name exists; specify TYPE/NAME to include an omitted object"));
     }
     if summary.has_definitions {
-        notes.push(
-            "run `kubectl apply` twice, because custom resources are rejected until their definitions exist"
-                .to_owned(),
-        );
+        notes.push(restoring::SECOND_PASS.to_owned());
     }
     if summary.events_left_out {
         notes.push("deleted Events are omitted; specify the type `events` to show them".to_owned());

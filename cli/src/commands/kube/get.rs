@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         other => other.to_owned(),
     };
     (options.show_labels, options.no_headers) = (args.show_labels, args.no_headers);
-    options.clean = args.clean;
+    (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
     options.objects.skip_hash_check = args.skip_hash_check;
     let escapes = io::stdout().is_terminal();
     let begin = || Text { spool: Spool::default(), escapes };
@@ -56,13 +56,17 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     }
     objects::offer_key(context, &args.input, got.encrypted);
     got.restoring.iter().for_each(|notes| restoring::say(context, notes));
+    objects::say_hidden(context, &got.secrets_left_out);
     check::say_flaws(context, &args.input, &got.flaws);
     if got.skimmed {
         context.warn("note: because of the large number of Pods, only the fields shown in the table were read. Run `kube check` to detect damage in other fields");
     }
     let is_whole =
         got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();
-    if got.shown == 0 && is_whole {
+    let omits_objects = !got.secrets_left_out.is_empty()
+        || got.restoring.as_ref().is_some_and(|it| !it.caveats.finished_left_out.is_empty());
+    let found_nothing = got.shown == 0 && !omits_objects;
+    if found_nothing && is_whole {
         context.warn(&match &options.namespace {
             Some(namespace) => {
                 let namespace = for_terminal(namespace.as_bytes());
@@ -73,7 +77,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
             None => "note: nothing found".to_owned(),
         });
     }
-    if got.shown == 0 {
+    if found_nothing {
         objects::no_match(context, &args.input, &options.objects, &answered.state)
             .suggest_objects(&args.asked, options.namespace.as_deref());
     }

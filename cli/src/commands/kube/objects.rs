@@ -1,6 +1,6 @@
 //! Options and messages that the `kube` commands share.
 
-use std::ffi::OsString;
+use std::{collections::BTreeMap, ffi::OsString};
 
 use anyhow::Result;
 use etcdsnap_engine::{
@@ -141,6 +141,18 @@ pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
         context.warn(&format!("warning: {resource}: {objects} not checked: {reason}"));
     }
     offer_key(context, args, closed.len());
+}
+
+/// Says how many Secrets and similar objects of each resource are not printed.
+pub fn say_hidden(context: &Context, hidden: &BTreeMap<String, u64>) {
+    for (resource, count) in hidden {
+        let resource = escape(resource);
+        let objects = match resource.as_str() {
+            "secrets" => counted(*count, "Secret is", "Secrets are"),
+            _ => counted(*count, "confidential object is", "confidential objects are"),
+        };
+        context.warn(&format!("note: {objects} omitted; specify the type `{resource}` or pass --show-secrets to print them"));
+    }
 }
 
 /// Suggests an encryption configuration if `unreadable` objects could not be read without one.

@@ -16,11 +16,16 @@ use crate::output::{escape, is_operand};
 const RELEASE: &str = r#"{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}"#;
 /// Maximum number of names in a note.
 const NAMES: usize = 10;
+pub const SECOND_PASS: &str = "run `kubectl apply` twice, because custom resources need a second pass after their definitions exist";
 
-/// Reports what is left out of a namespace, and what its objects need from the cluster.
+/// Reports what is left out of a namespace or a cluster, and what its objects need from the cluster.
 pub fn say(context: &Context, restoring: &Restoring) {
     if let Some(began) = restoring.terminating_since {
         context.warn(&format!("warning: the namespace has been terminating since {began}, so objects may already be missing. Use `kube deleted -n` to find the point in time before termination began"));
+    }
+    if !restoring.terminating_namespaces.is_empty() {
+        let names = objects::some(&restoring.terminating_namespaces, NAMES);
+        context.warn(&format!("warning: these namespaces were terminating, so objects may already be missing from them: {names}"));
     }
     say_caveats(context, restoring.remade_left_out, &restoring.caveats);
     if restoring.events_left_out > 0 {
@@ -33,6 +38,9 @@ pub fn say(context: &Context, restoring: &Restoring) {
             "note: these objects can only be applied if the cluster has the definitions (CRDs) of {definitions}. To print a definition, run `kube get PATH crd/NAME --clean`"
         ));
     }
+    if restoring.has_definitions {
+        context.warn(&format!("note: {SECOND_PASS}"));
+    }
     say_claims(context, &restoring.claims);
 }
 
@@ -44,6 +52,14 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
         let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
         note(format!(
             "{objects} omitted because the cluster recreates objects of these types ({kinds}). To print the omitted objects, specify their resource type"
+        ));
+    }
+    if !caveats.finished_left_out.is_empty() {
+        let count = caveats.finished_left_out.len() as u64;
+        let objects = counted(count, "finished Job or Pod is", "finished Jobs or Pods are");
+        let names = objects::some(&caveats.finished_left_out, NAMES);
+        note(format!(
+            "{objects} omitted because the work would run again: {names}. Specify TYPE/NAME to include one"
         ));
     }
     if !caveats.without_owner.is_empty() {

@@ -51,7 +51,7 @@ fn reading(dir: &Path) -> Result<()> {
         let others = desk.ok(&format!(
             "{NO_FILES}; e() {{ etcdsnap --identity key \"$@\"; }}; F={file}
             e status $F; e keys $F --rev 700 -w table; e get $F /registry/c --prefix --rev 700 -w json
-            e keys $F --at 2100-01-01T00:00:00Z 2>&1; e kube get $F -A -o name || test $? = 1
+            e keys $F --at 2100-01-01T00:00:00Z 2>&1; e kube get $F -A -o name --show-secrets || test $? = 1
             e kube get $F pods,crds,widgets -A -o yaml; e kube get $F deployments -n shop --rev 700 -o json
             e kube get $F clusterroles -l kubernetes.io/bootstrapping --sort-by .metadata.uid
             e kube get $F pods -A | cut -c-60"

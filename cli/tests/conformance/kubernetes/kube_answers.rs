@@ -78,7 +78,7 @@ fn unread(dir: &Path) -> Result<()> {
     let desk = case("certs-unread", dir)?;
     desk.ok("etcdsnap restore from-a.db --data-dir data --drop-prefix /registry/configmaps/")?;
     let certs = "etcdsnap kube certs data -n shop -q --warn-before 36500d";
-    desk.expect(certs, 0, &["not read, so an expiring certificate may be missing", "--strict"])?;
+    desk.expect(certs, 1, &["not read, so an expiring certificate may be missing"])?;
     desk.expect(&format!("{certs} --strict"), 1, &["not read"])?;
     desk.expect(&format!("{certs} --encryption-config enc.yaml"), 1, &["shop/web-tls"])?;
     desk.ok("etcdsnap kube certs data -n kube-public --strict").map(drop)

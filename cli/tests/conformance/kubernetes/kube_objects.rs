@@ -52,7 +52,7 @@ pub fn trials(suite: &mut Suite) {
 /// Compares the result of [`Cluster::objects`] with the objects in `root/data`, by their `resourceVersion` and `apiVersion`.
 pub fn compare(shown: &Value, root: &Path) -> Result<()> {
     let at = |revision: &str| {
-        let get = "etcdsnap kube get data all,events.events.k8s.io -A -o json --show-managed-fields --encryption-config encryption.json";
+        let get = "etcdsnap kube get data all,events.events.k8s.io -A -o json --show-secrets --show-managed-fields --encryption-config encryption.json";
         anyhow::Ok(serde_json::from_str::<Value>(
             &Desk::new(root).ok(&format!("{get} --rev {revision}"))?,
         )?)

@@ -83,7 +83,8 @@ fn drop_unset_creation_times(value: &mut Value) {
 fn in_stored_versions(cluster: &Cluster, desk: &Desk) -> Result<Value> {
     let served = cluster.objects()?;
     cluster.save(desk, "data")?;
-    let stored = desk.json("kube get data -A --encryption-config encryption.json")?;
+    let stored =
+        desk.json("kube get data -A --show-secrets --encryption-config encryption.json")?;
     let stored = list(&stored["items"]).iter().filter(|one| one["kind"] != "RangeAllocation");
     let versions = cluster.kubectl(&["api-versions"])?;
     let stored = stored.filter(|one| versions.lines().any(|version| one["apiVersion"] == version));
@@ -97,9 +98,11 @@ fn in_stored_versions(cluster: &Cluster, desk: &Desk) -> Result<Value> {
     let shown: Value = serde_json::from_str(&shown)?;
     let uid = |one: &Value| text(&one["metadata"]["uid"]);
     let uids: BTreeSet<_> = list(&shown["items"]).iter().map(uid).collect();
-    let cleaned =
-        desk.json("kube get data -A --clean -o json --encryption-config encryption.json")?;
     for other in list(&served["items"]).iter().filter(|one| !uids.contains(&uid(one))) {
+        let kind = text(&other["kind"]);
+        let cleaned = desk.json(&format!(
+            "kube get data {kind} -A --clean -o json --encryption-config encryption.json"
+        ))?;
         let mut object = Object::decode(other.to_string().as_bytes())?;
         object.clean();
         ensure!(list(&cleaned["items"]).contains(object.json()), "missing or different: {other}");

@@ -68,7 +68,7 @@ fn chosen(dir: &Path) -> Result<()> {
         let answer = desk.json(&format!("{export} {prefix}"))?;
         ensure!(answer["objects"] == objects && answer["skipped"] == skipped, "{answer}");
     }
-    let get = "etcdsnap kube get snapshot.db -A -o name --etcd-prefix";
+    let get = "etcdsnap kube get snapshot.db -A -o name --show-secrets --etcd-prefix";
     let names = desk.expect(&format!("{get} /openshift.io"), 0, &["56 objects are below /kub"])?;
     ensure!(names.lines().count() == 2, "{names}");
     let found =

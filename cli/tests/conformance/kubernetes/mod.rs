@@ -9,6 +9,7 @@ pub mod kube_objects;
 pub mod kube_releases;
 pub mod kube_stores;
 pub mod kube_text;
+pub mod reapplied;
 pub mod undeleted;
 
 use crate::support::suite::Suite;
@@ -19,6 +20,7 @@ pub fn trials(suite: &mut Suite) {
     undeleted::trials(suite);
     kube_objects::trials(suite);
     kube_namespace::trials(suite);
+    reapplied::trials(suite);
     kube_releases::trials(suite);
     kube_stores::trials(suite);
     kube_answers::trials(suite);

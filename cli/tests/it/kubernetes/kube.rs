@@ -33,6 +33,8 @@ fn expiring_certificates_give_exit_code_1() {
     assert_eq!(shop["places"], serde_json::json!([r#"Secret/shop/web-tls data["tls.crt"]"#]));
 
     // Without the keys, Secrets are not searched, and a message says so.
+    let (code, closed, stderr) = kube(&["certs", "snapshot.db", "-n", "shop"], dir.path());
+    assert!(code == Some(1) && !closed.contains("expire"), "{closed}{stderr}");
     let (_, closed, stderr) = kube(&["certs", "snapshot.db"], dir.path());
     assert!(!closed.contains("shop.example"), "{closed}");
     assert!(stderr.contains("secrets: 8 not checked") && stderr.contains("--encryption-config"));
@@ -150,7 +152,10 @@ fn an_export_has_a_file_for_each_object_and_replaces_nothing() {
     let (code, planned, _) = export(&[&["tree", "--clean", "--dry-run"][..], &open].concat());
     assert!(code == Some(0) && !dir.path().join("tree").exists());
     let (code, stdout, stderr) = export(&[&["tree", "--clean"][..], &open].concat());
-    assert_eq!((code, stderr.as_str()), (Some(0), ""));
+    assert!(code == Some(0) && stderr.lines().count() == 3, "{stderr}");
+    for note in ["249 objects are omitted", "46 Events are left out", "second pass"] {
+        assert!(stderr.contains(note), "{stderr}");
+    }
     let mut files = 0;
     let mut directories = vec![dir.path().join("tree")];
     while let Some(directory) = directories.pop() {
@@ -178,7 +183,7 @@ fn an_export_has_a_file_for_each_object_and_replaces_nothing() {
     }
     assert_eq!(stdout, format!("{files} objects written to tree\n"));
     assert!(planned.starts_with(&format!("would write {files} objects to tree\n")), "{planned}");
-    assert!(files > 350, "{files}");
+    assert_eq!(files, 79);
     let secret = dir.path().join("tree/namespaces/db/secrets/db-app0-secret.yaml");
     assert!(std::fs::read_to_string(secret).unwrap().contains("kind: Secret"));
 

@@ -19,7 +19,8 @@ fn counts_of_objects_deletions_and_certificates_are_those_of_the_lists() {
     is_alone(&html);
     let shown = shown(&html).replace(',', "");
 
-    let listed = etcdsnap(&["kube", "get", text(&snapshot), "all", "-A", "-o", "name"]);
+    let listed =
+        etcdsnap(&["kube", "get", text(&snapshot), "all", "-A", "-o", "name", "--show-secrets"]);
     let listed = String::from_utf8(listed.stdout).unwrap();
     let mut resources: BTreeMap<&str, usize> = BTreeMap::new();
     for (resource, _) in listed.lines().filter_map(|line| line.split_once('/')) {
@@ -47,7 +48,8 @@ fn counts_of_objects_deletions_and_certificates_are_those_of_the_lists() {
     let writes = since.iter().filter(|one| one["type"] == "put").count();
     assert!(shown.contains(&format!("{writes} writes to objects")), "{writes}: {shown}");
 
-    let certificates = json(&["kube", "certs", text(&snapshot), "-w", "json"]);
+    let certificates = etcdsnap(&["kube", "certs", text(&snapshot), "-w", "json"]);
+    let certificates: Value = serde_json::from_slice(&certificates.stdout).unwrap();
     let count = certificates["certificates"].as_array().unwrap().len();
     assert!(shown.contains(&format!("{count} certificate")), "{count}: {shown}");
     for manager in ["kube-controller-manager", "kube-apiserver", "(encrypted objects)"] {

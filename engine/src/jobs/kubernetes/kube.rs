@@ -5,6 +5,7 @@ mod export;
 mod flaws;
 mod get;
 mod namespace;
+mod omission;
 mod served;
 
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ pub use get::{GetOptions, Got, get};
 pub(in crate::jobs) use get::{Places, refused, resources};
 pub(in crate::jobs) use namespace::add_policies;
 pub use namespace::{Claim, Restoring};
+pub(in crate::jobs) use omission::{Omission, Request};
 pub use served::clusters;
 
 pub use crate::jobs::reading::coverage::Coverage;
@@ -57,6 +59,9 @@ pub struct Options {
     pub within: Option<String>,
     /// Whether to clean objects for `kubectl apply` although the SHA-256 of their snapshot fails. The state then has a remark.
     pub skip_hash_check: bool,
+    /// Whether [`get`](fn@get) and `kube_deleted` return the content of Secrets that only `all`, or the lack of a type, selects. Objects
+    /// that are cleaned for `kubectl apply` always include them.
+    pub show_secrets: bool,
 }
 
 impl Options {

@@ -42,6 +42,11 @@ impl Certs {
     pub fn is_valid(&self) -> bool {
         self.certificates.iter().all(|certificate| certificate.state == Validity::Valid)
     }
+
+    /// Returns whether every object could be read. An encrypted Secret may contain a certificate that has expired.
+    pub fn is_complete(&self) -> bool {
+        self.closed.is_empty()
+    }
 }
 
 /// Resources whose objects are always decoded, because they contain certificates or refer to them.

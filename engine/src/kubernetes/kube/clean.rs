@@ -33,12 +33,13 @@ const BOUND: [&str; 3] = [
 const TOKEN: (&str, &str) =
     ("kubernetes.io/service-account-token", "kubernetes.io/service-account.uid");
 /// Labels and annotations that only objects of the control plane have.
-const REMADE: [&str; 8] = [
+const REMADE: [&str; 9] = [
     "apiserver.kubernetes.io/identity",
     "endpoints.kubernetes.io/last-change-trigger-time",
     "endpoints.kubernetes.io/managed-by",
     "ipaddress.kubernetes.io/managed-by",
     "kube-aggregator.kubernetes.io/automanaged",
+    "kubernetes.io/config.mirror",
     "openshift.io/internal-registry-auth-token.service-account",
     "openshift.io/token-secret.name",
     "service.beta.openshift.io/originating-service-name",
@@ -68,6 +69,8 @@ const SLICES: (&str, [&str; 2]) = (
 const ROOT_CAS: [&str; 2] = ["kube-root-ca.crt", "openshift-service-ca.crt"];
 /// Labels with the uid of a Job. The API server adds them to the Job's pods, and rejects them in new objects.
 const JOB_UIDS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
+/// The conditions of a Job whose outcome is decided. The last two are set while its Pods are still terminating.
+const JOB_ENDS: [&str; 4] = ["Complete", "Failed", "FailureTarget", "SuccessCriteriaMet"];
 
 impl Object {
     /// Removes everything that `kubectl apply` would reject, or that would make another cluster delete or ignore the
@@ -88,8 +91,16 @@ impl Object {
             "Service" if is_core => clean_service(object),
             "Secret" if is_core => clean_token(object),
             "Pod" if is_core => {
-                // The node may be gone, and then the pod is deleted again.
-                part(object, &["spec"]).into_iter().for_each(|spec| drop(spec.remove("nodeName")));
+                if let Some(spec) = part(object, &["spec"]) {
+                    // The node may be gone, and then the pod is deleted again.
+                    spec.remove("nodeName");
+                    // Only a running pod can get them.
+                    spec.remove("ephemeralContainers");
+                }
+            }
+            // A controller writes the rules, and a second `kubectl apply` would conflict with it.
+            "ClusterRole" if object.get("aggregationRule").is_some_and(Value::is_object) => {
+                object.remove("rules");
             }
             "PersistentVolumeClaim" if is_core => {
                 let metadata = part(object, &["metadata"]);
@@ -112,6 +123,22 @@ impl Object {
         Some((text("apiVersion").split_once('/').unwrap_or_default().0, text("kind")))
     }
 
+    /// Returns whether this is a Job or a Pod that has succeeded or failed.
+    pub(crate) fn is_finished(&self) -> bool {
+        match (self.api_version(), self.kind()) {
+            ("v1", "Pod") => matches!(self.text_at("/status/phase"), Some("Succeeded" | "Failed")),
+            ("batch/v1", "Job") => {
+                let conditions =
+                    self.json().pointer("/status/conditions").and_then(Value::as_array);
+                let is_end = |one: &Value| {
+                    one["status"] == "True" && JOB_ENDS.iter().any(|end| one["type"] == *end)
+                };
+                conditions.into_iter().flatten().any(is_end)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether a built-in controller or the control plane recreates this object if it is deleted. An owner alone does not
     /// show that: an operator would generate another password, and a StatefulSet would claim an empty volume.
     pub fn is_remade(&self) -> bool {
@@ -123,6 +150,7 @@ impl Object {
         };
         MAKERS.iter().any(|&(group, kind, made)| controller == Some((group, kind)) && made.contains(&self.kind()))
             || (self.kind() == "EndpointSlice" && slicer.is_some_and(|one| SLICES.1.contains(&one)))
+            || self.is_system_object()
             || REMADE.iter().any(|name| has(name))
             || (self.kind() == "ConfigMap" && ROOT_CAS.contains(&self.name()))
             // Before 1.33, no label marks the Endpoints of a Service with a selector.

@@ -31,6 +31,7 @@ mod prefix;
 mod protobuf;
 pub mod rbac;
 mod special;
+mod system;
 mod types;
 pub mod view;
 

@@ -16,10 +16,25 @@ impl<'k> ObjectKey<'k> {
     /// Returns a sort key. In this order, `kubectl apply` can create the objects, and related objects are next to each
     /// other.
     pub(crate) fn apply_order(&self) -> impl Ord + use<'k> {
+        let (rank, within) = self.apply_stage();
+        (rank, self.namespace, within, self.resource, self.group, self.name)
+    }
+
+    /// Like [`ObjectKey::apply_order`], but the objects of a resource are next to each other, whatever their namespaces are.
+    pub(crate) fn apply_order_by_resource(&self) -> impl Ord + use<'k> {
+        (self.apply_stage(), self.resource, self.group, self.namespace, self.name)
+    }
+
+    /// Returns whether this object can keep other objects from being created.
+    pub(crate) fn is_applied_last(&self) -> bool {
+        self.namespace.is_empty() && ADMISSION.contains(&self.resource)
+    }
+
+    fn apply_stage(&self) -> (u8, u8) {
         let rank = match self.namespace {
             "" if self.is_namespace() => 0,
             "" if self.is_definition() => 1,
-            "" if ADMISSION.contains(&self.resource) => 4,
+            "" if self.is_applied_last() => 4,
             "" => 2,
             _ => 3,
         };
@@ -33,6 +48,6 @@ impl<'k> ObjectKey<'k> {
             _ if !self.namespace.is_empty() && !self.is_built_in() => 2,
             _ => 1,
         };
-        (rank, self.namespace, within, self.resource, self.group, self.name)
+        (rank, within)
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::Omission;
 use crate::kubernetes::kube::Object;
 
 /// What does not come back as it was. Objects are named as `NAMESPACE/NAME`.
@@ -15,6 +16,9 @@ pub struct Caveats {
     /// The kinds of the objects that are left out because the cluster recreates them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub remade_kinds: BTreeSet<String>,
+    /// The Jobs and Pods that are left out because they had finished, each after its kind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub finished_left_out: Vec<String>,
     /// The objects that lose the reference to their controller, each after its kind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub without_owner: Vec<String>,
@@ -31,13 +35,20 @@ pub struct Caveats {
 
 impl Caveats {
     /// Those of an object that is left out.
-    pub(in crate::jobs) fn of_remade(object: &Object) -> Self {
-        Self { remade_kinds: [object.kind().to_owned()].into(), ..Self::default() }
+    pub(in crate::jobs) fn of_omitted(object: &Object, omission: Omission) -> Self {
+        let (mut caveats, kind) = (Self::default(), object.kind());
+        match omission {
+            Omission::Finished => {
+                caveats.finished_left_out.push(format!("{kind} {}", full_name(object)))
+            }
+            Omission::Remade => caveats.remade_kinds.extend([kind.to_owned()]),
+        }
+        caveats
     }
 
     /// Those of an object that comes back. It must still have all its metadata.
     pub(in crate::jobs) fn of(object: &Object) -> Self {
-        let name = [object.namespace(), object.name()].join("/").trim_start_matches('/').to_owned();
+        let name = full_name(object);
         let mut caveats = Self::default();
         caveats.helm_releases.extend(release(object));
         caveats
@@ -53,11 +64,16 @@ impl Caveats {
 
     pub(in crate::jobs) fn add(&mut self, other: Self) {
         self.remade_kinds.extend(other.remade_kinds);
+        self.finished_left_out.extend(other.finished_left_out);
         self.without_owner.extend(other.without_owner);
         self.ephemeral_claims.extend(other.ephemeral_claims);
         self.helm_releases.extend(other.helm_releases);
         self.chosen_addresses.extend(other.chosen_addresses);
     }
+}
+
+fn full_name(object: &Object) -> String {
+    [object.namespace(), object.name()].join("/").trim_start_matches('/').to_owned()
 }
 
 /// Helm marks every object of a release, wherever it stores the release itself.

@@ -10,7 +10,10 @@ use std::{
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use super::{Options, Restoring, decode, namespace};
+use super::{
+    Options, Restoring, decode,
+    namespace::{self, Scope},
+};
 use crate::{
     base::os::{self, FlattenedError, SystemFault},
     base::parallel,
@@ -50,7 +53,7 @@ pub struct Exported {
     pub unreadable: Vec<Unreadable>,
     /// Number of stored objects that were not looked at. [`Coverage`](super::Coverage) tells why.
     pub skipped: u64,
-    /// What is left out and what else is needed, if the files bring one namespace back.
+    /// What is left out and what else is needed, if the files are for `kubectl apply`.
     #[serde(flatten)]
     pub restoring: Option<Restoring>,
 }
@@ -66,8 +69,10 @@ pub struct Unreadable {
 }
 
 /// Writes each object to `cluster/RESOURCE/NAME.yaml` or `namespaces/NAMESPACE/RESOURCE/NAME.yaml` in a new directory.
-/// The directory appears only once all files are on disk. `clean` leaves out fields and objects that `kubectl apply`
-/// would reject. `dry_run` only checks the target and reads the objects.
+/// The directory appears only once all files are on disk. `dry_run` only checks the target and reads the objects.
+///
+/// `clean` leaves out the fields that `kubectl apply` would reject, Events, finished Jobs and Pods, and the objects that the cluster
+/// recreates. It writes webhook configurations, policy bindings and APIServices to `webhooks/RESOURCE/NAME.yaml`, which kubectl reads last.
 ///
 /// # Errors
 /// If the directory exists or cannot be created, the input has no Kubernetes objects, or [`objects`](super::objects) fails.
@@ -83,8 +88,7 @@ pub fn export(
     write_tree(path, target, options, None, clean, dry_run, progress)
 }
 
-/// Like [`export`], but writes only one namespace and the objects in it. `clean` also leaves out Events, and the objects that the
-/// cluster recreates.
+/// Like [`export`], but writes only one namespace and the objects in it.
 ///
 /// # Errors
 /// As [`export`], and if no cluster or several clusters in the input have the namespace.
@@ -126,21 +130,21 @@ fn write_tree(
             let value = stored.plain(configuration);
             value.and_then(|value| write_stored(&value, &fields, stored.revision, Place::Document))
         };
-        Some((file(&stored.key), text.map_err(|error| error.to_string())))
+        Some((file(&stored.key, clean), text.map_err(|error| error.to_string())))
     };
     let exported =
         ask_checked_store(path, (options, &options.reading), clean, progress, |store| {
             store.require_objects()?;
-            let (mut keys, restoring) = match namespace {
-                Some(name) if clean => {
+            let (keys, restoring) = match namespace {
+                _ if clean => {
+                    let scope = Scope { namespace, asked: &[], matches: &|_| true };
                     let (keys, restoring) =
-                        namespace::restorable(store, name, configuration, progress)?;
+                        namespace::restorable(store, &scope, configuration, progress)?;
                     (keys, Some(restoring))
                 }
                 Some(name) => (namespace::keys(store, name)?, None),
                 None => (store.layout.objects().collect(), None),
             };
-            keys.retain(|(_, key)| !clean || !key.is_internal());
             // Each attempt to read the input writes its own tree. The tree of a failed attempt is removed.
             let mut tree = Tree::new(&target, dry_run);
             (tree.written.skipped, tree.written.restoring) =
@@ -167,9 +171,10 @@ fn sync(stage: &Stage) -> Result<(), IoError> {
 
 /// Returns the path of an object's file. Names come from the input and can be any text, so characters with a meaning in
 /// paths are escaped.
-fn file(key: &ObjectKey<'_>) -> PathBuf {
+fn file(key: &ObjectKey<'_>, clean: bool) -> PathBuf {
     let resource = part(&with_group(key.resource, key.group));
     let place = match key.namespace {
+        "" if clean && key.is_applied_last() => PathBuf::from("webhooks"),
         "" => PathBuf::from("cluster"),
         namespace => Path::new("namespaces").join(part(namespace)),
     };
@@ -334,7 +339,7 @@ mod tests {
     fn no_name_leads_out_of_the_tree() {
         let place = |namespace, name| {
             let key = ObjectKey { group: "a.b", resource: "cs", namespace, name };
-            file(&key).display().to_string()
+            file(&key, false).display().to_string()
         };
         assert_eq!(place("shop", "system:x.y"), "namespaces/shop/cs.a.b/system:x.y.yaml");
         assert_eq!(place("..", ".."), "namespaces/%2E./cs.a.b/%2E..yaml");

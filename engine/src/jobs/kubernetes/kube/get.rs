@@ -12,7 +12,11 @@ use std::{
 };
 
 use self::selection::{Objects, Selection, Shown};
-use super::{Flaws, Options, Restoring, decode, namespace, read};
+use super::{
+    Flaws, Options, Restoring, decode,
+    namespace::{self, Scope},
+    read,
+};
 use crate::{
     base::collections::CollectTree,
     base::parallel,
@@ -39,7 +43,8 @@ use crate::{
 pub struct GetOptions {
     /// How the objects are read. [`Options::fields`] is ignored.
     pub objects: Options,
-    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`. Without arguments, or with `all`, every resource is shown.
+    /// `TYPE`, `TYPE/NAME` or `TYPE NAME`. Without arguments, or with `all`, every resource is shown except for Secrets; see
+    /// [`Options::show_secrets`].
     pub arguments: Vec<String>,
     /// Include only this namespace. With `None`, all namespaces are included, and tables have a column for them.
     pub namespace: Option<String>,
@@ -57,9 +62,10 @@ pub struct GetOptions {
     pub no_headers: bool,
     /// The current time, from which the ages in tables are computed.
     pub now: Time,
-    /// Whether to remove fields that `kubectl apply` would reject. With a namespace and no type, the output also brings that
-    /// namespace back: it begins with the Namespace, and has neither other cluster-scoped objects, nor Events, nor objects that the
-    /// cluster recreates.
+    /// Whether to remove fields that `kubectl apply` would reject. Finished Jobs and Pods are then left out, unless they are requested
+    /// by name. With `all` or without a type, the output brings the namespace or the whole cluster back: it is in the order in which the
+    /// objects can be created, and has neither Events nor objects that the cluster recreates. A namespace comes without other
+    /// cluster-scoped objects.
     pub clean: bool,
     /// Whether to read objects from the WAL if the revision is compacted. They must be requested by name, and the job fails
     /// unless the files prove their state.
@@ -84,12 +90,6 @@ impl GetOptions {
             past: false,
         }
     }
-
-    /// Returns the namespace, if all of it is requested for `kubectl apply`.
-    fn whole_namespace(&self) -> Option<&str> {
-        let is_whole = self.clean && self.arguments.iter().all(|argument| argument == "all");
-        self.namespace.as_deref().filter(|_| is_whole)
-    }
 }
 
 /// The output, and the objects that are missing from it.
@@ -107,8 +107,10 @@ pub struct Got<S> {
     pub unreadable: BTreeMap<String, u64>,
     /// How many of these objects could not be read because an API server encrypted them.
     pub encrypted: usize,
-    /// What is left out and what else is needed, if the text brings a whole namespace back.
+    /// What is left out and what else is needed, if the text is for `kubectl apply`.
     pub restoring: Option<Restoring>,
+    /// Number of Secrets and similar objects that are left out, by resource.
+    pub secrets_left_out: BTreeMap<String, u64>,
     /// The objects on which an API server would fail. Except in a table, the text has as much of them as can be decoded.
     pub flaws: Flaws,
     /// Whether a table has so many Pods that only the fields of its columns were read. [`Got::flaws`] may then lack some.
@@ -137,9 +139,28 @@ pub fn get<S: Sink<Vec<u8>>>(
     let reading = options.objects.reading.with_needed_content(NeededContent::Records);
     let answer = |store: &Store<'_>| {
         let mut text = begin();
-        let Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed } =
-            question.answer(store, &mut text)?;
-        Ok(Got { text, shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
+        let Got {
+            text: (),
+            shown,
+            missing,
+            unreadable,
+            encrypted,
+            restoring,
+            secrets_left_out,
+            flaws,
+            skimmed,
+        } = question.answer(store, &mut text)?;
+        Ok(Got {
+            text,
+            shown,
+            missing,
+            unreadable,
+            encrypted,
+            restoring,
+            secrets_left_out,
+            flaws,
+            skimmed,
+        })
     };
     let state = (&options.objects, &reading);
     let searches_past = options.past && options.objects.revision != 0;
@@ -181,8 +202,9 @@ fn in_order<'a, 'v>(
     objects: &'v [Stored<'v>],
     layout: &Layout<'_>,
 ) -> Vec<(&'a Asked, Vec<Run<'v>>)> {
+    let types = asked.iter().filter(|one| one.name.is_none() && !one.is_second_view);
     let asked: BTreeMap<(&str, &str), _> =
-        asked.iter().map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect_map();
+        types.map(|one| ((&*one.resource.group, &*one.resource.plural), one)).collect_map();
     let place = |(_, key): &Stored<'v>| (key.group, key.resource);
     let run = |(key, _): &'v Stored<'v>| {
         Some(Run { prefix: layout.prefixes.find(key)?.0, keys: slice::from_ref(key) })
@@ -231,17 +253,27 @@ impl Question<'_> {
         }
         let asked = Asked::parse(&self.options.arguments, &resources).map_err(refused)?;
         let past = is_past.then(|| self.past_objects(store, &asked)).transpose()?;
-        let whole = self.options.whole_namespace().map(|whole| {
-            namespace::restorable(store, whole, self.configuration.as_ref(), self.progress)
+        let is_whole = self.options.clean && asked.iter().any(|one| one.is_implied);
+        let whole = is_whole.then(|| {
+            let namespace = self.options.namespace.as_deref();
+            let scope = Scope { namespace, asked: &asked, matches: &|object| self.matches(object) };
+            namespace::restorable(store, &scope, self.configuration.as_ref(), self.progress)
         });
-        let (kept, restoring) = whole.transpose()?.unzip();
+        let (kept, mut restoring) = whole.transpose()?.unzip();
         let asked: Vec<_> = match (&past, &kept) {
             (Some(past), _) => asked
                 .iter()
                 .zip(past)
                 .map(|(one, found)| (one, past::runs(found, store.layout)))
                 .collect(),
-            (None, Some(kept)) => in_order(&asked, kept, store.layout),
+            (None, Some(kept)) => {
+                let absent = asked
+                    .iter()
+                    .filter(|one| one.name.is_some() && self.keys(one, &runs).is_empty());
+                let mut all = in_order(&asked, kept, store.layout);
+                all.extend(absent.map(|one| (one, Vec::new())));
+                all
+            }
             (None, None) => asked.iter().map(|one| (one, self.keys(one, &runs))).collect(),
         };
         // Several namespaces can have an object with this name.
@@ -251,7 +283,7 @@ impl Question<'_> {
         let mut printer = Printer::new(BufWriter::new(Text(sink)), &format, is_single);
         let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
         let (mut flaws, mut skimmed) = (Flaws::default(), false);
-        let mut encrypted = 0;
+        let (mut encrypted, mut secrets_left_out) = (0, BTreeMap::new());
         let mut has_namespace = false;
         for (position, (one, runs)) in asked.into_iter().enumerate() {
             let served = one.served();
@@ -266,13 +298,21 @@ impl Question<'_> {
             }
             let mut print = |shown| match shown {
                 Shown::Piece(piece) => printer.print(piece).map_err(refused),
+                Shown::Hidden => {
+                    *secrets_left_out.entry(served.full_name()).or_default() += 1;
+                    Ok(())
+                }
+                Shown::Omitted(caveats) => {
+                    restoring.get_or_insert_default().caveats.add(*caveats);
+                    Ok(())
+                }
                 Shown::Not { why, is_encrypted, piece } => {
                     encrypted += usize::from(is_encrypted);
                     *unreadable.entry(why).or_default() += 1;
                     piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
                 }
             };
-            let selection = Selection::new(self, one, form, store.layout, &runs);
+            let selection = Selection::new(self, one, form, store.layout, &runs, is_whole);
             skimmed |= selection.skims;
             let objects = match past.as_ref().and_then(|past| past.get(position)) {
                 Some(found) => Objects::Past(found),
@@ -282,7 +322,21 @@ impl Question<'_> {
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         text.into_inner().map_err(|error| sink_error(error.into_error()))?;
-        Ok(Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
+        Ok(Got {
+            text: (),
+            shown,
+            missing,
+            unreadable,
+            encrypted,
+            restoring,
+            secrets_left_out,
+            flaws,
+            skimmed,
+        })
+    }
+
+    fn matches(&self, object: &Object) -> bool {
+        self.labels.matches(object.json()) && self.fields.matches(object.json())
     }
 
     fn format(&self, has_several: bool) -> Result<Format, Error> {

@@ -1,4 +1,4 @@
-//! Selects the objects that bring one namespace back, and tells what else they need.
+//! Selects the objects that bring a namespace or a whole cluster back, and tells what else they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +9,14 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     jobs::{
-        kubernetes::kube::{Caveats, decode},
+        kubernetes::kube::{Caveats, Omission, Request, decode},
         kubernetes::kube_read::{self, Stored},
         kubernetes::kube_store::Store,
     },
-    kubernetes::kube::{Object, ObjectKey, encryption::Configuration, with_group},
+    kubernetes::kube::{Object, ObjectKey, encryption::Configuration, view::Asked, with_group},
 };
 
-/// What is left out of a namespace for `kubectl apply`, and what its objects need from the cluster.
+/// What is left out of the output for `kubectl apply`, and what its objects need from the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -25,9 +25,13 @@ pub struct Restoring {
     pub remade_left_out: u64,
     /// Number of Events, which are left out.
     pub events_left_out: u64,
-    /// The names of the definitions that the custom resources need, such as `widgets.example.com`.
+    /// The names of the definitions that the custom resources need, such as `widgets.example.com`, unless they are included.
     pub definitions: Vec<String>,
-    /// The claims that were bound to a volume.
+    /// Whether the objects include custom resources and their definition. `kubectl apply` must then run twice, because it looks up
+    /// all kinds first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_definitions: bool,
+    /// The claims that were bound to a volume that is not included.
     pub claims: Vec<Claim>,
     /// What does not come back as it was.
     #[serde(flatten)]
@@ -35,6 +39,9 @@ pub struct Restoring {
     /// When the deletion of the namespace began, if this state is later. It may then lack objects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terminating_since: Option<Time>,
+    /// For a whole cluster, the namespaces whose deletion had begun.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub terminating_namespaces: Vec<String>,
 }
 
 /// A PersistentVolumeClaim that names its volume. It stays pending until that volume exists and is free.
@@ -53,14 +60,13 @@ pub struct Claim {
 /// An etcd key, and the object that it names.
 pub(super) type Named<'k> = (&'k [u8], ObjectKey<'k>);
 
-/// Returns the keys of a namespace and of the objects in it, in the order in which they can be created.
+/// Returns the keys of a namespace and of the objects in it.
 ///
 /// # Errors
 /// If there are none, or several clusters have the namespace.
 pub(super) fn keys<'k>(store: &Store<'k>, namespace: &str) -> Result<Vec<Named<'k>>, Error> {
     let objects = store.layout.objects().filter(|(_, key)| key.belongs_to(namespace));
-    let mut keys: Vec<_> = objects.collect();
-    keys.sort_by_key(|(_, key)| key.apply_order());
+    let keys: Vec<_> = objects.collect();
     let message = match keys.iter().filter(|(_, key)| key.is_namespace()).count() {
         _ if keys.is_empty() => format!(
             "no namespace {namespace:?}: choose an older backup or revision, or look for deleted objects"
@@ -74,41 +80,122 @@ pub(super) fn keys<'k>(store: &Store<'k>, namespace: &str) -> Result<Vec<Named<'
     Err(Error::new(Cause::Option(message.into())).at(&store.input.located().path))
 }
 
-/// Like [`keys`], without Events and without the objects that the cluster recreates. Objects that cannot be read stay.
+/// The objects to bring back.
+pub(super) struct Scope<'s> {
+    /// `None` for the whole cluster.
+    pub(super) namespace: Option<&'s str>,
+    /// The requests, of which some may name a type or an object beside `all`.
+    pub(super) asked: &'s [Asked],
+    /// Whether an object matches the selectors.
+    pub(super) matches: &'s (dyn Fn(&Object) -> bool + Sync),
+}
+
+impl Scope<'_> {
+    fn keys<'k>(&self, store: &Store<'k>) -> Result<Vec<Named<'k>>, Error> {
+        let clusters = &store.layout.coverage.clusters;
+        let mut keys = match self.namespace {
+            Some(namespace) => {
+                let is_added = |key: &ObjectKey<'_>| {
+                    key.namespace.is_empty()
+                        && !key.belongs_to(namespace)
+                        && self.request(key) != Request::All
+                };
+                let mut keys = keys(store, namespace)?;
+                keys.extend(store.layout.objects().filter(|(_, key)| is_added(key)));
+                keys
+            }
+            None if clusters.len() > 1 => {
+                let message = format!(
+                    "the input contains several clusters: choose one of the prefixes {clusters:?}"
+                );
+                return Err(
+                    Error::new(Cause::Option(message.into())).at(&store.input.located().path)
+                );
+            }
+            None => store.layout.objects().collect(),
+        };
+        keys.retain(|(_, key)| !key.is_internal());
+        keys.sort_by_key(|(_, key)| key.apply_order_by_resource());
+        Ok(keys)
+    }
+
+    fn request(&self, key: &ObjectKey<'_>) -> Request {
+        Request::for_key(self.asked, key)
+    }
+}
+
+/// What becomes of an object.
+enum Outcome {
+    Unselected,
+    Omitted(Omission, Caveats),
+    Kept { caveats: Caveats, claim: Option<Claim>, terminating_since: Option<Time> },
+}
+
+/// Returns the keys of the objects in `scope`, in the order in which they can be created. Leaves out Events and what [`Omission`]
+/// describes. Objects that cannot be read stay.
 ///
 /// # Errors
-/// As [`keys`], and if a page or record is damaged.
+/// As [`keys`], if the scope has several clusters, or if a page or record is damaged.
 pub(super) fn restorable<'k>(
     store: &Store<'k>,
-    namespace: &str,
+    scope: &Scope<'_>,
     configuration: Option<&Configuration>,
     progress: &dyn Progress,
 ) -> Result<(Vec<Named<'k>>, Restoring), Error> {
+    let is_omitted_event =
+        |(_, key): &Named<'_>| key.is_event() && scope.request(key) == Request::All;
     let (events, keys): (Vec<_>, Vec<_>) =
-        keys(store, namespace)?.into_iter().partition(|(_, key)| key.is_event());
-    let facts = read(store, &keys, configuration, progress, |object| {
-        let is_remade = object.is_remade();
-        let caveats = if is_remade { Caveats::of_remade(&object) } else { Caveats::of(&object) };
-        (is_remade, Claim::of(&object), caveats, object.terminating_since())
+        scope.keys(store)?.into_iter().partition(is_omitted_event);
+    let outcomes = read(store, &keys, configuration, progress, |key, object| {
+        match Omission::of(&object, scope.request(key)) {
+            _ if !(scope.matches)(&object) => Outcome::Unselected,
+            Some(omission) => Outcome::Omitted(omission, Caveats::of_omitted(&object, omission)),
+            None => Outcome::Kept {
+                caveats: Caveats::of(&object),
+                claim: Claim::of(&object),
+                terminating_since: object.terminating_since().filter(|_| key.is_namespace()),
+            },
+        }
     })?;
     let mut restoring = Restoring { events_left_out: events.len() as u64, ..Restoring::default() };
     let mut kept = Vec::new();
-    for (named, facts) in keys.into_iter().zip(facts) {
-        let (is_remade, claim, caveats, terminating_since) = facts.unwrap_or_default();
-        restoring.caveats.add(caveats);
-        restoring.claims.extend(claim);
-        restoring.remade_left_out += u64::from(is_remade);
-        if named.1.is_namespace() {
-            restoring.terminating_since = terminating_since;
+    for (named @ (_, key), outcome) in keys.into_iter().zip(outcomes) {
+        match outcome {
+            None => kept.push(named),
+            Some(Outcome::Unselected) => {}
+            Some(Outcome::Omitted(omission, caveats)) => {
+                restoring.remade_left_out += u64::from(omission == Omission::Remade);
+                restoring.caveats.add(caveats);
+            }
+            Some(Outcome::Kept { caveats, claim, terminating_since }) => {
+                restoring.caveats.add(caveats);
+                restoring.claims.extend(claim);
+                if scope.namespace == Some(key.name) && key.is_namespace() {
+                    restoring.terminating_since = terminating_since;
+                } else if terminating_since.is_some() {
+                    restoring.terminating_namespaces.push(key.name.to_owned());
+                }
+                kept.push(named);
+            }
         }
-        kept.extend((!is_remade).then_some(named));
     }
+    let names_of = |resource: &str| -> BTreeSet<&str> {
+        let keys = kept.iter().filter(|(_, key)| key.resource == resource);
+        keys.map(|(_, key)| key.name).collect_set()
+    };
+    let (volumes, definitions) =
+        (names_of("persistentvolumes"), names_of("customresourcedefinitions"));
+    restoring.claims.retain(|claim| !volumes.contains(claim.volume.as_str()));
     add_policies(store, &mut restoring.claims, configuration, progress)?;
     let resources: BTreeSet<_> =
         kept.iter().map(|(_, key)| with_group(key.resource, key.group)).collect_set();
     let defined = store.layout.objects().filter(|(_, key)| key.is_definition());
-    let needed = defined.filter(|(_, key)| resources.contains(key.name));
-    restoring.definitions = needed.map(|(_, key)| key.name.to_owned()).collect();
+    for (_, key) in defined.filter(|(_, key)| resources.contains(key.name)) {
+        match definitions.contains(key.name) {
+            true => restoring.has_definitions = true,
+            false => restoring.definitions.push(key.name.to_owned()),
+        }
+    }
     Ok((kept, restoring))
 }
 
@@ -140,7 +227,7 @@ pub(in crate::jobs) fn add_policies(
         (key.group, key.resource) == ("", "persistentvolumes") && names.contains(key.name)
     });
     let volumes: Vec<_> = volumes.collect();
-    let policies = read(store, &volumes, configuration, progress, |volume| {
+    let policies = read(store, &volumes, configuration, progress, |_, volume| {
         Some(volume.json().pointer("/spec/persistentVolumeReclaimPolicy")?.as_str()?.to_owned())
     })?;
     let policies: BTreeMap<_, _> =
@@ -157,7 +244,7 @@ fn read<T: Send>(
     keys: &[Named<'_>],
     configuration: Option<&Configuration>,
     progress: &dyn Progress,
-    take: impl Fn(Object) -> T + Sync,
+    take: impl Fn(&ObjectKey<'_>, Object) -> T + Sync,
 ) -> Result<Vec<Option<T>>, Error> {
     let stored = keys.iter().map(|(etcd_key, key)| kube_read::stored(store.view, etcd_key, *key));
     let stored: Vec<Option<Stored<'_>>> = stored.collect::<Result<_, _>>()?;
@@ -165,7 +252,10 @@ fn read<T: Send>(
         &stored,
         |one| one.map(|one| one.value).unwrap_or_default(),
         progress,
-        |one, value| Some(take(decode(&Stored { value, ..(*one)? }, configuration, None).ok()?)),
+        |one, value| {
+            let stored = Stored { value, ..(*one)? };
+            Some(take(&stored.key, decode(&stored, configuration, None).ok()?))
+        },
     );
     Ok(taken?)
 }

@@ -2,11 +2,12 @@
 //!
 //! `search` looks for them in the history of the database, in log entries whose revisions are compacted, and on pages
 //! that the database no longer uses. `lives` collects the findings by key, and `settle` assigns them to objects. `show`
-//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost. Without a
-//! usable db, `wal_only` asks the same of the WAL alone.
+//! selects and decodes the objects, and `termination` finds what the deletion of a namespace has cost. `interrupted`
+//! tells finished Pods from those that their deletion ended. Without a usable db, `wal_only` asks the same of the WAL alone.
 //!
 //! Start reading at [`deleted`].
 
+mod interrupted;
 mod lives;
 mod search;
 mod settle;
@@ -49,7 +50,7 @@ pub struct Options {
     /// Include only objects in this namespace, and the namespace itself.
     pub namespace: Option<String>,
     /// Whether to prepare the objects for `kubectl apply`. This removes fields that it would reject, and keeps only the
-    /// newest object with each name. Objects that exist again are returned only if `arguments` name them. If
+    /// newest object with each name. Objects that exist again, and finished Jobs and Pods, are returned only if `arguments` name them. If
     /// `arguments` name no type, objects that the cluster recreates by itself are left out, and a deleted namespace is as it
     /// was when its deletion began.
     pub clean: bool,
@@ -101,7 +102,7 @@ pub struct Deleted {
     /// The reason why the object cannot be read although it was found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The object.
+    /// The object; `None` for a Secret that [`Summary::secrets_left_out`] counts.
     #[serde(skip)]
     pub object: Option<Object>,
 }
@@ -125,6 +126,9 @@ pub struct Summary {
     pub existing_left_out: u64,
     /// Number of objects that are left out because the cluster recreates them.
     pub remade_left_out: u64,
+    /// Number of Secrets and similar objects that are returned without their content, by resource. See [`Objects::show_secrets`].
+    #[serde(skip)]
+    pub secrets_left_out: BTreeMap<String, u64>,
     /// Whether the objects include custom resources and their definition. `kubectl apply` must then run twice, because
     /// it looks up all kinds first.
     pub has_definitions: bool,

@@ -14,7 +14,9 @@ use crate::{
     input::clock::{Bounds, Clock},
     jobs::{
         Sink,
-        kubernetes::kube::{Caveats, Claim, Places, decode, read, refused, resources},
+        kubernetes::kube::{
+            Caveats, Claim, Omission, Places, Request, decode, read, refused, resources,
+        },
         kubernetes::kube_read::{BATCH, Stored},
         kubernetes::kube_wanted::names,
         reading::sink::sink_error,
@@ -80,8 +82,10 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
     if !options.names_type() {
         summary.terminations = shower.terminations(&mut chosen)?;
     }
+    let mut interrupted = HashSet::new();
     if options.clean {
         summary.existing_left_out = leave_out_existing(search, objects, &asked, &mut chosen)?;
+        interrupted = shower.interrupted(&chosen)?;
         summary.has_definitions = has_definitions(&chosen);
     }
     let volumes = chosen.iter().filter(|item| item.key.resource == "persistentvolumes");
@@ -89,18 +93,30 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
     for batch in chosen.chunks(BATCH) {
         search.progress.go_on()?;
         let shown = parallel::try_map(batch, |item| -> Result<_, Error> {
-            let (deleted, caveats) = shower.show(item)?;
-            let Some(deleted) = deleted else { return Ok((None, caveats)) };
+            let request = Request::for_key(&asked, &item.key);
+            let (deleted, caveats) = shower.show(item, request, &interrupted)?;
+            let mut deleted = match deleted {
+                Ok(deleted) => deleted,
+                Err(omission) => return Ok((Err(omission), caveats)),
+            };
+            let hides = request.hides(&item.key, &options.objects, options.clean);
+            let hidden = deleted.object.take_if(|_| hides).map(|_| deleted.resource.clone());
             let facts = (deleted.reason.clone(), deleted.found_in.is_none(), deleted.exists_again);
             let claim = deleted.object.as_ref().filter(|_| options.clean).and_then(Claim::of);
-            Ok((Some((facts, claim, render(deleted))), caveats))
+            Ok((Ok((facts, claim, hidden, render(deleted))), caveats))
         });
         for (shown, caveats) in shown? {
             summary.caveats.add(caveats);
-            let Some(((reason, is_lost, exists_again), claim, piece)) = shown else {
-                summary.remade_left_out += 1;
-                continue;
+            let ((reason, is_lost, exists_again), claim, hidden, piece) = match shown {
+                Ok(shown) => shown,
+                Err(omission) => {
+                    summary.remade_left_out += u64::from(omission == Omission::Remade);
+                    continue;
+                }
             };
+            if let Some(resource) = hidden {
+                *summary.secrets_left_out.entry(resource).or_default() += 1;
+            }
             summary.objects += 1;
             summary.claims.extend(claim.filter(|claim| !volumes.contains(claim.volume.as_str())));
             summary.lost += u64::from(is_lost);
@@ -231,8 +247,13 @@ fn missing(
 }
 
 impl Shower<'_, '_> {
-    /// Decodes an object. Returns `None` if it is left out because the cluster recreates it.
-    fn show(&self, item: &Item<'_, '_>) -> Result<(Option<Deleted>, Caveats), Error> {
+    /// Decodes an object. If it is left out, returns the reason instead. `interrupted` has the uids of the objects that their deletion ended.
+    fn show(
+        &self,
+        item: &Item<'_, '_>,
+        request: Request,
+        interrupted: &HashSet<String>,
+    ) -> Result<(Result<Deleted, Omission>, Caveats), Error> {
         let Item { key, life, .. } = *item;
         // `clean` needs the managed fields to learn who made an object, and removes them itself.
         let fields = Fields::without((!self.options.clean).then_some("metadata.managedFields"));
@@ -242,8 +263,13 @@ impl Shower<'_, '_> {
         let uid = object.as_ref().map(|object| object.uid().to_owned());
         let mut caveats = Caveats::default();
         if let Some(object) = object.as_mut().filter(|_| self.options.clean) {
-            if !self.options.names_type() && object.is_remade() {
-                return Ok((None, Caveats::of_remade(object)));
+            if interrupted.contains(object.uid())
+                && let Some(fields) = object.json_mut().as_object_mut()
+            {
+                fields.remove("status");
+            }
+            if let Some(omission) = Omission::of(object, request) {
+                return Ok((Err(omission), Caveats::of_omitted(object, omission)));
             }
             caveats = Caveats::of(object);
             object.clean();
@@ -272,7 +298,7 @@ impl Shower<'_, '_> {
             reason,
             object,
         };
-        Ok((Some(deleted), caveats))
+        Ok((Ok(deleted), caveats))
     }
 
     /// Returns whether an object may have been deleted at [`Options::since`] or later.

@@ -26,7 +26,7 @@ use crate::{
         self, Record,
         log::{Span, changes},
     },
-    kubernetes::kube::{Fields, Object, with_group},
+    kubernetes::kube::{Object, with_group},
 };
 
 /// The deletion of a namespace. Objects are named as `RESOURCE/NAME`.
@@ -207,8 +207,7 @@ impl<'i> Shower<'_, 'i> {
         if item.key.is_namespace() {
             return true;
         }
-        let metadata = Fields::only(["metadata"]);
-        let object = object(self.search, item, Some(&metadata)).and_then(Result::ok);
+        let object = object(self.search, item, None).and_then(Result::ok);
         // Only a finalizer had kept such an object.
         let was_ending = object.as_ref().and_then(Object::terminating_since).is_some()
             && item.life.revision.zip(termination.revision).is_some_and(|(own, began)| own < began);
@@ -246,7 +245,7 @@ impl<'i> Shower<'_, 'i> {
     }
 
     /// The `wanted` puts of the history, in order.
-    fn puts(
+    pub(super) fn puts(
         &self,
         wanted: &(dyn Fn(&Record<'i>) -> bool + Sync),
     ) -> Result<Vec<Record<'i>>, Error> {
@@ -264,7 +263,7 @@ impl<'i> Shower<'_, 'i> {
         Ok(all)
     }
 
-    fn decoded(&self, etcd_key: &[u8], value: &[u8]) -> Option<Object> {
+    pub(super) fn decoded(&self, etcd_key: &[u8], value: &[u8]) -> Option<Object> {
         let stored = Stored { key: self.search.object(etcd_key)?, etcd_key, value, revision: 0 };
         decode(&stored, self.search.configuration, None).ok()
     }

@@ -19,6 +19,8 @@ pub struct Asked {
     pub version: Option<String>,
     /// The name of a single object; `None` for all.
     pub name: Option<String>,
+    /// Whether only `all`, or the lack of arguments, requests these objects.
+    pub(crate) is_implied: bool,
 }
 
 impl Asked {
@@ -57,8 +59,13 @@ impl Asked {
         if arguments.is_empty() {
             asked = of("all", resources)?;
         }
+        let explicit = asked.iter().filter(|one| !one.is_implied);
+        let explicit: HashSet<_> = explicit.map(Self::identity).collect();
         let mut seen = HashSet::new();
-        asked.retain(|one| seen.insert(one.identity()));
+        asked.retain_mut(|one| {
+            one.is_implied &= !explicit.contains(&one.identity());
+            seen.insert(one.identity())
+        });
         Ok(asked)
     }
 
@@ -88,19 +95,23 @@ fn of(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
                 is_second_view: false,
                 version: None,
                 name: None,
+                is_implied: true,
             }));
         } else {
             let named = resources.named(name)?;
             let (resource, version) = (named.resource.clone(), named.version);
             let is_second_view = named.group != resource.group;
-            found.push(Asked { resource, is_second_view, version, name: None });
+            found.push(Asked { resource, is_second_view, version, name: None, is_implied: false });
         }
     }
     Ok(found)
 }
 
 fn named(types: &[Asked], name: &str) -> Vec<Asked> {
-    types.iter().map(|one| Asked { name: Some(name.to_owned()), ..one.clone() }).collect()
+    types
+        .iter()
+        .map(|one| Asked { name: Some(name.to_owned()), is_implied: false, ..one.clone() })
+        .collect()
 }
 
 #[cfg(test)]

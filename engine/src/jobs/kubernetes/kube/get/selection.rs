@@ -8,7 +8,7 @@ use crate::{
     error::Error,
     input::in_place::ValueReader,
     jobs::{
-        kubernetes::kube::{Flawed, Flaws, decode},
+        kubernetes::kube::{Caveats, Flawed, Flaws, Omission, Request, decode},
         kubernetes::kube_read::{self, BATCH},
     },
     keyspace::mvcc::View,
@@ -49,6 +49,8 @@ pub(super) struct Selection<'a> {
     defined: Option<&'a Resource>,
     /// Whether an object is only checked if it cannot be shown.
     pub(super) skims: bool,
+    /// Whether the objects that must not be applied are left out already.
+    is_filtered: bool,
 }
 
 impl<'a> Selection<'a> {
@@ -59,11 +61,12 @@ impl<'a> Selection<'a> {
         form: Form<'a>,
         layout: &Layout<'_>,
         runs: &[Run<'_>],
+        is_filtered: bool,
     ) -> Self {
         let is_any_field =
             !question.options.field_selector.is_empty() || question.options.sort_by.is_some();
         let order = question.options.sort_by.as_deref().or(form.order());
-        let decoded = if is_any_field { None } else { form.fields() };
+        let decoded = if is_any_field || question.options.clean { None } else { form.fields() };
         let is_plain = !is_any_field
             && order.is_none()
             && !asked.is_second_view
@@ -74,7 +77,7 @@ impl<'a> Selection<'a> {
         let objects = runs.iter().copied().flat_map(Run::objects);
         let mut objects = objects.filter(|(_, key)| question.is_in(asked, key));
         let skims = is_plain && form.wants_scout() && objects.nth(MOST_CHECKED).is_some();
-        Self { question, asked, form, order, decoded, is_plain, defined, skims }
+        Self { question, asked, form, order, decoded, is_plain, defined, skims, is_filtered }
     }
 
     /// Prints the objects that match the selectors.
@@ -219,7 +222,11 @@ impl<'a> Selection<'a> {
     fn check(&self, stored: &kube_read::Stored<'_>) -> Result<Checked, Error> {
         let ObjectKey { namespace, name, .. } = stored.key;
         let mut chosen = self.choose(stored)?;
-        let is_shown = !matches!(chosen, None | Some(Chosen::Shown(Shown::Not { .. })));
+        if self.hides(&stored.key) {
+            return Ok(Checked { chosen, flawed: None });
+        }
+        let is_shown =
+            !matches!(chosen, None | Some(Chosen::Shown(Shown::Not { .. } | Shown::Omitted(_))));
         // An API server fails before it looks at labels.
         if (self.skims && is_shown) || !self.question.fields.may_match(namespace, name) {
             return Ok(Checked { chosen, flawed: None });
@@ -236,14 +243,25 @@ impl<'a> Selection<'a> {
         Ok(Checked { chosen, flawed })
     }
 
+    fn hides(&self, key: &ObjectKey<'_>) -> bool {
+        let options = self.question.options;
+        Request::of(self.asked).hides(key, &options.objects, options.clean)
+    }
+
     fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
+        let Question { fields, options, configuration, .. } = self.question;
+        let ObjectKey { namespace, name, .. } = stored.key;
+        if self.hides(&stored.key) {
+            let object = decode(stored, configuration.as_ref(), None);
+            let may_match =
+                object.map_or(fields.may_match(namespace, name), |it| self.question.matches(&it));
+            return Ok(may_match.then_some(Chosen::Shown(Shown::Hidden)));
+        }
         if self.is_plain
             && let Some(piece) = self.form.stored_piece(stored.value, stored.revision)
         {
             return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
         }
-        let Question { labels, fields, options, configuration, .. } = self.question;
-        let ObjectKey { namespace, name, .. } = stored.key;
         let mut object = match decode(stored, configuration.as_ref(), self.decoded.as_ref()) {
             Ok(object) => object,
             Err(_) if !fields.may_match(namespace, name) => return Ok(None),
@@ -265,7 +283,7 @@ impl<'a> Selection<'a> {
         if self.asked.is_second_view {
             events::convert(object.json_mut());
         }
-        if !labels.matches(object.json()) || !fields.matches(object.json()) {
+        if !self.question.matches(&object) {
             return Ok(None);
         }
         if let Some(version) = other_version {
@@ -275,6 +293,12 @@ impl<'a> Selection<'a> {
             return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted: false, piece: None })));
         }
         if options.clean {
+            if !self.is_filtered
+                && let Some(omission) = Omission::of(&object, Request::of(self.asked))
+            {
+                let caveats = Box::new(Caveats::of_omitted(&object, omission));
+                return Ok(Some(Chosen::Shown(Shown::Omitted(caveats))));
+            }
             object.clean();
         }
         let json = object.into_json();
@@ -300,6 +324,10 @@ enum Chosen {
 
 pub(super) enum Shown {
     Piece(Piece),
+    /// A Secret that was not requested explicitly.
+    Hidden,
+    /// An object that must not be applied.
+    Omitted(Box<Caveats>),
     /// The reason why the object cannot be read, and what to print instead, if anything.
     Not {
         why: String,
