@@ -204,7 +204,10 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     restoring::say_caveats(context, summary.remade_left_out, &summary.caveats);
     restoring::say_claims(context, &summary.claims);
-    let is_partial = args.clean && summary.terminations.iter().any(|one| one.partial);
+    let lacks_objects = summary.lost > 0
+        || summary.left_out_to.is_some()
+        || summary.terminations.iter().any(restoring::may_lack_objects);
+    let is_partial = args.clean && lacks_objects;
     let is_whole = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
     if is_whole { Exit::Success } else { Exit::Damage }
 }

@@ -29,7 +29,9 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let answered = objects::told(context, exported);
     let unreadable = &answered.answer.unreadable;
     // A stray object may belong to any namespace.
-    let is_whole = unreadable.is_empty() && answered.state.kube.strays == 0;
+    let is_terminating =
+        exported.answer.restoring.iter().any(|notes| notes.terminating_since.is_some());
+    let is_whole = !is_terminating && unreadable.is_empty() && answered.state.kube.strays == 0;
     let exit = if is_whole { Exit::Success } else { Exit::Damage };
     if objects::format(context, args.form) == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));

@@ -61,8 +61,11 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     if got.skimmed {
         context.warn("note: because of the large number of Pods, only the fields shown in the table were read. Run `kube check` to detect damage in other fields");
     }
-    let is_whole =
-        got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();
+    let is_terminating = got.restoring.iter().any(|notes| notes.terminating_since.is_some());
+    let is_whole = !is_terminating
+        && got.flaws.broken.is_empty()
+        && got.missing.is_empty()
+        && got.unreadable.is_empty();
     let omits_objects = !got.secrets_left_out.is_empty()
         || got.restoring.as_ref().is_some_and(|it| !it.caveats.finished_left_out.is_empty());
     let found_nothing = got.shown == 0 && !omits_objects;

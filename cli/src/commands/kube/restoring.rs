@@ -123,6 +123,12 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
     }
 }
 
+/// Whether the namespace may have had objects that were not found.
+pub fn may_lack_objects(one: &Termination) -> bool {
+    let began_before_history = one.revision.is_none() && one.raft_index.is_none();
+    began_before_history || one.partial || one.unfinished
+}
+
 /// Tells how each claim gets a volume again. Without help, it stays pending.
 pub fn say_claims(context: &Context, claims: &[Claim]) {
     for claim in claims {

@@ -108,12 +108,12 @@ fn a_namespace_comes_back_as_it_was_when_its_deletion_began() {
 }
 
 #[test]
-fn a_moment_within_the_termination_gets_a_warning() {
+fn a_moment_within_the_termination_gives_exit_code_1() {
     let dir = case("namespace-older-deletions");
     let dir = dir.path();
-    let (_, names, notes) = clean(dir, "deleted a -n team --rev 622", 0);
+    let (_, names, notes) = clean(dir, "deleted a -n team --rev 622", 1);
     assert!(names == ["later"] && notes.contains("still terminating"), "{names:?} {notes}");
-    assert!(clean(dir, "get a all -n team --rev 622", 0).2.contains("has been terminating since"));
+    assert!(clean(dir, "get a all -n team --rev 622", 1).2.contains("has been terminating since"));
     assert!(
         clean(dir, "deleted a -n team --since 2026-12-28T04:24:43Z", 1)
             .2
