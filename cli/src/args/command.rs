@@ -74,7 +74,7 @@ const SERVE_HELP: &str = "You can read the data with any etcd client, such as et
 Press Ctrl-C to stop the server.
 
 Writes are rejected unless you pass --scratch, which keeps them in memory. Add --save to write the result as a snapshot when the server stops. Leases only expire with \
---expire-leases. Without --auth, clients need no password.
+--expire-leases. By default, only you and root can connect.
 
 With --rev or --at, reads return the data as of the selected revision, and watches also receive the changes from later revisions. Members, users, leases and alarms always reflect the latest state.
 

@@ -63,7 +63,7 @@ pub struct Serve {
     /// The CAs that sign client certificates.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     pub trusted_ca_file: Option<PathBuf>,
-    /// Allow listening without TLS on an address that other machines can reach.
+    /// Admit other users and machines without client certificates or TLS. Unless you also pass --auth, they can read everything.
     #[arg(long)]
     pub insecure: bool,
 }

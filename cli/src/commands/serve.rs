@@ -1,8 +1,8 @@
 //! `serve`: answers etcd's clients from a file.
 
-use std::{io::Write as _, net::SocketAddr, path::Path, time::Duration};
+use std::{io::Write as _, path::Path, time::Duration};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     jobs::{
         serve::{Options, Saved, save, serve},
@@ -17,7 +17,7 @@ use crate::{
     exit::Answer,
     input,
     output::{self, escape},
-    serve::{AccessLog, Running, Settings, Tls},
+    serve::{AccessLog, Admits, Listen, Running, Settings, Tls},
 };
 
 /// Serves the store until a signal ends it.
@@ -29,27 +29,14 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
         }
         _ => None,
     };
-    if tls.is_none() && !args.insecure && !args.listen.ip().is_loopback() {
-        let danger = match args.auth {
-            true => "anyone on the network between a client and this machine can read passwords",
-            false => {
-                "anyone who can reach this address can read the whole store, including all Secrets"
-            }
-        };
-        return Err(anyhow!(
-            "{}: without TLS, {danger}; pass --cert-file and --key-file, or --insecure",
-            args.listen
-        ));
-    }
+    let listen = Listen::Tcp(args.listen, admits(args)?);
     let mut options = Options::default();
     options.reading = input::options(context, &args.input.reading)?;
     options.revision =
         input::select_revision(context, path, &mut options.reading, (args.rev, args.at))?;
     options.auth = args.auth;
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    let (running, revision) =
-        start(context, path, &mut options, &args.clients, (args.listen, tls))?;
-    let (shown, url) = (path.display().to_string(), format!("{scheme}://{}", running.address));
+    let (running, revision) = start(context, path, &mut options, &args.clients, (listen, tls))?;
+    let (shown, url) = (path.display().to_string(), &running.url);
     let line = match context.global.format {
         Format::Json => {
             output::json(&serde_json::json!({ "path": shown, "url": url, "revision": revision }))?
@@ -66,13 +53,33 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     finish(context, path, &options, running)
 }
 
+/// Decides whose connections are served. Fails if the data or a password would be open to the network.
+fn admits(args: &Serve) -> Result<Admits> {
+    let (address, has_client_certificates) = (args.listen, args.trusted_ca_file.is_some());
+    if args.insecure || has_client_certificates {
+        return Ok(Admits::Everybody);
+    }
+    if address.ip().to_canonical().is_loopback() {
+        return Ok(if args.auth { Admits::Everybody } else { Admits::Owner });
+    }
+    ensure!(
+        args.auth,
+        "{address}: anyone who can reach this address could read the whole store, including all Secrets. Use TLS (--cert-file and --key-file) with either --trusted-ca-file or --auth, or pass --insecure to admit everybody"
+    );
+    ensure!(
+        args.cert_file.is_some(),
+        "{address}: without TLS, anyone on the network between a client and this machine can read passwords; pass --cert-file and --key-file, or --insecure"
+    );
+    Ok(Admits::Everybody)
+}
+
 /// Opens the store and starts the server. Also returns the revision of the store.
 pub fn start(
     context: &Context,
     path: &Path,
     options: &mut Options,
     clients: &Clients,
-    (listen, tls): (SocketAddr, Option<Tls<'_>>),
+    (listen, tls): (Listen<'_>, Option<Tls<'_>>),
 ) -> Result<(Running, i64)> {
     context.ui.catch_hangup()?;
     let log = clients.access_log.as_deref().map(|log| {
@@ -118,4 +125,38 @@ pub fn finish(
             output::bytes(*bytes)
         ),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn only_credentials_or_insecure_admit_other_users() {
+        let decide = |address: &str, flags: &str| {
+            let words =
+                ["serve", "a.db", "--listen", address].into_iter().chain(flags.split_whitespace());
+            let matches =
+                Serve::augment_args(clap::Command::new("serve")).try_get_matches_from(words);
+            admits(&Serve::from_arg_matches(&matches.unwrap()).unwrap()).ok()
+        };
+        let (owner, everybody) = (Some(Admits::Owner), Some(Admits::Everybody));
+        for (flags, on_loopback, elsewhere) in [
+            ("", owner, None),
+            ("--cert-file c --key-file k", owner, None),
+            ("--auth", everybody, None),
+            ("--cert-file c --key-file k --auth", everybody, everybody),
+            ("--cert-file c --key-file k --trusted-ca-file ca", everybody, everybody),
+            ("--insecure", everybody, everybody),
+        ] {
+            for address in ["127.0.0.2:0", "[::1]:0", "[::ffff:127.0.0.1]:0"] {
+                assert_eq!(decide(address, flags), on_loopback, "{address} {flags}");
+            }
+            for address in ["0.0.0.0:0", "[::]:0"] {
+                assert_eq!(decide(address, flags), elsewhere, "{address} {flags}");
+            }
+        }
+    }
 }

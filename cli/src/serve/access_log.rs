@@ -3,7 +3,6 @@
 use std::{
     fs::{File, OpenOptions},
     io::{self, Write},
-    net::SocketAddr,
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
     time::SystemTime,
@@ -24,6 +23,8 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
+use super::listener::Peer;
+
 /// A file to which lines are appended.
 #[derive(Debug)]
 pub struct AccessLog(File);
@@ -33,7 +34,7 @@ pub struct AccessLog(File);
 #[serde(rename_all = "camelCase")]
 pub struct Line<'l> {
     /// The address of the client.
-    pub peer: Option<SocketAddr>,
+    pub peer: Option<Peer>,
     /// The user, if the client has signed in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<&'l str>,

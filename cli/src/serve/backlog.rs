@@ -1,6 +1,6 @@
 //! Limits the memory for answers that clients have not read yet. A request waits until there is room for its answer.
 
-use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use http_body_util::BodyExt as _;
 use tokio::{
@@ -22,8 +22,8 @@ const OF_ALL: usize = 20 << 20;
 /// How long a request waits for room before it is refused.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The address of a connection's client.
-type Peer = Option<SocketAddr>;
+/// The client of a connection.
+type Peer = Option<super::listener::Peer>;
 
 /// The answers that clients have not read yet.
 pub struct Backlog {

@@ -2,7 +2,6 @@
 
 use std::{
     future::{Future, Ready, ready},
-    net::SocketAddr,
     pin::Pin,
     sync::Arc,
 };
@@ -27,7 +26,7 @@ use tonic_prost::ProstCodec;
 use super::{
     access_log::{AccessLog, Line, Logged},
     backlog::Backlog,
-    connections::Ends,
+    listener::{Ends, Peer},
     status::{status, too_long},
     tokens::Tokens,
 };
@@ -57,7 +56,7 @@ pub type Answers<A> = ReceiverStream<Result<A, Status>>;
 struct Client {
     api: Api,
     path: String,
-    peer: Option<SocketAddr>,
+    peer: Option<Peer>,
     /// What the client sends to show which user it is.
     token: Option<String>,
 }
@@ -143,6 +142,12 @@ impl Call {
     /// The service and the method, with a slash between them.
     pub fn path(&self) -> &str {
         &self.client.path
+    }
+
+    /// Returns the answer for a client that may not use this server.
+    pub fn refuse_stranger(&self) -> Option<Reply> {
+        let refusal = self.request.extensions().get::<Ends>()?.refusal.as_deref()?;
+        Some(self.client.refuse(Status::permission_denied(refusal)))
     }
 
     /// Whether clients may write.

@@ -2,7 +2,6 @@
 
 use std::{
     io,
-    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -11,7 +10,6 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
     sync::{
         OwnedSemaphorePermit, Semaphore,
         mpsc::{self, Sender},
@@ -21,16 +19,15 @@ use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-use super::authority::WithAuthority;
+use super::{
+    authority::WithAuthority,
+    listener::{Accepted, Bytes, Ends, Listener},
+};
 
 /// Maximum number of open connections. Later ones wait until another ends.
 const MOST: usize = 2_000;
-/// How long a client may take for the TLS handshake, and then for the text at the start of a connection.
+/// How long a client may take for its first byte, for the TLS handshake, and then for the text at the start of a connection.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// A stream of bytes, encrypted or not.
-trait Bytes: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Bytes for T {}
 
 /// A connection of a client.
 pub struct Connection {
@@ -40,17 +37,14 @@ pub struct Connection {
     _place: OwnedSemaphorePermit,
 }
 
-/// The two ends of a connection.
-#[derive(Clone)]
-pub struct Ends {
-    pub peer: SocketAddr,
-    /// The URL at which the client has reached this server.
-    pub url: Arc<str>,
+/// Returns the scheme of the server's URL.
+pub fn scheme(tls: Option<&TlsAcceptor>) -> &'static str {
+    if tls.is_some() { "https" } else { "http" }
 }
 
 /// Accepts connections of `listener`.
 pub fn accept(
-    listener: TcpListener,
+    mut listener: Listener,
     tls: Option<TlsAcceptor>,
 ) -> ReceiverStream<io::Result<Connection>> {
     let (sender, connections) = mpsc::channel(1);
@@ -64,8 +58,8 @@ pub fn accept(
             };
             match accepted {
                 // A slow handshake must not delay other clients.
-                Ok((stream, peer)) => {
-                    tokio::spawn(agree(stream, peer, place, tls.clone(), sender.clone()));
+                Ok(accepted) => {
+                    tokio::spawn(agree(accepted, place, tls.clone(), sender.clone()));
                 }
                 // For example, too many files are open. The next attempt may succeed.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -77,22 +71,15 @@ pub fn accept(
 
 /// Performs the TLS handshake, and passes the connection to the server.
 async fn agree(
-    stream: TcpStream,
-    peer: SocketAddr,
+    accepted: Accepted,
     place: OwnedSemaphorePermit,
     tls: Option<TlsAcceptor>,
     sender: Sender<io::Result<Connection>>,
 ) {
-    // Sends small responses without delay. If this fails, they are only slower.
-    let _ = stream.set_nodelay(true);
-    let Ok(own) = stream.local_addr() else { return };
-    let (scheme, own) = (
-        if tls.is_some() { "https" } else { "http" },
-        SocketAddr::new(own.ip().to_canonical(), own.port()),
-    );
-    let ends = Ends { peer, url: format!("{scheme}://{own}").into() };
+    let identified = tokio::time::timeout(PATIENCE, accepted.identify(scheme(tls.as_ref())));
+    let Ok(Ok((stream, ends))) = identified.await else { return };
     let bytes: Box<dyn Bytes> = match tls {
-        None => Box::new(stream),
+        None => stream,
         Some(tls) => match tokio::time::timeout(PATIENCE, tls.accept(stream)).await {
             Ok(Ok(stream)) => Box::new(stream),
             // The client learns the reason from TLS.

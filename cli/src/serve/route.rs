@@ -31,6 +31,9 @@ impl Service<http::Request<Body>> for Api {
         let call = Call::new(self.clone(), request);
         let path = call.path().to_owned();
         Box::pin(async move {
+            if let Some(refusal) = call.refuse_stranger() {
+                return Ok(refusal);
+            }
             let (service, method) = path.rsplit_once('/').unwrap_or_default();
             Ok(until_sent(match service {
                 "etcdserverpb.KV" => kv::answer(method, call).await,

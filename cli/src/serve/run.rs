@@ -1,13 +1,19 @@
 //! Starts the server and ends it.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::api::Served;
-use tokio::{net::TcpListener, runtime::Runtime, sync::watch, task::JoinHandle};
+use tokio::{runtime::Runtime, sync::watch, task::JoinHandle};
 use tonic::transport::{Error, Server};
 
-use super::{AccessLog, Tls, call::Api, connections::accept, lease};
+use super::{
+    AccessLog, Tls,
+    call::Api,
+    connections::{accept, scheme},
+    lease,
+    listener::{Listen, Listener},
+};
 
 /// How often a silent client is asked whether it is still there.
 const PING: Duration = Duration::from_secs(60);
@@ -19,8 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How the store is served.
 #[derive(Debug)]
 pub struct Settings<'s> {
-    /// Where to listen. Port 0 is any free one.
-    pub listen: SocketAddr,
+    /// Where to listen.
+    pub listen: Listen<'s>,
     /// The files for TLS.
     pub tls: Option<Tls<'s>>,
     /// Where requests are listed.
@@ -32,7 +38,7 @@ pub struct Settings<'s> {
 /// A running server.
 pub struct Running {
     /// Where clients can connect.
-    pub address: SocketAddr,
+    pub url: String,
     served: Arc<Served>,
     runtime: Runtime,
     server: JoinHandle<Result<(), Error>>,
@@ -59,21 +65,18 @@ impl Running {
             served.start_leases()?;
             runtime.spawn(lease::expire(api.clone()));
         }
-        crate::host_guard::before_using_address(&settings.listen.to_string());
         let stop = api.end();
-        let (address, server) = runtime.block_on(async {
-            let listener = TcpListener::bind(settings.listen).await;
-            let listener = listener.with_context(|| format!("listen at {}", settings.listen))?;
-            let address = listener.local_addr()?;
+        let (url, server) = runtime.block_on(async {
+            let (listener, url) = Listener::bind(settings.listen, scheme(tls.as_ref())).await?;
             let connections = accept(listener, tls);
             let server = Server::builder()
                 .max_concurrent_streams(STREAMS)
                 .http2_keepalive_interval(Some(PING))
                 .http2_keepalive_timeout(Some(PING));
             let server = server.serve_with_incoming_shutdown(api, connections, stop);
-            anyhow::Ok((address, tokio::spawn(server)))
+            anyhow::Ok((url, tokio::spawn(server)))
         })?;
-        Ok(Self { address, served, runtime, server, end })
+        Ok(Self { url, served, runtime, server, end })
     }
 
     /// Returns the store.

@@ -34,7 +34,7 @@ use crate::{
     args::kube::Up,
     exit::Answer,
     input,
-    serve::{Running, https_status, random_word},
+    serve::{Listen, Running, https_status, random_word},
 };
 
 /// How long an API server may take to start.
@@ -51,13 +51,13 @@ pub fn run(context: &Context, args: &Up) -> Result<Answer> {
     options.reading = input::options(context, &objects.reading)?;
     options.revision =
         input::select_revision(context, path, &mut options.reading, (objects.rev, objects.at))?;
-    let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (running, _) = serve::start(context, path, &mut options, &args.clients, (listen, None))?;
     // Only its owner can read the directory. It is removed at the end.
     let dir = tempfile::Builder::new()
         .permissions(Permissions::from_mode(0o700))
         .prefix("etcdsnap-kube-")
         .tempdir()?;
+    let listen = Listen::PrivateDir(dir.path());
+    let (running, _) = serve::start(context, path, &mut options, &args.clients, (listen, None))?;
     let outcome = serve_objects(context, args, dir.path(), &running);
     // Save what clients have written even if the API server failed.
     let finished = serve::finish(context, path, &options, running);
@@ -190,13 +190,12 @@ fn start(
     let mut command = Command::new(&program);
     command
         .current_dir(dir)
-        .args([
-            format!("--etcd-servers=http://{}", etcd.address),
-            format!("--secure-port={}", address.port()),
-        ])
+        .args([format!("--etcd-servers={}", etcd.url), format!("--secure-port={}", address.port())])
         // Nobody uses the second address, but the program looks for one if it is not given.
         .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"])
         .args(["--cert-dir=certificates", "--token-auth-file=tokens", "--authorization-mode=RBAC"])
+        // The roles in the file may grant access to anonymous requests, which any local user can send.
+        .arg("--anonymous-auth=false")
         .args(["--service-account-issuer=https://kubernetes.default.svc.cluster.local"])
         .args(["--service-account-key-file=public.pem"])
         .args(["--service-account-signing-key-file=private.pem"])

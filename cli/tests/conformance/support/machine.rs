@@ -27,12 +27,14 @@ pub enum Ability {
     OwnNetwork,
     /// Gives files to other users, and runs programs as them.
     OtherUsers,
+    /// Has the loopback address of IPv6.
+    Ipv6,
 }
 
 impl Ability {
     /// Returns why this machine lacks the ability, or `None`.
     pub fn missing(self) -> Option<String> {
-        static PROBED: [OnceLock<Option<String>>; 6] = [const { OnceLock::new() }; 6];
+        static PROBED: [OnceLock<Option<String>>; 7] = [const { OnceLock::new() }; 7];
         let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
         PROBED[self as usize].get_or_init(probe).clone()
     }
@@ -54,6 +56,7 @@ impl Ability {
             Ability::Mounting => succeeds(dir.path(), &private, &format!("mkdir out; {TMPFS}")),
             Ability::OwnNetwork => succeeds(dir.path(), &["unshare", "--net", "--mount"], "true"),
             Ability::OtherUsers => succeeds(dir.path(), &[], "chown 54321:54321 ."),
+            Ability::Ipv6 => Ok(std::net::TcpListener::bind("[::1]:0").map(drop)?),
             Ability::LoopDevices => {
                 let script = format!(
                     "mkdir -p work/out; cd work; {FORMAT}; {EXT4}; ls /sys/dev/block/$(mountpoint -d out)/loop"

@@ -54,6 +54,10 @@ impl Serving {
         Ok((serving, line))
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns its memory in bytes, without mapped files, or 0 if it has ended.
     pub fn memory(&self) -> u64 {
         anonymous(Pid::from_child(&self.child))

@@ -1,0 +1,112 @@
+//! Finds the local user at the other end of a loopback connection.
+
+use std::{fs, net::SocketAddr};
+
+use procfs_core::{
+    ExplicitSystemInfo, FromReadSI as _,
+    net::{TcpNetEntries, TcpNetEntry, TcpState},
+};
+
+const ROOT: u32 = 0;
+/// The user ID that the kernel shows by default for a user whom this user namespace does not map.
+const OVERFLOW_UID: u32 = 65_534;
+/// The kernel can skip a socket if its table changes between two reads.
+const ATTEMPTS: usize = 5;
+
+/// Returns why the client at `peer`, which is connected to `own`, is refused. This user and root are admitted.
+pub fn refusal(peer: SocketAddr, own: SocketAddr) -> Option<String> {
+    let found = (0..ATTEMPTS).find_map(|_| {
+        // A client's IPv6 socket can connect to an IPv4 address.
+        ["/proc/net/tcp", "/proc/net/tcp6"]
+            .into_iter()
+            .find_map(|path| owner(&sockets(&fs::read(path).ok()?), peer, own))
+    });
+    let user = rustix::process::geteuid().as_raw();
+    let client = match found.filter(|uid| Some(*uid) != unmapped_uid()) {
+        Some(uid) if uid == user || uid == ROOT => return None,
+        Some(uid) => format!("this connection belongs to user ID {uid}"),
+        None => "the owner of this connection is unknown".to_owned(),
+    };
+    let admitted =
+        if user == ROOT { "root".to_owned() } else { format!("user ID {user} and root") };
+    Some(format!(
+        "etcdsnap serves this file only to {admitted}, but {client}; to admit every user, start `etcdsnap serve` with --insecure"
+    ))
+}
+
+/// A table that cannot be parsed has no sockets.
+fn sockets(table: &[u8]) -> Vec<TcpNetEntry> {
+    // Only the byte order matters for this table.
+    let system = ExplicitSystemInfo {
+        boot_time_secs: 0,
+        ticks_per_second: 0,
+        page_size: 0,
+        is_little_endian: cfg!(target_endian = "little"),
+    };
+    TcpNetEntries::from_read(table, &system).map(|entries| entries.0).unwrap_or_default()
+}
+
+fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, own: SocketAddr) -> Option<u32> {
+    let plain = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+    let mut owners = sockets
+        .iter()
+        .filter(|it| {
+            (plain(it.local_address), plain(it.remote_address)) == (plain(peer), plain(own))
+        })
+        // A socket that its process has closed has no inode, and can appear to belong to root.
+        .filter(|it| it.state == TcpState::Established && it.inode != 0)
+        .map(|it| it.uid);
+    let first = owners.next()?;
+    owners.all(|other| other == first).then_some(first)
+}
+
+/// Returns the ID that stands for all users outside this user namespace, or `None` if every user is mapped.
+fn unmapped_uid() -> Option<u32> {
+    let maps_everybody = match fs::read_to_string("/proc/self/uid_map") {
+        Ok(map) => map.split_whitespace().nth(2) == Some("4294967295"),
+        // The kernel has no user namespaces.
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
+    let configured =
+        || fs::read_to_string("/proc/sys/kernel/overflowuid").ok()?.trim().parse().ok();
+    (!maps_everybody).then(|| configured().unwrap_or(OVERFLOW_UID))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn only_the_open_socket_of_the_client_names_the_owner() {
+        let found = |lines: &[(&str, &str, &str, u32, u32)]| {
+            let lines = lines.iter().map(|(local, remote, state, uid, inode)| {
+                format!("0: {local} {remote} {state} 0:0 0:0 0 {uid} 0 {inode}\n")
+            });
+            let table = "header\n".to_owned() + &String::from_iter(lines);
+            let [peer, own] = ["127.0.0.1:16", "127.0.0.1:32"].map(|it| it.parse().unwrap());
+            owner(&sockets(table.as_bytes()), peer, own)
+        };
+        let (client, server) = ("0100007F:0010", "0100007F:0020");
+        let mapped = |address: &str| format!("0000000000000000FFFF0000{address}");
+        assert_eq!(found(&[(server, client, "01", 0, 5), (client, server, "01", 7, 6)]), Some(7));
+        assert_eq!(found(&[(&mapped(client), &mapped(server), "01", 7, 6)]), Some(7));
+        assert_eq!(found(&[("0200007F:0010", server, "01", 0, 6)]), None);
+        assert_eq!(found(&[(client, "0100007F:0021", "01", 0, 6)]), None);
+        assert_eq!(found(&[(client, server, "06", 0, 0)]), None);
+        assert_eq!(found(&[(client, server, "01", 0, 0)]), None);
+        assert_eq!(found(&[(client, server, "01", 0, 5), (client, server, "01", 7, 6)]), None);
+    }
+
+    #[test]
+    fn an_own_connection_is_admitted_until_it_is_closed() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let own = listener.local_addr().unwrap();
+        let client = TcpStream::connect(own).unwrap();
+        let (_accepted, peer) = listener.accept().unwrap();
+        assert_eq!(refusal(peer, own), None);
+        client.shutdown(std::net::Shutdown::Both).unwrap();
+        assert!(refusal(peer, own).unwrap().contains("is unknown"));
+    }
+}
