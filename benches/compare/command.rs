@@ -29,8 +29,13 @@ pub fn run(command: &[OsString], may_warn: bool, progress: &dyn Progress) -> Res
     let (program, args) = command.split_first().ok_or_else(|| anyhow!("no command"))?;
     let shown = || command.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
     let errors = tempfile::tempfile().context("a file for what it says")?;
+    // The settings for a real member would make a client use TLS or a password with our server.
+    let is_setting = |name: &str| name.starts_with("ETCDCTL_") && name != "ETCDCTL_API";
+    let others = std::env::vars_os().filter(|(name, _)| !is_setting(&name.to_string_lossy()));
     let start = Instant::now();
     let mut child = Command::new(program)
+        .env_clear()
+        .envs(others)
         .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())

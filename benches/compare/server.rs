@@ -2,10 +2,12 @@
 
 use std::{
     fmt,
+    fs::{self, File},
     io::{self, Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
-    path::PathBuf,
+    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    path::{Path, PathBuf},
     process::Command,
+    sync::Arc,
     time::Duration,
 };
 
@@ -25,37 +27,47 @@ impl fmt::Display for NotServing {
     }
 }
 
-/// The name, the data dir and the addresses of a server.
+/// The directory with the Unix sockets of the servers. Any local user could read the data through a TCP port.
+#[derive(Debug)]
+struct SocketDir {
+    /// Leads to the directory through `_open`, also for child processes. The path of a socket has at most 107 bytes.
+    short_path: PathBuf,
+    _open: File,
+}
+
+impl SocketDir {
+    fn open(path: &Path) -> io::Result<Self> {
+        let open = File::open(path)?;
+        let short_path = fs::canonicalize("/proc/self")?.join(format!("fd/{}", open.as_raw_fd()));
+        Ok(Self { short_path, _open: open })
+    }
+}
+
+/// The name, the data dir and the sockets of a server.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub name: String,
     pub data: PathBuf,
-    pub client: SocketAddr,
-    pub peer: SocketAddr,
+    number: u8,
+    sockets: Arc<SocketDir>,
 }
 
 impl Member {
-    /// Describes three members with data dirs in `root`.
-    pub fn three(root: &std::path::Path) -> Result<[Self; 3]> {
-        // The ports must stay free for minutes, and other programs take theirs on 127.0.0.1.
-        let [_, high, middle, low] = std::process::id().to_be_bytes();
-        let own = Ipv4Addr::new(127, high.saturating_add(1), middle, low);
-        let mut held = Vec::new();
-        let mut free = || {
-            let listener =
-                TcpListener::bind((own, 0)).or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
-            listener.local_addr().inspect(|_| held.push(listener))
-        };
-        let [a, b, c] = ["a", "b", "c"].map(|name| {
-            let (client, peer) = (free().context("find a free port")?, free()?);
-            anyhow::Ok(Self { name: name.to_owned(), data: root.join(name), client, peer })
-        });
-        Ok([a?, b?, c?])
+    /// Describes three members with data dirs in `root`, and sockets in `private`, which other users cannot enter.
+    pub fn three(root: &Path, private: &Path) -> Result<[Self; 3]> {
+        let sockets =
+            Arc::new(SocketDir::open(private).context("open the directory for the sockets")?);
+        Ok([("a", 1), ("b", 2), ("c", 3)].map(|(name, number)| Self {
+            name: name.to_owned(),
+            data: root.join(name),
+            number,
+            sockets: Arc::clone(&sockets),
+        }))
     }
 
     /// Sends one HTTP request. etcdctl would distort the time, because it waits for a second after a refused connection.
     fn ask(&self, request: &str, body: &str) -> io::Result<String> {
-        let mut stream = TcpStream::connect(self.client)?;
+        let mut stream = UnixStream::connect(self.socket())?;
         stream.set_read_timeout(Some(Duration::from_secs(2)))?;
         let head = format!("Host: localhost\r\nContent-Length: {}", body.len());
         stream.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
@@ -63,16 +75,27 @@ impl Member {
         stream.read_to_string(&mut answer).map(|_| answer)
     }
 
-    pub fn endpoint(&self) -> String {
-        format!("http://{}", self.client)
+    /// etcd requires a name in the form of a host and a port.
+    fn socket_name(&self) -> String {
+        format!("localhost:{}", self.number)
     }
 
+    /// The socket for clients.
+    pub fn socket(&self) -> PathBuf {
+        self.sockets.short_path.join(self.socket_name())
+    }
+
+    pub fn endpoint(&self) -> String {
+        format!("unix://{}", self.socket().display())
+    }
+
+    /// The URL is relative to the directory of the sockets, in which all servers run.
     pub fn peer_url(&self) -> String {
-        format!("http://{}", self.peer)
+        format!("unix://localhost:1{}", self.number)
     }
 }
 
-/// A server on the loopback interface. Dropping it stops the server and removes its data dir.
+/// A running server. Dropping it stops the server and removes its data dir.
 pub struct Server {
     etcd: Etcd,
     member: Member,
@@ -81,14 +104,10 @@ pub struct Server {
 impl Server {
     /// Starts `etcd` on the data dir of `member`.
     pub fn spawn(etcd: &Peer, member: &Member) -> Result<Self> {
-        let (client, peer) = (member.endpoint(), member.peer_url());
-        let etcd = Etcd::spawn(
-            Command::new(&etcd.path),
-            &member.name,
-            &member.data,
-            [&client, &peer],
-            1 << 40,
-        );
+        let (client, peer) = (format!("unix://{}", member.socket_name()), member.peer_url());
+        let mut command = Command::new(std::path::absolute(&etcd.path)?);
+        command.current_dir(&member.sockets.short_path);
+        let etcd = Etcd::spawn(command, &member.name, &member.data, [&client, &peer], 1 << 40);
         Ok(Self { etcd: etcd.context(NotServing)?, member: member.clone() })
     }
 
@@ -141,6 +160,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.etcd.kill();
         // Its files are in a temporary directory.
-        let _ = std::fs::remove_dir_all(&self.member.data);
+        let _ = fs::remove_dir_all(&self.member.data);
     }
 }

@@ -39,16 +39,17 @@ pub fn names() -> Vec<&'static str> {
     NAMES.into_iter().chain(more).chain([LIVE]).chain(CRASH).collect()
 }
 
-/// Returns the jobs for the snapshot `input`. They write to `work`.
+/// Returns the jobs for the snapshot `input`. They write to `work`, which must be private.
 pub fn jobs(program: &Path, peers: &Peers, input: &Path, work: &Path) -> Result<Vec<Job>> {
     let (root, mut jobs) = (work.join("data"), Vec::new());
     for installation in &peers.installations {
         let Some(etcd) = &installation.etcd else { continue };
-        let members = Member::three(&root)?;
+        let members = Member::three(&root, work)?;
         let all = Commands { program, peers, installation, etcd, input, work, root: &root };
         jobs.extend(OUTAGES.iter().map(|outage| all.outage(outage, &members[..outage.members])));
-        let [member, ..] = members;
-        jobs.push(all.live(Member { data: work.join("served"), ..member })?);
+        let [mut member, ..] = members;
+        member.data = work.join("served");
+        jobs.push(all.live(member)?);
     }
     Ok(jobs)
 }
@@ -114,7 +115,8 @@ impl Commands<'_> {
             other(curl, &["-q", "-sSf", "--noproxy", "*", "--http2-prior-knowledge"], &[])
                 .with(["-H", "content-type: application/grpc", "-H", "te: trailers"])
                 .with(["--data-binary", &format!("@{}", request.display())])
-                .with([format!("{endpoint}/etcdserverpb.Maintenance/Snapshot")])
+                .with(["--unix-socket".as_ref(), member.socket().as_path()])
+                .with(["http://localhost/etcdserverpb.Maintenance/Snapshot"])
         });
         let ours = writing(Contender::new(OURS, words_of(self.program, &save, &[&out])));
         let restore = ["restore", "-q", "--skip-hash-check", NO_BUMP, "--data-dir"];

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod answers;
+pub mod local_users;
 pub mod scratch;
 pub mod wire;
 
@@ -11,5 +12,6 @@ pub fn trials(suite: &mut Suite) {
     scratch::trials(suite);
     answers::trials(suite);
     access::trials(suite);
+    local_users::trials(suite);
     wire::trials(suite);
 }
