@@ -223,7 +223,7 @@ pub enum Events {
 /// How to print changes.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Values {
-    /// Show values too. JSON includes them by default.
+    /// Show values too, including those of Kubernetes Secrets. By default, JSON includes all values except those of Secrets.
     #[arg(long, conflicts_with = "no_values")]
     pub values: bool,
     /// Omit values from JSON.

@@ -30,6 +30,9 @@ pub struct Wal {
     /// Show passwords, password hashes and tokens instead of masking them.
     #[arg(long)]
     pub show_passwords: bool,
+    /// Show the values of Kubernetes Secrets instead of their lengths.
+    #[arg(long, conflicts_with = "no_values")]
+    pub show_secrets: bool,
     /// Show the length of each value instead of the value.
     #[arg(long)]
     pub no_values: bool,

@@ -11,7 +11,7 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, ChangeType, KeyName, Record, Sink as _, StateRead, history as of_key,
+        Change, ChangeType, KeyName, Record, ShownValues, Sink as _, StateRead, history as of_key,
         keys::Which,
         log::{self as of_all},
         trace::{self, Shelf},
@@ -50,7 +50,7 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     (options.since, options.past) = (since, args.past);
     options.revision =
         input::last_revision(context, path, &mut options.reading, (args.rev, at), args.past)?;
-    options.no_values = without_values(format, values);
+    (options.no_values, options.no_secrets) = (without_values(format, values), !values.values);
     let lost =
         Lost { context, path, which: &Which::Key(options.key.clone()), reading: &options.reading };
     let answered = context.with_input_notes_printed(
@@ -99,7 +99,8 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
 fn on_shelf(context: &Context, args: &args::History, shelf: &Shelf) -> Result<Answer> {
     let (key, format) = (args.key.as_bytes().to_vec(), context.global.format);
     let which = if args.prefix { Which::Prefix(key) } else { Which::Key(key) };
-    let found = trace::keys(shelf, &which, !without_values(format, args.values), &context.ui)?;
+    let shown = ShownValues::new(without_values(format, args.values), !args.values.values);
+    let found = trace::keys(shelf, &which, shown, &context.ui)?;
     let details = |put: &Record| {
         let Record { mod_revision, version, value_bytes, .. } = put;
         let value = put.value.as_ref().map(|value| shown_key(value, args.values.hex));
@@ -158,7 +159,7 @@ fn list(
     events: Option<Events>,
 ) -> Result<Answer> {
     let mut format = context.global.format;
-    options.no_values = without_values(format, values);
+    (options.no_values, options.no_secrets) = (without_values(format, values), !values.values);
     let timeless = AtomicU64::new(0);
     if events == Some(Events::Timesketch) {
         (format, options.no_values) = (Format::Simple, !values.values);

@@ -29,7 +29,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     (options.from, options.to, options.types) = (args.from, args.to, args.types.clone());
     options.key_prefix = args.key_prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec());
     (options.passwords, options.no_values) = (args.show_passwords, args.no_values);
-    options.tail = args.tail;
+    (options.no_secrets, options.tail) = (!args.show_secrets, args.tail);
     let format = context.global.format;
     let listing =
         Listing::on_terminal().filter(|_| matches!(format, Format::Simple | Format::Table));
@@ -235,13 +235,12 @@ fn changes_first(record: &Record) -> Vec<u8> {
     json
 }
 
-/// Replaces base64 by text. A value that is binary or belongs to a Secret is replaced by its length, and any other is cut after
+/// Replaces base64 by text. A value that is binary is replaced by its length, and any other is cut after
 /// `most_chars` characters. The engine limits the nesting of transactions, and with it this recursion.
 fn readable(fields: &Map<String, Value>, most_chars: usize) -> Map<String, Value> {
-    let is_secret =
-        fields.get("key").and_then(Value::as_str).is_some_and(|key| key.contains("/secrets/"));
     let mut readable = Map::new();
-    for (name, value) in fields {
+    // In text, the length in the place of a value is mark enough.
+    for (name, value) in fields.iter().filter(|(name, _)| !name.ends_with("Omitted")) {
         let (Some(name), Some(encoded)) = (name.strip_suffix("Base64"), value.as_str()) else {
             readable.insert(name.clone(), readable_value(value, most_chars));
             continue;
@@ -252,9 +251,7 @@ fn readable(fields: &Map<String, Value>, most_chars: usize) -> Map<String, Value
             Err(_) if matches!(name, "key" | "rangeEnd") => {
                 (name.to_owned(), for_terminal(&bytes).into())
             }
-            Ok(text) if !is_secret && !is_binary(text) => {
-                (name.to_owned(), cut(text, most_chars).into())
-            }
+            Ok(text) if !is_binary(text) => (name.to_owned(), cut(text, most_chars).into()),
             _ => (format!("{name}Bytes"), bytes.len().into()),
         };
         readable.insert(name, value);

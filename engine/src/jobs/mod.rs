@@ -65,6 +65,7 @@ pub use reading::history_coverage::HistoryCoverage;
 pub use reading::input::Input;
 pub use reading::memory::require_enough_memory;
 pub use reading::past::WalPeriod;
+pub use reading::secrets::ShownValues;
 pub use reading::sink::{Long, Sink};
 pub use reading::wording::{PlainWords, Words};
 pub use recovery::{doctor, recover, rehearsal, repair_membership, restore};

@@ -309,7 +309,7 @@ fn lease(value: &Value) -> Result<i64> {
 }
 
 fn log_lines(path: &Path, more: &[&str]) -> Result<Vec<Value>> {
-    let ran = ours::succeed(&ours::words(&["log", "-w", "json"], path, more))?;
+    let ran = ours::succeed(&ours::words(&["log", "-w", "json", "--values"], path, more))?;
     ran.stdout_text().lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
@@ -368,7 +368,8 @@ fn histories(set: &Dataset, revision: i64, then: &[Kv], rng: &mut fastrand::Rng)
         if key.contains(&0) || key.starts_with(b"-") {
             continue;
         }
-        let more = [OsStr::from_bytes(&key), OsStr::new("--rev"), OsStr::new(&at)];
+        let more =
+            [OsStr::from_bytes(&key), OsStr::new("--rev"), OsStr::new(&at), OsStr::new("--values")];
         let (ran, history) = answer("history", &set.snapshot, &more)?;
         ensure!(ran.code == Some(0) && text(&history["keyBase64"]) == kv.key, "{ran}");
         let changes = list(&history["changes"]);

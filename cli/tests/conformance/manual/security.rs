@@ -149,11 +149,12 @@ fn values(dir: &Path) -> Result<()> {
         "kube audit s.db".to_owned(),
         format!("kube diff s.db --from {}", revision - 1),
     ];
-    let history = format!("history s.db {KEY}");
+    let history = format!("history s.db {KEY} -w json");
     let mut requests = vec![
         ("keys s.db", "-w json"),
-        ("log s.db", "-w json"),
-        (&history, "-w json"),
+        ("log s.db", "-w json --values"),
+        ("log s.db -w json", "--values"),
+        (&history, "--values"),
         ("diff first.db s.db -w json", "--values"),
         ("kube get s.db secrets -A", "-o yaml"),
     ];

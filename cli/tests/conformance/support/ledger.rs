@@ -260,7 +260,7 @@ impl View {
     fn read(data_dir: &Path, more: &[&str], wal_end: Option<u64>) -> Result<Self> {
         let content = ours::content(data_dir, more)?;
         let status = ours::status(data_dir, more)?;
-        let log = ours::succeed(&ours::words(&["log", "-w", "json"], data_dir, more))?;
+        let log = ours::succeed(&ours::words(&["log", "-w", "json", "--values"], data_dir, more))?;
         let mut records: HashMap<_, Vec<_>> = HashMap::new();
         for line in log.stdout_text().lines() {
             let change: Value = serde_json::from_str(line).with_context(|| line.to_owned())?;

@@ -11,5 +11,6 @@ pub mod reporting;
 pub mod salvage;
 pub mod salvage_ends;
 pub mod salvaged_answers;
+pub mod secrets;
 pub mod wal;
 pub mod wal_outcomes;

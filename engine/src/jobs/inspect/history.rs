@@ -12,7 +12,7 @@ use crate::{
         member::{self, WantedChanges},
     },
     jobs::{
-        Answered, Change, KeyName, WalPeriod, ask,
+        Answered, Change, KeyName, ShownValues, WalPeriod, ask,
         at::Since,
         reading::{
             change::{ChangeDescriber, min_as_null, zero_as_null},
@@ -39,6 +39,8 @@ pub struct Options {
     pub revision: i64,
     /// Whether to omit values.
     pub no_values: bool,
+    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
+    pub no_secrets: bool,
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
@@ -124,7 +126,7 @@ pub fn history(
             revision_timeline: &clock,
             wal_history: &past,
             shows_keys: false,
-            shows_values: !options.no_values,
+            shown_values: ShownValues::new(options.no_values, options.no_secrets),
         };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let listed = since.listed(

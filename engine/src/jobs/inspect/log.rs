@@ -11,7 +11,7 @@ use crate::{
         member::{self, WantedChanges},
     },
     jobs::{
-        Answered, Change, Input, Long, Sink, StateRead, WalPeriod, ask,
+        Answered, Change, Input, Long, ShownValues, Sink, StateRead, WalPeriod, ask,
         at::Since,
         reading::{
             change::ChangeDescriber,
@@ -44,6 +44,8 @@ pub struct Options {
     pub prefix: Vec<u8>,
     /// Whether to omit values.
     pub no_values: bool,
+    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
+    pub no_secrets: bool,
     /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
@@ -131,7 +133,7 @@ pub fn log<T: Send, S: Sink<T>>(
             revision_timeline: &clock,
             wal_history: &past,
             shows_keys: true,
-            shows_values: !options.no_values,
+            shown_values: ShownValues::new(options.no_values, options.no_secrets),
         };
         let convert = |(merged, missing_versions): &Row<'_, '_>| {
             render(Change {

@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 use super::{
     json::base64_or_null,
     past::{MergedChange, WalChangeDetails, WalHistory},
+    secrets::ShownValues,
 };
 use crate::{
     base::{finding::Finding, ids::MemberId},
@@ -166,6 +167,9 @@ pub struct Record {
         serialize_with = "base64_or_null"
     )]
     pub value: Option<Vec<u8>>,
+    /// Whether the value was omitted because it belongs to a Secret.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub value_omitted: bool,
 }
 
 impl Record {
@@ -181,7 +185,15 @@ impl Record {
             lease: kv.lease,
             value_bytes: kv.value.len(),
             value: includes_value.then(|| kv.value.to_vec()),
+            value_omitted: false,
         }
+    }
+
+    /// Removes the value of this record of `key`, unless it is among the `shown` ones.
+    pub(crate) fn keep_shown_value(&mut self, key: &[u8], shown: ShownValues) {
+        self.value_omitted =
+            self.value.as_ref().is_some_and(|value| shown.hides_secret(key, value));
+        self.value.take_if(|_| self.value_omitted || shown == ShownValues::Lengths);
     }
 }
 
@@ -244,18 +256,24 @@ pub(crate) struct ChangeDescriber<'d> {
     pub revision_timeline: &'d Clock,
     pub wal_history: &'d WalHistory<'d>,
     pub shows_keys: bool,
-    pub shows_values: bool,
+    pub shown_values: ShownValues,
 }
 
 impl ChangeDescriber<'_> {
     pub(crate) fn describe(&self, merged: &MergedChange<'_, '_>) -> Change {
-        let included = IncludedFields { key: self.shows_keys, value: self.shows_values };
+        let included = IncludedFields {
+            key: self.shows_keys,
+            value: self.shown_values != ShownValues::Lengths,
+        };
         let mut change = Change::from_record(
             &merged.record,
             included,
             self.commit_status,
             self.revision_timeline,
         );
+        if let Some(record) = &mut change.record {
+            record.keep_shown_value(merged.record.kv.key, self.shown_values);
+        }
         let db_time_bounds = change.written;
         change.written = merged.write_time_bounds(|_revision| db_time_bounds);
         change.raft_index =
@@ -350,6 +368,8 @@ fn serialize_record_or_nulls<S: Serializer>(
         value_bytes: Option<usize>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value_base64: Option<String>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        value_omitted: bool,
     }
 
     let fields = record.as_ref().map_or_else(RecordJson::default, |record| RecordJson {
@@ -359,6 +379,7 @@ fn serialize_record_or_nulls<S: Serializer>(
         lease: record.lease,
         value_bytes: Some(record.value_bytes),
         value_base64: record.value.as_ref().map(|value| STANDARD.encode(value)),
+        value_omitted: record.value_omitted,
     });
     fields.serialize(serializer)
 }

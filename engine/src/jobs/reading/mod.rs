@@ -12,6 +12,7 @@ pub(super) mod key_value;
 pub(super) mod memory;
 pub(super) mod past;
 pub(super) mod salvage;
+pub(super) mod secrets;
 pub(super) mod sibling_backups;
 pub(super) mod sink;
 #[cfg(feature = "kube")]

@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::secrets::is_secret;
 use crate::{
     input::clock::Bound,
     jobs::{Change, ChangeType, KeyName},
@@ -37,7 +38,7 @@ impl Change {
         });
 
         if let Some(value) = self.record.as_ref().and_then(|put| put.value.as_deref())
-            && !is_secret(key)
+            && !is_secret(key, value)
             && let Some(fields) = event.as_object_mut()
         {
             fields.insert("value".to_owned(), String::from_utf8_lossy(value).into());
@@ -74,9 +75,4 @@ impl Change {
         }
         message
     }
-}
-
-/// Checks whether this is the key of a Kubernetes Secret, for any common prefix.
-fn is_secret(key: &[u8]) -> bool {
-    key.split(|byte| *byte == b'/').any(|part| part == b"secrets")
 }

@@ -40,6 +40,8 @@ pub struct Options {
     pub passwords: bool,
     /// Whether to show only the lengths of values.
     pub no_values: bool,
+    /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
+    pub no_secrets: bool,
 }
 
 /// Facts about the whole WAL.

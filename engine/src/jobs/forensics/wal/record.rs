@@ -215,13 +215,10 @@ impl Record {
                     touches = request::touches(&decoded, prefix);
                 }
                 process = Signed::of(&decoded).id.and_then(|id| processes.of(id));
-                let described = request::describe(&decoded, options.passwords);
+                let described = request::describe(&decoded, options);
                 (index, term) = (Some(entry.index()), Some(entry.term()));
                 kind = Some(described.kind);
                 fields = described.fields;
-                if options.no_values {
-                    request::drop_values(&mut fields);
-                }
                 "entry"
             }
         };

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::Options;
 use crate::formats::pb::{
     authpb::PermissionType,
     entry::Decoded,
@@ -14,7 +15,10 @@ use crate::formats::pb::{
     requestpb::{AlarmAction, InternalRaftRequest, V2Request},
     txnpb::{Request, RequestOp, TxnRequest},
 };
-use crate::jobs::reading::json::to_base64;
+use crate::jobs::{
+    ShownValues,
+    reading::{json::to_base64, secrets::is_secret},
+};
 
 /// Replaces passwords.
 const MASK: &str = "***";
@@ -30,20 +34,21 @@ pub(super) struct Described {
     pub(super) fields: Map<String, Value>,
 }
 
-/// Describes a decoded entry. Masks passwords, password hashes and tokens unless `secrets` is true.
-pub(super) fn describe(decoded: &Decoded, secrets: bool) -> Described {
+/// Describes a decoded entry. The options select the values and passwords that it shows.
+pub(super) fn describe(decoded: &Decoded, options: &Options) -> Described {
+    let shown = ShownValues::new(options.no_values, options.no_secrets);
     match decoded {
         Decoded::Empty => Described { kind: "empty", fields: Map::new() },
-        Decoded::Request(request) => internal(request, secrets),
-        Decoded::V2(request) => v2(request),
+        Decoded::Request(request) => internal(request, options.passwords, shown),
+        Decoded::V2(request) => v2(request, shown),
         Decoded::ConfChange(change) => conf_change(change),
         Decoded::Unknown => Described { kind: "unknown", fields: Map::new() },
     }
 }
 
-fn internal(request: &InternalRaftRequest, secrets: bool) -> Described {
+fn internal(request: &InternalRaftRequest, passwords: bool, shown: ShownValues) -> Described {
     let mut fields = Map::new();
-    let kind = body(request, secrets, &mut fields);
+    let kind = body(request, passwords, shown, &mut fields);
     if let Some(header) = &request.header {
         if !header.username.is_empty() {
             fields.insert("username".into(), text(&header.username));
@@ -57,18 +62,19 @@ fn internal(request: &InternalRaftRequest, secrets: bool) -> Described {
 /// Adds the fields of the request that is set, and returns its type.
 fn body(
     request: &InternalRaftRequest,
-    secrets: bool,
+    passwords: bool,
+    shown: ShownValues,
     fields: &mut Map<String, Value>,
 ) -> &'static str {
     let mut set = |name: &str, value: Value| fields.insert(name.into(), value);
     let secret = |secret: &[u8]| -> Value {
-        if secrets || secret.is_empty() { text(secret) } else { MASK.into() }
+        if passwords || secret.is_empty() { text(secret) } else { MASK.into() }
     };
     let key_request = [
         request.range.as_ref().map(|range| ("range", read(range))),
-        request.put.as_ref().map(|put| ("put", self::put(put))),
+        request.put.as_ref().map(|put| ("put", self::put(put, shown))),
         request.delete_range.as_ref().map(|delete| ("delete-range", self::delete(delete))),
-        request.txn.as_ref().map(|txn| ("txn", self::txn(txn))),
+        request.txn.as_ref().map(|txn| ("txn", self::txn(txn, shown))),
     ];
     if let Some((kind, described)) = key_request.into_iter().flatten().next() {
         fields.extend(described);
@@ -210,10 +216,10 @@ fn body(
     bare.iter().find(|(is, _)| *is).map_or("unknown", |(_, kind)| kind)
 }
 
-fn op(request: &Request) -> (&'static str, Map<String, Value>) {
+fn op(request: &Request, shown: ShownValues) -> (&'static str, Map<String, Value>) {
     match request {
         Request::Range(range) => ("range", read(range)),
-        Request::Put(put) => ("put", self::put(put)),
+        Request::Put(put) => ("put", self::put(put, shown)),
         Request::DeleteRange(delete) => ("delete-range", self::delete(delete)),
         Request::Txn(_) => ("txn", Map::new()),
     }
@@ -227,9 +233,21 @@ fn read(read: &RangeRequest) -> Map<String, Value> {
     fields
 }
 
-fn put(put: &PutRequest) -> Map<String, Value> {
+/// Describes a value in the field `name`, or only its length if it is not shown.
+fn stored_value(name: &str, key: &[u8], value: &[u8], shown: ShownValues) -> Vec<(String, Value)> {
+    let length = || (format!("{name}Bytes"), value.len().into());
+    match shown {
+        ShownValues::Lengths => vec![length()],
+        _ if shown.hides_secret(key, value) => {
+            vec![length(), (format!("{name}Omitted"), true.into())]
+        }
+        _ => vec![(format!("{name}Base64"), to_base64(value).into())],
+    }
+}
+
+fn put(put: &PutRequest, shown: ShownValues) -> Map<String, Value> {
     let mut fields = range(&put.key, &[]);
-    fields.insert("valueBase64".into(), to_base64(&put.value).into());
+    fields.extend(stored_value("value", &put.key, &put.value, shown));
     if put.lease != 0 {
         fields.insert("lease".into(), format!("{:x}", put.lease).into());
     }
@@ -255,7 +273,7 @@ fn delete(delete: &DeleteRangeRequest) -> Map<String, Value> {
 
 /// Describes a transaction with its nested ones, up to [`SHOWN_LEVELS`]. Works from the innermost outwards without
 /// recursion, so that deep nesting cannot exhaust the stack.
-fn txn(txn: &TxnRequest) -> Map<String, Value> {
+fn txn(txn: &TxnRequest, shown: ShownValues) -> Map<String, Value> {
     let mut levels = vec![0; txn.count()];
     for (level, id, _) in txn.iter() {
         if let Some(known) = levels.get_mut(id.index()) {
@@ -271,7 +289,7 @@ fn txn(txn: &TxnRequest) -> Map<String, Value> {
         let mut branch = |ops: &[RequestOp]| -> Value {
             let mut each = |each: &RequestOp| {
                 let request = each.request.as_ref()?;
-                let (kind, mut fields) = op(request);
+                let (kind, mut fields) = op(request, shown);
                 if let Request::Txn(nested) = request {
                     if level == SHOWN_LEVELS {
                         fields.insert("notShown".into(), "nested too deeply".into());
@@ -284,7 +302,7 @@ fn txn(txn: &TxnRequest) -> Map<String, Value> {
             ops.iter().map(|op| Value::Object(each(op).into_iter().collect())).collect()
         };
         let (success, failure) = (branch(&own.success), branch(&own.failure));
-        let compare = own.compare.iter().map(compare).collect();
+        let compare = own.compare.iter().map(|one| compare(one, shown)).collect();
         let fields = [("compare", compare), ("success", success), ("failure", failure)];
         if let Some(place) = described.get_mut(id.index()) {
             *place = fields.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
@@ -293,7 +311,7 @@ fn txn(txn: &TxnRequest) -> Map<String, Value> {
     described.into_iter().next().unwrap_or_default()
 }
 
-fn compare(compare: &Compare) -> Value {
+fn compare(compare: &Compare, shown: ShownValues) -> Value {
     let mut fields = range(&compare.key, &compare.range_end);
     let target = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Version) => "version".into(),
@@ -314,7 +332,7 @@ fn compare(compare: &Compare) -> Value {
     fields.insert("result".into(), result);
     match &compare.target_union {
         Some(TargetUnion::Value(value)) => {
-            fields.insert("wantedBase64".into(), to_base64(value).into());
+            fields.extend(stored_value("wanted", &compare.key, value, shown));
         }
         Some(
             TargetUnion::Version(number)
@@ -346,11 +364,16 @@ fn range(key: &[u8], range_end: &[u8]) -> Map<String, Value> {
     fields
 }
 
-fn v2(request: &V2Request) -> Described {
+fn v2(request: &V2Request, shown: ShownValues) -> Described {
     let mut fields = Map::new();
     fields.insert("method".into(), text(&request.method));
     fields.insert("path".into(), text(&request.path));
-    fields.insert("val".into(), text(&request.val));
+    // The members' own settings are stored as v2 keys too, so other values are always shown.
+    if shown != ShownValues::All && is_secret(&request.path, &request.val) {
+        fields.extend(stored_value("val", &request.path, &request.val, shown));
+    } else {
+        fields.insert("val".into(), text(&request.val));
+    }
     Described { kind: "v2", fields }
 }
 
@@ -371,26 +394,6 @@ fn conf_change(change: &ConfChange) -> Described {
         fields.insert("context".into(), String::from_utf8_lossy(context).into());
     }
     Described { kind: "conf-change", fields }
-}
-
-/// Replaces the values in a request, including its transactions, by their lengths. The recursion is bounded because
-/// [`describe`] limits the nesting.
-pub(super) fn drop_values(fields: &mut Map<String, Value>) {
-    for (name, bytes) in [("valueBase64", "valueBytes"), ("wantedBase64", "wantedBytes")] {
-        if let Some(Value::String(encoded)) = fields.remove(name) {
-            let padding = encoded.bytes().rev().take_while(|byte| *byte == b'=').count();
-            fields.insert(bytes.into(), (encoded.len() / 4 * 3).saturating_sub(padding).into());
-        }
-    }
-    for value in fields.values_mut() {
-        match value {
-            Value::Object(inner) => drop_values(inner),
-            Value::Array(items) => {
-                items.iter_mut().filter_map(Value::as_object_mut).for_each(drop_values);
-            }
-            _ => {}
-        }
-    }
 }
 
 /// Returns whether an entry touches a key with `prefix`, either directly or with a range.

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     base::progress::Progress,
     error::Error,
-    jobs::{Record, keys::Which},
+    jobs::{Record, ShownValues, keys::Which},
     kubernetes::kube::ObjectKey,
 };
 
@@ -19,7 +19,7 @@ use crate::{
 pub fn keys(
     shelf: &Shelf,
     which: &Which,
-    with_values: bool,
+    shown: ShownValues,
     progress: &dyn Progress,
 ) -> Result<Traced<Record>, Error> {
     let reader = Reader {
@@ -40,9 +40,12 @@ pub fn keys(
             }
             Ok(read)
         },
-        &|_, before, now| {
-            (before != Some(now))
-                .then(|| Record { value: with_values.then(|| value(now).to_vec()), ..*now })
+        &|key, before, now: &Record| {
+            (before != Some(now)).then(|| {
+                let mut record = now.clone();
+                record.keep_shown_value(&key.0, shown);
+                record
+            })
         },
     )
 }
