@@ -67,10 +67,17 @@ impl Form {
     }
 
     /// Changes a job that takes `given` for a plain file.
-    pub fn adapt(&self, mut job: Job, given: &Path, work: &Path) -> Job {
+    pub fn adapt(
+        &self,
+        mut job: Job,
+        given: &Path,
+        work: &Path,
+        decrypting_flags: &[OsString],
+    ) -> Job {
         if let Self::Encrypted(keys) = self {
-            job.ours = job.ours.with(keys);
-            job.beside.iter_mut().for_each(|(.., restore)| restore.extend_from_slice(keys));
+            let flags = &[keys, decrypting_flags].concat();
+            job.ours = job.ours.with(flags);
+            job.beside.iter_mut().for_each(|(.., restore)| restore.extend_from_slice(flags));
         }
         job.peers =
             job.peers.into_iter().filter_map(|peer| self.for_peer(peer, given, work)).collect();

@@ -1,6 +1,7 @@
 //! Runs all contenders of each job in turn, round by round.
 
 use std::{
+    ffi::OsString,
     fs::{self, File},
     io::{self, Read},
     os::unix::fs::PermissionsExt as _,
@@ -60,6 +61,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// How to open the file.
     pub reading: member::Options,
+    /// More flags for the commands of this program that read an encrypted file.
+    pub decrypting_flags: Vec<OsString>,
 }
 
 /// Measures every job with `subject`, and calls `tell` before each run. If a job fails or the caller cancels, the
@@ -179,7 +182,7 @@ impl Bench<'_> {
         jobs.extend(serving::jobs(program, &self.peers, path, self.work)?);
         jobs.retain(|job| job.rows().any(is_wanted));
         for job in jobs {
-            let job = &form.adapt(job, path, self.work);
+            let job = &form.adapt(job, path, self.work, &self.options.decrypting_flags);
             self.job(job, Cache::Warm, input, file)?;
             // A running server maps its db, so that cannot be cold.
             if *cold && job.beside.is_none() {

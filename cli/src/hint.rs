@@ -58,7 +58,8 @@ pub fn said(hint: Hint) -> String {
         Hint::Entry => "choose one with --entry NAME".to_owned(),
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),
         Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
-        Hint::Plaintext => "give etcdsnap more memory, or omit --no-plaintext-temp and set TMPDIR to a trusted directory".to_owned(),
+        Hint::Plaintext => PLAINTEXT.to_owned(),
+        Hint::AllowPlaintext => "to allow an unencrypted temporary file, set TMPDIR to a trusted directory and pass --allow-plaintext-temp".to_owned(),
         Hint::Identity => "pass its key with --identity FILE".to_owned(),
         Hint::Stores => "`cargo install --locked --path cli --features stores` builds etcdsnap with support for object stores".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
@@ -73,6 +74,7 @@ pub fn is_about_damaged_db(hint: Hint) -> bool {
 /// What to do about a lack of memory.
 pub const MEMORY: &str =
     "this process needs more memory: raise its memory limit, or use a larger machine";
+const PLAINTEXT: &str = "give etcdsnap more memory, or set TMPDIR to a trusted directory and pass --allow-plaintext-temp";
 /// What to do if the system refuses another thread. It does not say which limit was reached.
 pub const THREADS: &str = "raise the memory limit or the process limit, or pass --threads 1";
 
@@ -84,6 +86,7 @@ pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
         SystemFault::ReadOnly => "write to another disk, and check `dmesg` for disk errors",
         SystemFault::PermissionDenied => "check the owner and mode of the file and its directory",
         SystemFault::OutOfMemory => MEMORY,
+        SystemFault::PlaintextTooLarge => PLAINTEXT,
         SystemFault::FileChanged => "stop the process that is writing to the file",
         _ => return None,
     })

@@ -50,7 +50,11 @@ pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     unpacking.identities.ask_passphrase(secret::passphrase);
     unpacking.choose_entry(global.entry.clone());
     unpacking.limit(global.max_unpacked);
-    unpacking.ask_before_disk(if global.no_plaintext_temp { |_| false } else { announce });
+    match (global.no_plaintext_temp, global.allow_plaintext_temp) {
+        (true, _) => unpacking.ask_before_disk(|_| false),
+        (false, true) => unpacking.ask_before_disk(|_| true),
+        (false, false) => unpacking.warn_before_disk(announce),
+    }
     #[cfg(feature = "stores")]
     {
         let warn = if global.quiet { |_: &str| {} } else { say_escaped };
@@ -60,16 +64,15 @@ pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     Ok(unpacking)
 }
 
-/// Says once that plaintext goes to `directory`, also with `--quiet`, and agrees.
-fn announce(directory: &Path) -> bool {
+/// Says once that plaintext goes to `directory`, also with `--quiet`.
+fn announce(directory: &Path) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         say_escaped(&format!(
-            "warning: the decrypted backup is written to a temporary file in {} in clear text. Set TMPDIR to use another directory, or pass --no-plaintext-temp to forbid this",
+            "warning: the backup does not fit into memory, so it is written to a temporary file in {} in clear text. Set TMPDIR to use another directory, or pass --no-plaintext-temp to forbid this",
             directory.display()
         ));
     });
-    true
 }
 
 fn say_escaped(line: &str) {

@@ -104,6 +104,8 @@ pub enum Hint {
     DeltasTo(i64),
     /// Give the job more memory, or let plaintext go to a temporary file.
     Plaintext,
+    /// Let plaintext go to a temporary file. More memory does not help.
+    AllowPlaintext,
     /// Apply the pieces of a continuous archive up to this raft index, the last one before the damage.
     PiecesTo(u64),
     /// List the moments of the continuous archive.

@@ -35,7 +35,10 @@ pub struct Global {
     /// Decrypt the input with the age identity (private key) in this file. Can be repeated.
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     pub identity: Vec<PathBuf>,
-    /// Fail instead of writing the decrypted content of a backup to a temporary file on disk.
+    /// Allow the decrypted content of an input to be written to a temporary file on disk.
+    #[arg(long, global = true, help_heading = HEADING, conflicts_with = "no_plaintext_temp")]
+    pub allow_plaintext_temp: bool,
+    /// Fail if a backup that is being encrypted does not fit into memory, instead of using a temporary file on disk.
     #[arg(long, global = true, help_heading = HEADING)]
     pub no_plaintext_temp: bool,
     /// The backup to read, if a tar or zip file contains several.
@@ -57,7 +60,13 @@ impl Global {
             .map(|name| ("--entry", shell::operand(Path::new(name)).into_owned()));
         let limit = self.max_unpacked.map(|bytes| ("--max-unpacked", bytes.to_string().into()));
         let values = keys.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]);
-        values.chain(self.no_plaintext_temp.then(|| "--no-plaintext-temp".into())).collect()
+        values.chain(self.plaintext_flag().map(Into::into)).collect()
+    }
+
+    /// The flag about plaintext in temporary files, if one was passed.
+    pub fn plaintext_flag(&self) -> Option<&'static str> {
+        let forbidding = self.no_plaintext_temp.then_some("--no-plaintext-temp");
+        forbidding.or(self.allow_plaintext_temp.then_some("--allow-plaintext-temp"))
     }
 }
 

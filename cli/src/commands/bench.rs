@@ -57,12 +57,20 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         jobs: args.job.clone(),
         dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         reading: options(context, &reading)?,
+        decrypting_flags: Vec::from_iter(context.global.plaintext_flag().map(Into::into)),
     };
-    if let Some(path) = args.path.as_ref().filter(|_| context.global.no_plaintext_temp) {
+    let is_allowed = args.dir.is_some() || context.global.allow_plaintext_temp;
+    if let Some(path) =
+        args.path.as_ref().filter(|_| !is_allowed || context.global.no_plaintext_temp)
+    {
         Input::open(path, &options.reading, &context.ui)?;
+        let remedy = match context.global.no_plaintext_temp {
+            true => "and remove --no-plaintext-temp",
+            false => "or pass --allow-plaintext-temp to use TMPDIR",
+        };
         ensure!(
             !options.reading.unpacking.has_plaintext(),
-            "bench must write a decrypted copy of the backup to --dir, which --no-plaintext-temp forbids. Set --dir to a secure directory and remove --no-plaintext-temp"
+            "bench must write a decrypted copy of the backup to a disk. Set --dir to a trusted directory, {remedy}"
         );
     }
     if cfg!(debug_assertions) {

@@ -6,6 +6,7 @@
 
 use std::{
     cell::RefCell,
+    path::PathBuf,
     sync::{Arc, OnceLock},
 };
 
@@ -17,8 +18,17 @@ thread_local! {
 #[derive(Clone, Default)]
 pub(crate) struct MemoryWatch(Option<Arc<WatchedJob>>);
 
+/// What did not fit into memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    /// A file or a buffer, which the text describes.
+    Described(String),
+    /// A decrypted file that must not move to this temporary directory.
+    Plaintext(PathBuf),
+}
+
 struct WatchedJob {
-    first_shortage: OnceLock<String>,
+    first_shortage: OnceLock<Shortage>,
     calling_job: MemoryWatch,
 }
 
@@ -38,14 +48,14 @@ impl MemoryWatch {
         work()
     }
 
-    pub fn record_shortage(&self, description: &str) {
+    pub fn record_shortage(&self, shortage: &Shortage) {
         let Some(job) = &self.0 else { return };
-        job.first_shortage.get_or_init(|| description.to_owned());
-        job.calling_job.record_shortage(description);
+        job.first_shortage.get_or_init(|| shortage.clone());
+        job.calling_job.record_shortage(shortage);
     }
 
-    pub fn shortage(&self) -> Option<&str> {
-        self.0.as_ref()?.first_shortage.get().map(String::as_str)
+    pub fn shortage(&self) -> Option<&Shortage> {
+        self.0.as_ref()?.first_shortage.get()
     }
 }
 

@@ -206,14 +206,15 @@ mod tests {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(4).build().unwrap();
         let run_job = |job: usize| {
             let watch = MemoryWatch::for_new_job();
+            let shortage = crate::base::memory_watch::Shortage::Described(job.to_string());
             let task = |number| {
                 std::thread::yield_now();
                 if job.is_multiple_of(2) && number == 99 {
-                    MemoryWatch::current().record_shortage(&job.to_string());
+                    MemoryWatch::current().record_shortage(&shortage);
                 }
             };
             watch.during(|| for_each_number(100, &task));
-            assert_eq!(watch.shortage(), job.is_multiple_of(2).then(|| job.to_string()).as_deref());
+            assert_eq!(watch.shortage(), job.is_multiple_of(2).then_some(&shortage));
         };
 
         pool.install(|| run_job(0));

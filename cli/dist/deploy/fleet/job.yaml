@@ -36,8 +36,6 @@ spec:
             - --shard=$(JOB_COMPLETION_INDEX)/8
             - --max-age=26h
             - --identity=/identity/key.txt
-            # These nodes store no data of the clusters, and should not get any.
-            - --no-plaintext-temp
           envFrom:
             - secretRef: {name: etcdsnap-fleet}
           env:

@@ -386,10 +386,13 @@ fn mistakes(bucket: &Bucket) -> Result<()> {
     )?;
     desk.ok("export ETCDSNAP_PASSPHRASE=word; etcdsnap save small.db a.age --passphrase")?;
     for words in ["compact a.age", "serve a.age --listen 127.0.0.1:0 --scratch --save"] {
-        let command = format!(
-            "ETCDSNAP_PASSPHRASE=word timeout 120 $PROGRAM {words} s3://bucket/a.db --no-plaintext-temp"
-        );
-        desk.expect(&command, 2, &["always passes through an unencrypted temporary file"])?;
+        let command =
+            format!("ETCDSNAP_PASSPHRASE=word timeout 120 $PROGRAM {words} s3://bucket/a.db");
+        desk.expect(
+            &command,
+            2,
+            &["always passes through an unencrypted temporary file", "--allow-plaintext-temp"],
+        )?;
     }
     Ok(())
 }

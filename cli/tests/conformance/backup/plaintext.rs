@@ -169,23 +169,34 @@ fn too_large(dir: &Path) -> Result<()> {
         "save --endpoints {} --dial-timeout 30s out.age --encrypt $(age-keygen -y key)",
         member.client_url
     );
-    for words in FORMS.map(|form| format!("check {form}")).into_iter().chain([live]) {
-        desk.expect(
-            &format!("{poor} {words} --no-plaintext-temp"),
-            2,
-            &["/tmp unencrypted", "more memory"],
-        )?;
-        desk.expect(&format!("{poor} {words} --quiet"), 0, &["warning", "/tmp in clear"])?;
+    let refusal = ["/tmp unencrypted", "more memory", "--allow-plaintext-temp"];
+    for words in FORMS.map(|form| format!("check {form}")) {
+        desk.expect(&format!("{poor} {words}"), 2, &refusal)?;
+        desk.ok(&format!("{poor} {words} --allow-plaintext-temp"))?;
     }
-    desk.ok("etcdsnap --identity key verify tar.age --no-plaintext-temp")?;
+    // A command with several inputs must not go on without the one that it refuses.
+    for words in [
+        "doctor plain.db gz.age",
+        "recover plain.db gz.age --output out.db",
+        "save gz.age out.age --encrypt $(age-keygen -y key)",
+    ] {
+        desk.expect(&format!("{poor} {words}"), 2, &refusal)?;
+    }
+    desk.expect(&format!("{poor} {live} --no-plaintext-temp"), 2, &refusal)?;
+    desk.expect(&format!("{poor} {live} --quiet"), 0, &["warning", "/tmp in clear"])?;
+    for (number, form) in FORMS[..4].iter().enumerate() {
+        desk.ok(&format!("{poor} restore {form} --data-dir restored-{number}"))?;
+    }
+    desk.ok("etcdsnap --identity key verify tar.age")?;
     desk.ok(&format!("{poor} verify shelf/ours.age --no-plaintext-temp"))?;
     // Bytes after the digest make it need a copy.
     desk.ok("truncate -s +512 plain.db; etcdsnap convert plain.db shelf/ours.age --encrypt $(age-keygen -y key)")?;
     // Memory that is short says nothing about a backup.
     desk.expect(
-        &format!("{poor} prune shelf --keep-last 1 --no-plaintext-temp"),
+        &format!("{poor} prune shelf --keep-last 1"),
         2,
-        &["kept: cannot be read"],
-    )
-    .map(drop)
+        &["kept: cannot be read", "--allow-plaintext-temp"],
+    )?;
+    let stopped = "save restored-0 stopped.age --compact --encrypt $(age-keygen -y key)";
+    desk.expect(&format!("{poor} {stopped}"), 0, &["warning", "/tmp in clear"]).map(drop)
 }

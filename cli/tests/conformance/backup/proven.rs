@@ -141,9 +141,9 @@ fn private(dir: &Path) -> Result<()> {
     desk.ok("age-keygen -o key; etcdsnap save s.age --encrypt $(age-keygen -y key)")?;
     let is_in_memory = desk.ok("stat -f -c %T $TMPDIR")? == "tmpfs\n";
     let line = "etcdsnap verify s.age --identity key --rehearse $SERVER -q";
-    desk.expect(&format!("{line} --no-plaintext-temp"), if is_in_memory { 0 } else { 2 }, &[])?;
-    desk.expect(line, 0, &["test restore passed: ", if is_in_memory { "" } else { "warning: " }])
-        .map(drop)
+    let (code, said) = if is_in_memory { (0, "passed") } else { (2, "--allow-plaintext-temp") };
+    desk.expect(line, code, &[said])?;
+    desk.expect(&format!("{line} --allow-plaintext-temp"), 0, &["test restore passed: "]).map(drop)
 }
 
 fn fleet(server: &str, dir: &Path) -> Result<()> {

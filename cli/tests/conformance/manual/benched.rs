@@ -105,7 +105,7 @@ fn forms(dir: &Path) -> Result<()> {
     let wanted = "status,hashkv,diff,restore,info,doctor,recover,first-write";
     for (input, after) in [
         ("in.zst", " after zstd -d"),
-        ("in.age --identity key", " after age -d | zstd -d"),
+        ("in.age --identity key --dir .", " after age -d | zstd -d"),
         ("data", ""),
     ] {
         let answer = desk.json(&format!("bench {input} --rounds 1 --etcd . --job {wanted}"))?;
@@ -119,8 +119,10 @@ fn forms(dir: &Path) -> Result<()> {
         ensure!(last["peers"][0]["command"] == format!("snapshot restore{after}"), "{last}");
     }
     ensure!(desk.ok(digests)? == before, "a program changed the input");
-    let refused = "etcdsnap bench in.age --identity key --job status --no-plaintext-temp";
-    desk.expect(refused, 2, &["decrypted copy"]).map(drop)
+    let encrypted = "etcdsnap bench in.age --identity key --job status --rounds 1";
+    desk.expect(encrypted, 2, &["decrypted copy", "--dir", "--allow-plaintext-temp"])?;
+    desk.expect(&format!("{encrypted} --dir . --no-plaintext-temp"), 2, &["decrypted copy"])?;
+    desk.ok(&format!("{encrypted} --allow-plaintext-temp")).map(drop)
 }
 
 fn failing(dir: &Path) -> Result<()> {

@@ -99,6 +99,7 @@ fn own_flags_come_before_the_global_ones() {
         "--progress",
         "--no-mmap",
         "--identity",
+        "--allow-plaintext-temp",
         "--no-plaintext-temp",
         "--entry",
         "--max-unpacked",

@@ -16,6 +16,8 @@ pub enum SystemFault {
     PermissionDenied,
     /// The process cannot allocate more memory.
     OutOfMemory,
+    /// Decrypted data does not fit into memory, and must not be written to a disk.
+    PlaintextTooLarge,
     /// Another process changed a file while it was read.
     FileChanged,
 }

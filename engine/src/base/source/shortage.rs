@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use crate::base::memory_watch::MemoryWatch;
+use crate::base::memory_watch::{MemoryWatch, Shortage};
 
 static FIRST_IN_PROCESS: OnceLock<String> = OnceLock::new();
 
@@ -16,6 +16,6 @@ pub fn memory_shortage() -> Option<&'static str> {
 /// Reports the failure to the job that runs on this thread.
 pub(crate) fn note_shortage(description: &dyn ToString) {
     let description = description.to_string();
-    MemoryWatch::current().record_shortage(&description);
+    MemoryWatch::current().record_shortage(&Shortage::Described(description.clone()));
     FIRST_IN_PROCESS.get_or_init(|| description);
 }

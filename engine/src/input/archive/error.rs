@@ -156,6 +156,7 @@ impl Error {
         match error.downcast_ref::<Self>() {
             Some(Self::Source(error)) => error.system_fault(),
             Some(Self::OutOfMemory(_)) => Some(SystemFault::OutOfMemory),
+            Some(Self::Plaintext { .. }) => Some(SystemFault::PlaintextTooLarge),
             Some(Self::Io(error) | Self::Store(error) | Self::KeyFile { error, .. }) => {
                 SystemFault::of_system_call(error)
             }

@@ -10,22 +10,43 @@ use std::{
 };
 
 use super::{Error, Spool};
+use crate::base::memory_watch::{MemoryWatch, Shortage};
 
-/// Decides where temporary files go. Clones share the flag that keeps the files in memory.
+/// Decides where temporary files go. Clones share what the jobs have done so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TempFilePolicy {
-    is_secret: Arc<AtomicBool>,
+    state: Arc<State>,
     pub(super) ask: Option<fn(&Path) -> bool>,
+    pub(super) warn: Option<fn(&Path)>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_secret: AtomicBool,
+    has_decrypted: AtomicBool,
+    backs_up_member: AtomicBool,
 }
 
 impl TempFilePolicy {
     /// From now on, temporary files are in memory.
     pub fn keep_in_memory(&self) {
-        self.is_secret.store(true, Relaxed);
+        self.state.is_secret.store(true, Relaxed);
+    }
+
+    /// From now on, temporary files are in memory, and by default they cannot move to a disk.
+    pub fn note_decryption(&self) {
+        self.keep_in_memory();
+        self.state.has_decrypted.store(true, Relaxed);
+    }
+
+    /// Lets files that do not fit move to a disk, even after earlier backups were decrypted to check them. A member's data is
+    /// on a disk in clear text anyway, and its backups must not stop when it grows.
+    pub fn note_member_backup(&self) {
+        self.state.backs_up_member.store(true, Relaxed);
     }
 
     pub fn is_secret(&self) -> bool {
-        self.is_secret.load(Relaxed)
+        self.state.is_secret.load(Relaxed)
     }
 
     /// Creates a temporary file. If the caller chose a `directory`, the file will become its output there.
@@ -40,9 +61,19 @@ impl TempFilePolicy {
     /// Asks whether plaintext may go to the system's temporary directory.
     pub fn require_disk(&self) -> Result<(), Error> {
         let directory = std::env::temp_dir();
-        match self.ask.is_none_or(|ask| ask(&directory)) {
-            true => Ok(()),
-            false => Err(Error::Plaintext { directory }),
+        let State { has_decrypted, backs_up_member, .. } = &*self.state;
+        let by_default = || backs_up_member.load(Relaxed) || !has_decrypted.load(Relaxed);
+        if !self.ask.map_or_else(by_default, |ask| ask(&directory)) {
+            return Err(Error::Plaintext { directory });
         }
+        self.warn.inspect(|warn| warn(&directory));
+        Ok(())
+    }
+
+    /// The same for a file that does not fit into memory. A refusal fails the job, which could otherwise go on without that input.
+    pub(super) fn require_overflow(&self) -> Result<(), Error> {
+        self.require_disk().inspect_err(|_| {
+            MemoryWatch::current().record_shortage(&Shortage::Plaintext(std::env::temp_dir()));
+        })
     }
 }

@@ -46,7 +46,9 @@ impl Spool {
     pub(super) fn in_memory(plaintext: TempFilePolicy) -> io::Result<Self> {
         match os::memory_file() {
             Ok(file) => Ok(Self { file, chosen: None, memory: Some((0, plaintext)) }),
-            Err(_) => plaintext.require_disk().map_err(io::Error::from).and_then(|()| Self::new()),
+            Err(_) => {
+                plaintext.require_overflow().map_err(io::Error::from).and_then(|()| Self::new())
+            }
         }
     }
 
@@ -78,7 +80,7 @@ impl Spool {
             *fitting = wanted;
             return Ok(());
         }
-        plaintext.require_disk()?;
+        plaintext.require_overflow()?;
         let (mut on_disk, position) = (Self::new()?, self.file.stream_position()?);
         self.file.rewind()?;
         io::copy(&mut self.file, &mut on_disk)?;

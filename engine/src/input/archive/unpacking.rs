@@ -68,9 +68,15 @@ impl Unpacking {
     /// Sets the callback that lets plaintext go to a disk. `ask` gets the temporary directory, and returns false to refuse.
     ///
     /// Once a job has decrypted a file, or will encrypt its output, its temporary files are in memory. The job calls `ask` if
-    /// a file does not fit, and before it stages a plain output for an object store. Without a callback, the job goes on.
+    /// a file does not fit, and before it stages a plain output for an object store. Without a callback, a job that has
+    /// decrypted a file fails, unless it saves or archives a member. Any other job goes on.
     pub fn ask_before_disk(&mut self, ask: fn(&Path) -> bool) {
         self.temp_file_policy.ask = Some(ask);
+    }
+
+    /// Sets a callback that gets the temporary directory whenever plaintext is about to go there.
+    pub fn warn_before_disk(&mut self, warn: fn(&Path)) {
+        self.temp_file_policy.warn = Some(warn);
     }
 
     /// Whether a job with these options, or with a clone of them, has decrypted a file or encrypted its output.
@@ -127,7 +133,7 @@ impl Unpacking {
         let file =
             &if is_armoured(&file.read(0..64)?) { without_armour(file)? } else { Arc::clone(file) };
         let content = self.identities.decrypt(Arc::clone(file), self.bad_block)?;
-        self.temp_file_policy.keep_in_memory();
+        self.temp_file_policy.note_decryption();
         // Only the checksums of a compressed snapshot tell the zeros from data.
         if self.bad_block == BadBlock::Zeroed && Container::open(Arc::clone(&content))?.is_none() {
             return self.identities.decrypt(Arc::clone(file), BadBlock::Refused);

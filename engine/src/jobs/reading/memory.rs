@@ -4,7 +4,10 @@
 //! for one that only did not fit into memory.
 
 use crate::{
-    base::{memory_watch::MemoryWatch, os::SystemFault},
+    base::{
+        memory_watch::{MemoryWatch, Shortage},
+        os::SystemFault,
+    },
     error::{Error, ErrorKind},
     input::archive,
 };
@@ -42,8 +45,9 @@ pub(crate) fn with_out_of_memory_as_root_cause<T>(
 
 /// Fails if the current job has been unable to read a file for lack of memory.
 pub(crate) fn fail_if_memory_ran_out() -> Result<(), Error> {
-    match MemoryWatch::current().shortage() {
-        Some(shortage) => Err(archive::Error::OutOfMemory(shortage.to_owned()).into()),
+    match MemoryWatch::current().shortage().cloned() {
+        Some(Shortage::Described(what)) => Err(archive::Error::OutOfMemory(what).into()),
+        Some(Shortage::Plaintext(directory)) => Err(archive::Error::Plaintext { directory }.into()),
         None => Ok(()),
     }
 }

@@ -5,11 +5,9 @@ use std::path::Path;
 use super::restore::{KnownInputFacts, Options, restore_opened_input};
 use crate::{
     base::progress::Progress,
-    error::Error,
+    error::{Cause, Error, Hint},
     input::member,
-    jobs::{
-        Input, inspect::hashkv::HashKv, reading::input::archive_error_at, writing::restore_plan,
-    },
+    jobs::{Input, inspect::hashkv::HashKv, writing::restore_plan},
     keyspace::mvcc::hash_kv,
     recovery::restore,
 };
@@ -70,7 +68,10 @@ impl Rehearsal {
                 .unpacking
                 .temp_file_policy
                 .require_disk()
-                .map_err(archive_error_at(&input.located().path))?;
+.map_err(|_| {
+let message = "the backup is encrypted, but its data dir would be written to a disk unencrypted";
+Error::new(Cause::Option(message.into())).at(&input.located().path).hint(Hint::AllowPlaintext)
+})?;
         }
         // The server must report the revision and the hash of the backup.
         plan.contents.keep_revision = true;

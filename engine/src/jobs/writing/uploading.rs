@@ -10,7 +10,7 @@ use super::{Output, Planned, report_remains, require_plain_name};
 use crate::{
     base::progress::Progress,
     base::staging::{IoError, Stage},
-    error::{Cause, Error},
+    error::{Cause, Error, Hint},
     input::archive::{Stores, Unpacking, is_encrypted},
     jobs::reading::input::archive_error_at,
 };
@@ -53,9 +53,11 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 
 /// Asks whether the plain output of an encrypted input may be staged for the object `out`.
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
+    // The job may not have opened the input yet.
+    unpacking.temp_file_policy.note_decryption();
     unpacking.temp_file_policy.require_disk().map_err(|_| {
         let message = "output for an object store always passes through an unencrypted temporary file. Write the output to a file in a trusted location instead, then upload that file with the convert command";
-        Error::new(Cause::Option(message.into())).at(out)
+        Error::new(Cause::Option(message.into())).at(out).hint(Hint::AllowPlaintext)
     })
 }
 

@@ -15,6 +15,7 @@ use crate::{
     error::Error,
     input::{
         archive::is_local,
+        datadir::locate,
         shelf::{GeneratedName, Suspect},
     },
     jobs::{
@@ -103,6 +104,12 @@ impl<'o> SaveJob<'o> {
         options: &'o Options,
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
+        // A snapshot without an input path comes from a running member.
+        let is_member = |path: &&Path| locate(path).is_ok_and(|found| found.member.is_some());
+        if input_paths.first().is_none_or(is_member) {
+            options.reading.unpacking.temp_file_policy.note_member_backup();
+        }
+
         if !has_trailing_slash(out) {
             return Self::new(input_paths, out, options, progress);
         }

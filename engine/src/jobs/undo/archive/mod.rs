@@ -132,6 +132,7 @@ pub fn archive(
     let identity = datadir::raft_identity(wal_dir)
         .ok_or_else(|| Error::new(Cause::NoSegments).at(wal_dir).hint(Hint::WalDir))?;
     let (sources, unpacking) = ([path, wal_dir], &options.reading.unpacking);
+    unpacking.temp_file_policy.note_member_backup();
     if options.recipients.is_some() {
         unpacking.temp_file_policy.keep_in_memory();
     }
