@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: localhost/etcdsnap:0.1.7
+          image: localhost/etcdsnap:0.1.8
           command:
             - etcdsnap
             - archive

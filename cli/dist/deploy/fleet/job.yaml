@@ -28,7 +28,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: verify
-          image: localhost/etcdsnap:0.1.7
+          image: localhost/etcdsnap:0.1.8
           command:
             - etcdsnap
             - verify
