@@ -114,6 +114,16 @@ impl Contender {
         self
     }
 
+    /// Lets each restore of this program use a db file, which has no checksum and may have a WAL beside it.
+    pub fn accepting_db_file(mut self) -> Self {
+        let is_restore =
+            |command: &&mut Vec<OsString>| command.get(1).is_some_and(|it| it == "restore");
+        for command in self.commands.iter_mut().filter(is_restore) {
+            command.extend(["--no-wal".into(), "--skip-hash-check".into()]);
+        }
+        self
+    }
+
     /// Returns the subcommand of the first command, and what unpacks its input.
     pub fn subcommand(&self) -> String {
         let words = self.commands.first().into_iter().flatten().skip(1);

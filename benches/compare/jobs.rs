@@ -58,9 +58,11 @@ pub struct Input<'i> {
 }
 
 /// The names of the jobs on files, and `restore-serve`. [`names`](super::names) has all.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 17] = [
     "status",
+    "status-skip-hash",
     "hashkv",
+    "hashkv-skip-hash",
     "check",
     "verify",
     "top",
@@ -84,6 +86,10 @@ pub const CRASH: [&str; 3] = ["info", "doctor", "recover"];
 
 /// Keeps the history of Kubernetes data, so that etcdsnap does the same work as etcdutl.
 pub(super) const NO_BUMP: &str = "--bump-revision=0";
+
+/// etcd's tools check the SHA-256 checksum only in a restore, so this gives the same work.
+const SKIP_HASH_CHECK: &str = "--skip-hash-check";
+
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
@@ -104,7 +110,9 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
     let bbolt_compact = named("bbolt", &["compact", "-o"], &[&out, db]).into_iter().map(writing);
     let mut jobs = vec![
         job("status", ours("status"), &[status(), cat()]),
+        job("status-skip-hash", ours("status").with([SKIP_HASH_CHECK]), &[status(), cat()]),
         job("hashkv", ours("hashkv"), &[all.hashkv()]),
+        job("hashkv-skip-hash", ours("hashkv").with([SKIP_HASH_CHECK]), &[all.hashkv()]),
         job("check", ours("check"), &[named("bbolt", &["check"], &[given])]),
         job(
             "verify",

@@ -172,7 +172,8 @@ impl Bench<'_> {
         let path = &std::path::absolute(path)?;
         let is_wanted = |name| self.is_wanted(name);
         // A copy takes time and space, and not every job needs one.
-        let copied = ["hashkv", "diff", "save", "compact"].into_iter().any(is_wanted);
+        let copied =
+            ["hashkv", "hashkv-skip-hash", "diff", "save", "compact"].into_iter().any(is_wanted);
         let bare = self.work.join("bare.db");
         let is_bare = *form == Form::Plain && fs::metadata(path)?.len() <= file.bytes;
         let db =
@@ -182,7 +183,11 @@ impl Bench<'_> {
         jobs.extend(serving::jobs(program, &self.peers, path, self.work)?);
         jobs.retain(|job| job.rows().any(is_wanted));
         for job in jobs {
-            let job = &form.adapt(job, path, self.work, &self.options.decrypting_flags);
+            let mut job = form.adapt(job, path, self.work, &self.options.decrypting_flags);
+            if is_bare {
+                job.ours = job.ours.accepting_db_file();
+            }
+            let job = &job;
             self.job(job, Cache::Warm, input, file)?;
             // A running server maps its db, so that cannot be cold.
             if *cold && job.beside.is_none() {

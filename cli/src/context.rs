@@ -25,6 +25,8 @@ pub struct Context {
     pub unpacking: Unpacking,
     /// Whether the command answers from what is left of a damaged input.
     pub salvage: bool,
+    /// Whether a command that only reads leaves the checksum of a snapshot unchecked.
+    pub skip_hash_check: bool,
     /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is then 1.
     damaged: AtomicBool,
     /// Whether an answer may lack records, because WAL entries are lost or it comes from a salvage.
@@ -47,6 +49,7 @@ impl Context {
             ui,
             unpacking,
             salvage: false,
+            skip_hash_check: false,
             damaged: AtomicBool::new(false),
             has_holes: AtomicBool::new(false),
             has_gaps: AtomicBool::new(false),
@@ -84,7 +87,11 @@ impl Context {
             .iter()
             .for_each(|damage| say(&output::finding_message(damage).line(input)));
         let has_lost_entries = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged);
-        if has_lost_entries || state.losses.as_ref().is_some_and(|losses| !losses.complete) {
+        let lacks_wal = state.remarks.iter().any(|remark| remark.code == Code::Replay);
+        if has_lost_entries
+            || lacks_wal
+            || state.losses.as_ref().is_some_and(|losses| !losses.complete)
+        {
             self.has_holes.store(true, Ordering::Relaxed);
         }
         if state.remarks.iter().any(|remark| remark.code == Code::DbDamaged) {

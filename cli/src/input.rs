@@ -84,6 +84,7 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     let mut options = reading.options(access(context)?);
     options.unpacking = context.unpacking.clone();
     options.salvage = context.salvage;
+    options.skip_hash_check = context.skip_hash_check;
     Ok(options)
 }
 

@@ -95,6 +95,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
         return say_mistake(mistake, "error");
     }
     let code = exit::fail(error, quiet, next.as_deref());
+    suggest::alternative(error).iter().for_each(|command| exit::say_command("or: ", command));
     mistake.map_or(code, |guess| say_mistake(&guess, "note"))
 }
 

@@ -33,6 +33,9 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         hint @ (Hint::GoOnTo(_)
         | Hint::PiecesTo(_)
         | Hint::DeltasTo(_)
+        | Hint::DataDirOrDbAlone
+        | Hint::DoctorOrDbAlone
+        | Hint::RecoverOrSkipHashCheck
         | Hint::Recover
         | Hint::RecoverFolder),
     ) = engine.and_then(Error::next)
@@ -45,11 +48,27 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         Hint::GoOnTo(to) if !makes_a_copy => request.with("--to", to.to_string()),
         Hint::PiecesTo(to) => request.with("--to", to.to_string()),
         Hint::DeltasTo(to) => makes_a_copy.then(|| request.with("--to", to.to_string()))?,
+        Hint::DataDirOrDbAlone => {
+            let db = engine?.path()?;
+            request.with_input(db, &datadir::dir_with_wal_of(db)?)?.without(&["--skip-hash-check"])
+        }
+        Hint::DoctorOrDbAlone => {
+            Request::new("doctor", [&datadir::dir_with_wal_of(engine?.path()?)?])
+        }
         Hint::RecoverFolder if makes_a_copy => recover(&request, request.operands.first()?),
         Hint::RecoverFolder => Request::new("doctor", &request.operands).keeping(&request, &[]),
         _ => recover(&request, engine?.path()?),
     };
     Some(next.unconfirmed().to_string())
+}
+
+/// Returns the other command, if `error` leaves the user a choice.
+pub fn alternative(error: &anyhow::Error) -> Option<String> {
+    let hint = error.chain().find_map(|cause| cause.downcast_ref::<Error>())?.next()?;
+    matches!(hint, Hint::DataDirOrDbAlone | Hint::DoctorOrDbAlone).then(|| {
+        let request = Request::of_process().unconfirmed().without(&["--skip-hash-check"]);
+        request.with_switch("--no-wal", true).with_switch("--skip-hash-check", true).to_string()
+    })
 }
 
 /// The one next step after `error` has refused a damaged input: this command line with `--salvage`

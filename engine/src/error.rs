@@ -126,6 +126,14 @@ pub enum Hint {
     FewerKeys,
     /// Use another backup, or accept objects that may be wrong.
     WrongDigest,
+    /// Use another copy of the snapshot, or skip the check of its checksum.
+    SkipHashCheck,
+    /// The file has no checksum: recover from it, or restore it without the check.
+    RecoverOrSkipHashCheck,
+    /// The WAL beside this db has later writes: restore the data dir, or ask for the db alone.
+    DataDirOrDbAlone,
+    /// The WAL beside this db cannot be used: diagnose the data dir, or ask for the db alone.
+    DoctorOrDbAlone,
     /// If the file is the image of a disk, salvage the pages in it.
     DiskImage,
     /// Allow the named paths, if they are expected.

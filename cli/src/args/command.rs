@@ -46,7 +46,7 @@ Example:
   etcdsnap save --endpoints https://127.0.0.1:2379 --cacert ca.crt \\
     --cert client.crt --key client.key backup.db.zst";
 
-const STATUS_HELP: &str = "The output matches `etcdutl snapshot status`. For compatibility with etcdctl scripts, status accepts --endpoints, --cacert, --cert, \
+const STATUS_HELP: &str = "The output matches `etcdutl snapshot status`. The exit code is 1 if the SHA-256 checksum is wrong. For compatibility with etcdctl scripts, status accepts --endpoints, --cacert, --cert, \
 --key and the other connection flags of `save`, but it never connects to a server.
 
 Example:
@@ -96,7 +96,7 @@ Example:
     --initial-cluster cp1=https://10.0.0.1:2380 \\
     --initial-advertise-peer-urls https://10.0.0.1:2380 -w json > loss.json";
 
-const BENCH_HELP: &str = "The basic jobs are status, hashkv, check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
+const BENCH_HELP: &str = "The basic jobs are status, hashkv, status-skip-hash and hashkv-skip-hash (with --skip-hash-check), check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
 compact, compress and save-live (from a running server).
 
 Three jobs restore with a bumped revision and then start etcd. The first-write job measures the time from the start of the restore until etcd accepts a write, etcd-start excludes the restore from that time, and compacted measures the time until etcd has finished compacting. Append -3 to these names to use three members. The jobs restore-serve and etcd-start-plain start etcd after a restore with default options. The jobs info, doctor, \
@@ -374,6 +374,35 @@ impl Command {
             Self::Restore(args) | Self::Snapshot(Snapshot::Restore(args)) => args.applying.apply,
             _ => false,
         }
+    }
+
+    /// Whether a command that only reads is to leave the checksum of a snapshot unchecked.
+    pub fn skips_hash_check(&self) -> bool {
+        let hashing = match self {
+            Self::Status(args)
+            | Self::Snapshot(Snapshot::Status(args))
+            | Self::Leases(args)
+            | Self::Auth(args)
+            | Self::Alarms(args)
+            | Self::Members(args) => args.input.hashing,
+            Self::Info(args) => args.input.input.hashing,
+            Self::Hashkv(args) => args.input.hashing,
+            Self::Keys(args) => args.input.hashing,
+            Self::Get(args) => args.input.hashing,
+            Self::Find(args) => args.hashing,
+            Self::History(args) => args.input.hashing,
+            Self::Log(args) => args.hashing,
+            Self::Diff(args) => args.sides.hashing,
+            Self::Top(args) => args.input.hashing,
+            Self::Page(args) => args.hashing,
+            Self::Carve(args) => args.hashing,
+            Self::ExportV2(args) => args.hashing,
+            #[cfg(feature = "serve")]
+            Self::Serve(args) => args.input.hashing,
+            Self::Kube(kube) => kube.hashing(),
+            _ => return false,
+        };
+        hashing.skip_hash_check
     }
 
     /// Whether the command is to answer from what is left of a damaged input.

@@ -64,6 +64,9 @@ pub struct Find {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: super::Hashing,
     /// Whether to read a damaged input.
     #[command(flatten)]
     pub salvaging: super::Salvaging,

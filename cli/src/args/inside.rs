@@ -162,6 +162,9 @@ pub struct Log {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: ReadingWhole,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: super::Hashing,
     /// Which keys.
     #[command(flatten)]
     pub prefix: Prefix,
@@ -277,6 +280,9 @@ pub struct Page {
     pub file: File,
     /// The page number.
     pub id: u64,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: super::Hashing,
     /// Print keys and values in hex, like etcdctl.
     #[arg(long)]
     pub hex: bool,
@@ -296,6 +302,9 @@ pub struct Carve {
     /// Show the length of each value instead of the value.
     #[arg(long)]
     pub no_values: bool,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: super::Hashing,
     /// Accepted for compatibility; has no effect, because only the db file has free pages.
     #[arg(long, hide = true)]
     pub no_wal: bool,

@@ -77,6 +77,26 @@ pub enum Kube {
     Up(Box<Up>),
 }
 
+impl Kube {
+    pub(super) fn hashing(&self) -> super::Hashing {
+        match self {
+            Self::Get(args) => args.input.hashing,
+            Self::Deleted(args) => args.input.hashing,
+            Self::Check(args) | Self::Encryption(args) => args.input.hashing,
+            Self::Top(args) => args.survey.input.hashing,
+            Self::Export(args) => args.input.hashing,
+            Self::History(args) => args.input.hashing,
+            Self::Diff(args) => args.sides.hashing,
+            Self::Audit(args) => args.survey.input.hashing,
+            Self::Certs(args) => args.survey.input.hashing,
+            Self::WhoCan(args) => args.input.hashing,
+            Self::CanI(args) => args.input.hashing,
+            #[cfg(feature = "serve")]
+            Self::Up(args) => args.input.hashing,
+        }
+    }
+}
+
 /// Arguments of `kube up`.
 #[cfg(feature = "serve")]
 #[derive(Debug, Args)]
@@ -106,6 +126,9 @@ pub struct Input {
     /// How objects are read.
     #[command(flatten)]
     pub objects: Objects,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: super::Hashing,
 }
 
 /// Arguments of a command that looks at all objects, or at those of one namespace.
@@ -221,9 +244,6 @@ pub struct Get {
     /// Include Secrets in `all`.
     #[arg(long)]
     pub show_secrets: bool,
-    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
-    #[arg(long)]
-    pub skip_hash_check: bool,
     /// Whether to read a damaged input.
     #[command(flatten)]
     pub salvaging: super::Salvaging,
@@ -253,9 +273,6 @@ pub struct Deleted {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
-    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
-    #[arg(long)]
-    pub skip_hash_check: bool,
     /// Say which WAL entries and revisions were searched. The WAL is searched in any case.
     #[arg(long)]
     pub past: bool,
@@ -401,9 +418,6 @@ pub struct Export {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
-    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
-    #[arg(long)]
-    pub skip_hash_check: bool,
     /// Keep metadata.managedFields. As in kubectl, they are left out by default.
     #[arg(long, conflicts_with = "clean")]
     pub show_managed_fields: bool,

@@ -52,7 +52,7 @@ pub use node::{Rejoin, Start, Stop};
 pub use owner::owner;
 pub use parse::{accepted_words, parse};
 pub use reading::{
-    File, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which,
+    File, Hashing, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which,
 };
 pub use recover::Recover;
 #[cfg(feature = "serve")]

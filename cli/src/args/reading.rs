@@ -18,6 +18,9 @@ pub struct Input {
     /// Selects the state to read.
     #[command(flatten)]
     pub reading: Reading,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: Hashing,
 }
 
 /// One input at one moment.
@@ -67,6 +70,14 @@ pub struct Reading {
     /// Also open bbolt files of other programs.
     #[arg(skip)]
     pub any_program: bool,
+}
+
+/// The flag of the commands that print, serve or hash values.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Hashing {
+    /// Do not check the SHA-256 checksum of a snapshot. This is faster, but a changed value goes unnoticed.
+    #[arg(long, hide_short_help = true)]
+    pub skip_hash_check: bool,
 }
 
 /// The flag of the commands that only print keys, history or objects.
@@ -194,6 +205,9 @@ pub struct Sides {
     /// Which state of data dirs.
     #[command(flatten)]
     pub reading: ReadingWhole,
+    /// Whether to check a snapshot's checksum.
+    #[command(flatten)]
+    pub hashing: Hashing,
     /// Read the first input at this revision or time, such as -2h or '2026-11-23 21:25'.
     ///
     /// Every change that may be later than that time is listed. [default: the latest]

@@ -84,7 +84,9 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     let unusable_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
     let has_skipped_db = state.remarks.iter().any(|it| unusable_db.contains(&it.code));
     let is_salvaged = context.salvage && context.exit(Exit::Success) == Exit::Damage;
-    let exit = if has_skipped_db || is_salvaged {
+    let unreliable = [Code::Digest, Code::DigestCut, Code::Replay];
+    let is_unreliable = state.remarks.iter().any(|it| unreliable.contains(&it.code));
+    let exit = if has_skipped_db || is_salvaged || is_unreliable {
         Exit::Failure
     } else {
         Exit::of_search(found.count > 0, found.has_searched_everything(&state))

@@ -34,6 +34,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     output::spool_with(unpacking.clone());
     let mut context = Context::new(arguments.global, ui, unpacking);
     context.salvage = arguments.command.reads_damaged_input();
+    context.skip_hash_check = arguments.command.skips_hash_check();
     note.iter().for_each(|note| context.warn(note));
     let writes_in_clear = arguments.command.writes_in_clear();
     // Its exit codes are those of grep.

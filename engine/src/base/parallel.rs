@@ -29,6 +29,16 @@ pub(crate) fn join<A: Send, B: Send>(
     a.zip(b).expect("rayon has run both functions")
 }
 
+/// Like [`join`], but `foreground` runs on this thread, so it need not be `Send`.
+pub(crate) fn beside(background: &mut (dyn FnMut() + Send), foreground: &mut dyn FnMut()) {
+    hand_over_watch(|watch| {
+        rayon::in_place_scope(|scope| {
+            scope.spawn(|_| watch.during(background));
+            watch.during(foreground);
+        });
+    });
+}
+
 #[inline(never)]
 fn run_both(first: &mut (dyn FnMut() + Send), second: &mut (dyn FnMut() + Send)) {
     hand_over_watch(|watch| {

@@ -92,9 +92,9 @@ impl<'p> Reader<'p> {
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
         let reading = Options { builds_key_index_eagerly: true, ..reading.keeping_open() };
-        ask(path.as_ref(), &reading.with_needed_content(NeededContent::Records), progress, |_| {
-            Ok(())
-        })?;
+        // The first query checks the checksum during its scan.
+        let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
+        ask(path.as_ref(), &opening, progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }
 

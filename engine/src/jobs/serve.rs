@@ -62,8 +62,8 @@ pub struct Saved {
 /// its methods checks that.
 ///
 /// # Errors
-/// If the input cannot be read or lacks entries, a page or record is damaged, the revision is compacted or in the
-/// future, or the result could not be saved.
+/// If the input cannot be read or lacks entries, a page or record is damaged, the checksum of a snapshot is wrong,
+/// the revision is compacted or in the future, or the result could not be saved.
 pub fn serve(
     path: &Path,
     options: &Options,
@@ -86,9 +86,15 @@ pub fn serve(
     } else {
         NeededContent::Records
     };
-    let reading = options.reading.at_revision(options.revision).with_needed_content(unpack);
+    let reading = options
+        .reading
+        .at_revision(options.revision)
+        .with_needed_content(unpack)
+        .with_adjacent_wal();
+    let check_and_index =
+        |input: &Input| input.check_checksum_during(&reading, progress, || index(input));
     let (input, indexed) = require_enough_memory(|| {
-        member::with(path, &reading, progress, index)
+        member::with(path, &reading, progress, check_and_index)
             .map_err(|error| explain_open_error(path, error))
     })?;
     let unpacking = &options.reading.unpacking;
@@ -98,6 +104,7 @@ pub fn serve(
         require_staging(out, unpacking)?;
     }
     let (versions, shown, newest) = indexed.map_err(|error| add_path_and_hint(&input, error))?;
+    input.refuse_checksum_damage()?;
     let Answered { committed, state, .. } = Answered::of(&input, ());
     let served = Served::new(input.into_opened(), versions, shown, newest);
     let served = served.map_err(|error| Error::new(error).at(path))?;

@@ -43,6 +43,36 @@ fn finding_codes(reader: &Reader<'_>) -> Vec<Code> {
     reader.keys("").unwrap().state.findings().iter().map(|finding| finding.code).collect()
 }
 
+#[test]
+fn a_snapshot_with_a_wrong_checksum_is_refused_unless_the_check_is_skipped() {
+    let dir = unpack("clean-36");
+    let path = dir.path().join("snapshot.db");
+    let items = all_items(&Reader::open(&path).unwrap().kv().unwrap());
+    let mut bytes = fs::read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&path, bytes).unwrap();
+
+    let reader = Reader::open(&path).unwrap();
+    let error = reader.kv().unwrap_err();
+    assert_eq!((error.kind(), error.next()), (ErrorKind::Damage, Some(Hint::SkipHashCheck)));
+    assert_eq!(finding_codes(&reader), [Code::Digest]);
+
+    let unchecked = open_with(&path, |options| options.skip_hash_check = true);
+    assert_eq!(all_items(&unchecked.kv().unwrap()), items);
+    assert_eq!(finding_codes(&unchecked), []);
+}
+
+#[test]
+fn the_db_of_a_crashed_member_is_read_with_the_wal_beside_it() {
+    let dir = unpack("crashed-36");
+    let (data, db) = (dir.path().join("data"), dir.path().join("data/member/snap/db"));
+    let items = |reader: Reader<'_>| all_items(&reader.kv().unwrap());
+
+    let whole = items(Reader::open(data).unwrap());
+    assert_eq!(items(Reader::open(&db).unwrap()), whole);
+    assert_ne!(items(open_with(&db, |options| options.no_wal = true)), whole);
+}
+
 const _: fn() = || {
     fn is_shareable<T: Clone + std::fmt::Debug + Send + Sync + 'static>() {}
     is_shareable::<(Kv, KeyValues, Events, Reader<'static>)>();

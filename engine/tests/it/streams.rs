@@ -7,9 +7,8 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    Reader,
+    Hint, Reader,
     archive::Recipients,
-    finding::Code,
     jobs::{restore, save},
     member::Options,
     progress::Silent,
@@ -118,14 +117,15 @@ fn a_stream_that_fails_halfway_gives_an_error_and_leaves_no_file() {
 }
 
 #[test]
-fn a_restore_reports_a_download_that_ends_before_its_checksum() {
+fn a_restore_refuses_a_download_that_ends_before_its_checksum() {
     let dir = tempfile::tempdir().unwrap();
-    for missing_bytes in [0, 32] {
-        let backup = open(&SNAPSHOT[..SNAPSHOT.len() - missing_bytes]);
+    let backup = open(&SNAPSHOT[..SNAPSHOT.len() - 32]);
+    let mut options = restore_to(&dir.path().join("restored"));
 
-        let restored = backup.restore(&restore_to(&dir.path().join(missing_bytes.to_string())));
+    let error = backup.restore(&options).unwrap_err();
+    assert_eq!(error.next(), Some(Hint::RecoverOrSkipHashCheck));
+    assert!(!dir.path().join("restored").exists());
 
-        let is_reported = restored.unwrap().findings.iter().any(|it| it.code == Code::NoTrailer);
-        assert_eq!(is_reported, missing_bytes > 0);
-    }
+    options.skip_hash_check = true;
+    backup.restore(&options).unwrap();
 }

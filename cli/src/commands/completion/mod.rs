@@ -85,6 +85,7 @@ fn segments(
     let path = path.canonicalize().ok().filter(|path| path.is_file() || path.is_dir())?;
     let mut options = Options::default();
     options.reading.access = input::access(context).ok()?;
+    options.reading.skip_hash_check = true;
     options.revision = given.try_get_one("rev").ok().flatten().copied().unwrap_or_default();
     (options.which, options.keys_only) = (Which::Prefix(typed.into()), true);
     // An archive that needs a temporary copy fails at its first byte. The handler makes that an error.

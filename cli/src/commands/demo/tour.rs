@@ -32,7 +32,7 @@ pub fn run(context: &Context, work: &Path) -> Result<String> {
     let (data, backup) = (data_dir.display(), snapshot.display());
     let now = Reading::default;
     let input = || InputAt {
-        input: Input { path: data_dir.clone(), reading: now() },
+        input: Input { path: data_dir.clone(), reading: now(), hashing: Default::default() },
         when: When::default(),
     };
     let inputs = |path: &Path| Verify {

@@ -33,7 +33,6 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     options.namespace.clone_from(&args.namespace);
     (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
     options.past = args.past;
-    options.objects.skip_hash_check = args.skip_hash_check;
     let form = args.output.unwrap_or(if args.clean { Form::Yaml } else { Form::Table });
     let is_json = context.global.format == Format::Json;
     let render = |deleted: Deleted| match form {

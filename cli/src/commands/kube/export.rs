@@ -18,7 +18,6 @@ use crate::{
 pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let mut options = objects::options(context, &args.input)?;
     options.managed_fields = args.show_managed_fields;
-    options.skip_hash_check = args.skip_hash_check;
     let (path, dir) = (&args.input.path, &args.dir);
     let (clean, dry_run) = (args.clean, args.dry_run);
     let exported = match &args.within.namespace {

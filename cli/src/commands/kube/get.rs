@@ -39,7 +39,6 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     };
     (options.show_labels, options.no_headers) = (args.show_labels, args.no_headers);
     (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
-    options.objects.skip_hash_check = args.skip_hash_check;
     let escapes = io::stdout().is_terminal();
     let begin = || Text { spool: Spool::default(), escapes };
     let answered = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?);

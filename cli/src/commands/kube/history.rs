@@ -36,7 +36,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());
     options.shown = fields::shown(args.shown);
     let format = args.output.unwrap_or(context.global.format);
-    let Input { path, objects: how } = &args.input;
+    let Input { path, objects: how, .. } = &args.input;
     let moments = (When { rev: how.rev, at: how.at }, args.period);
     if let Some(shelf) = traced::shelf(context, path, &how.reading, moments, args.past)? {
         return on_shelf(context, args, format, &shelf, options);

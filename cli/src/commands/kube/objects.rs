@@ -164,7 +164,7 @@ pub fn offer_key(context: &Context, args: &Input, unreadable: usize) {
 
 /// Suggests another `kube` command for the same input.
 pub fn offer(context: &Context, args: &Input, why: &str, command: &str, words: &[&str]) {
-    let Input { path, objects } = args;
+    let Input { path, objects, .. } = args;
     let mut line = Vec::from(["etcdsnap", "kube", command].map(OsString::from));
     line.push(shell::operand(path).into_owned());
     line.extend(words.iter().map(OsString::from));

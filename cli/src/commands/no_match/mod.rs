@@ -60,6 +60,8 @@ impl NoMatch<'_> {
         }
         let mut options = jobs::keys::Options::default();
         options.reading = self.reading.clone();
+        // The command has reported the checksum already.
+        options.reading.skip_hash_check = true;
         (options.revision, options.keys_only) = (self.revision, true);
         let listed =
             jobs::keys::keys(self.path, &options, &self.context.ui, |kv| kv.key, |_| begin());

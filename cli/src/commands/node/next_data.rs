@@ -296,7 +296,8 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         }
         (choices @ [_, ..], [backup]) => {
             let choose = format!("Choose {}", choices.join(" or "));
-            let restore = command("restore", &given, None);
+            let skip_hash_check = lacks_checksum(found, backup).then_some("--skip-hash-check");
+            let restore = command("restore", &given, skip_hash_check);
             if is_newest_choice(found, backup) {
                 (format!("{choose}. Restoring moves this node's current data to another directory"), restore)
             } else {
@@ -317,6 +318,13 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         command,
     }
     .into()
+}
+
+/// Whether `input` is a file that `restore` refuses by default, such as a copy of a db.
+fn lacks_checksum(found: &Found, input: &str) -> bool {
+    let members = found.answer.members.iter().filter(|member| member.path == input);
+    let mut findings = members.flat_map(|member| &member.findings);
+    std::path::Path::new(input).is_file() && findings.any(|finding| finding.code == Code::NoTrailer)
 }
 
 /// Whether `input` has a higher revision than every other choice, and was also written last.

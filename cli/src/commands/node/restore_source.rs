@@ -28,7 +28,10 @@ pub(super) fn find(host: &Host<'_>, found: &Found) -> Result<Option<RestoreSourc
     };
     // With any other flag, the cluster began with a part of the backup, or with a changed one.
     let is_whole = flags.iter().all(|flag| {
-        matches!(flag.split('=').next(), Some("--apply" | "--node-files" | "--bump-revision"))
+        matches!(
+            flag.split('=').next(),
+            Some("--apply" | "--node-files" | "--bump-revision" | "--skip-hash-check")
+        )
     });
     let is_present =
         journal.new_cluster_id.is_some() && journal.new_cluster_id == host.data()?.cluster;

@@ -27,7 +27,6 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
 
     let restored =
         restore(&args.path, &options, &context.ui).inspect_err(print_keys_with_missing_lease)?;
-    report::warn_of_missing_checksum(context, &restored);
 
     let mut next_steps = String::new();
     if !restored.dry_run {

@@ -12,9 +12,7 @@ use etcdsnap_engine::{
 };
 use serde::{Serialize, Serializer};
 
-use super::report::{
-    print_keys_with_missing_lease, render_answer, summarize_restore, warn_of_missing_checksum,
-};
+use super::report::{print_keys_with_missing_lease, render_answer, summarize_restore};
 use crate::{
     args::{self, Format},
     context::Context,
@@ -73,7 +71,6 @@ pub fn restore_from_manifests(
     options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
     let result = restore_nodes::restore(&args.path, &options, &context.ui)
         .inspect_err(print_keys_with_missing_lease)?;
-    warn_of_missing_checksum(context, &result.restored);
 
     let next_steps = render_remaining_steps(&result.nodes);
     let summary = summarize_restore(&result.restored, next_steps);
@@ -84,7 +81,6 @@ fn print_plan(context: &Context, args: &args::Restore, options: &Options) -> Res
     let VerifiedPlan { restored, nodes, .. } =
         restore_nodes::plan(&args.path, options, &context.ui)
             .inspect_err(print_keys_with_missing_lease)?;
-    warn_of_missing_checksum(context, &restored);
     context.print_wal_replay_notes(&restored.state);
 
     let command = command_for_each_node(&nodes, options.restore.plan.contents.revision);

@@ -51,15 +51,6 @@ fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
     render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
 }
 
-pub fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
-    for finding in restored.findings.iter().filter(|finding| is_missing_checksum(finding)) {
-        let cause = &finding.message;
-        context.warn(&format!(
-            "warning: {cause}. etcdutl refuses such a file without --skip-hash-check"
-        ));
-    }
-}
-
 pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'static> {
     let title = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
     let destination = match new_data_dirs(restored).len() {
@@ -89,8 +80,7 @@ fn findings_not_yet_on_stderr(restored: &Restored) -> impl Iterator<Item = &Find
             matches!(finding.code, Code::TornWal | Code::NextSegmentMissing);
         let was_printed_while_reading =
             input_findings.contains(finding) && !got_at_most_a_note_while_reading;
-        let has_dedicated_warning = is_missing_checksum(finding);
-        !was_printed_while_reading && !has_dedicated_warning
+        !was_printed_while_reading
     })
 }
 
@@ -234,8 +224,4 @@ fn member_fields(restored: &Restored, member: &DataDir) -> [(&'static str, Strin
 
 pub fn new_data_dirs(restored: &Restored) -> &[DataDir] {
     &restored.restored
-}
-
-fn is_missing_checksum(finding: &Finding) -> bool {
-    finding.code == Code::NoTrailer
 }

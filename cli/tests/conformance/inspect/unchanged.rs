@@ -64,6 +64,7 @@ fn inputs_stay(line: Line, dir: &Path) -> Result<()> {
         let ran = ours::succeed(&ours::save_args(input, &out, more))?;
         ensure!(traces(&root)? == before, "changed by: {ran}");
         let flags = RestoreFlags::single(dir.join(format!("restored-{number}")), &free_url()?);
+        let more = if input.ends_with("bare") { &["--skip-hash-check"] } else { *more };
         let ran = ours::restore(input, &flags, more)?;
         ensure!(ran.code == Some(0), "{ran}");
         ensure!(traces(&root)? == before, "changed by: {ran}");

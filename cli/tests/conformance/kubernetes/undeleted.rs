@@ -70,7 +70,7 @@ fn compacted(dir: &Path) -> Result<()> {
     ensure!(table.lines().skip(1).all(|line| line.ends_with("WAL")), "{table}");
 
     let db = data.join("member/snap/db");
-    let asked = ["-n", "monitoring", "-w", "json"];
+    let asked = ["-n", "monitoring", "-w", "json", "--no-wal"];
     let answer: Value = serde_json::from_str(&deleted(&db, &fixture.root, &asked)?)?;
     let found = list(&answer["deleted"]).iter().filter(|one| one["foundIn"] == "free-pages");
     // The server writes to free pages at once, so some are lost.

@@ -83,15 +83,17 @@ pub fn trials(suite: &mut Suite) {
         full_directory_is_left_alone(&*loaded(Line::V36)?, dir)
     });
     suite.add(
-        "restoring::a_db_without_digest_needs_no_flag_but_says_so",
+        "restoring::a_db_without_digest_needs_skip_hash_check",
         Needs::lines(&[Line::V36]),
         {
             |dir| {
                 let set = loaded(Line::V36)?;
                 let flags = RestoreFlags::single(dir.join("data"), &free_url()?);
-                let ran = done(ours::restore(&set.db(), &flags, &[])?)?;
-                let said = (ran.stdout_text() + &ran.stderr_text()).to_lowercase();
+                let ran = ours::restore(&set.db(), &flags, &[])?;
+                ensure!(ran.code == Some(2) && !flags.data_dir.exists(), "not refused: {ran}");
+                let said = ran.stderr_text().to_lowercase();
                 ensure!(said.contains("has no sha-256 checksum"), "not said: {ran}");
+                done(ours::restore(&set.db(), &flags, &["--skip-hash-check"])?)?;
                 boot::single_member_serves(Line::V36, &flags, &Expected::from(&*set))
             }
         },

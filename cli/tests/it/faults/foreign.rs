@@ -43,7 +43,14 @@ fn missing_permissions_are_reported_as_such() {
             for command in ["info", "verify"] {
                 let (code, said) = said(&run(&[command, text(&path)]));
                 if within_reach {
-                    assert_eq!(code, Some(0), "{}: {said}", path.display());
+                    // Only `verify` describes the file alone.
+                    let lacks_wal = command == "info";
+                    assert_eq!(code, Some(i32::from(lacks_wal)), "{}: {said}", path.display());
+                    assert_eq!(
+                        said.to_lowercase().contains("permission denied"),
+                        lacks_wal,
+                        "{said}"
+                    );
                     continue;
                 }
                 assert_eq!(code, Some(2), "{}: {said}", path.display());
@@ -375,9 +382,11 @@ fn a_digest_before_padding_is_found_by_all_commands() {
     let changed = dir.path().join("padded-changed.db");
     let out = dir.path().join("out");
     let path = text(&changed);
-    let status = |path: &str| json(&["status", path, "-w", "json"])["kind"].clone();
+    let status =
+        |path: &str| json(&["status", path, "--skip-hash-check", "-w", "json"])["kind"].clone();
     assert_eq!(status(path), "snapshot");
     for args in [
+        vec!["status", path],
         vec!["verify", path],
         vec!["save", "--data-dir", path, text(&out)],
         vec!["restore", path, "--data-dir", text(&out)],

@@ -149,16 +149,20 @@ fn a_db_alone_names_its_missing_revisions_and_keeps_the_earlier_ones() {
         (changes(dir, "log data"), stdout(dir, "get data / --prefix --rev 574 --hex"));
     zero(dir.join(DB), &[page::NEW_LEAF]);
     assert_eq!(
-        changes(dir, &printed_command(dir, &format!("log {DB}"))),
+        changes(dir, &printed_command(dir, &format!("log {DB} --no-wal"))),
         without(intact, 577..=578)
     );
-    assert_eq!(stdout(dir, &format!("get {DB} / --prefix --rev 574 --hex --salvage")), earlier);
-    let answer = said(dir, &format!("history {DB} /registry/deployments/shop/limits --salvage"), 1);
+    assert_eq!(
+        stdout(dir, &format!("get {DB} / --prefix --rev 574 --hex --salvage --no-wal")),
+        earlier
+    );
+    let answer =
+        said(dir, &format!("history {DB} /registry/deployments/shop/limits --salvage --no-wal"), 1);
     assert_eq!(answer["compactRevision"], 572);
     assert_eq!(answer["losses"][0]["missingRevisions"], json!([[577, 578]]));
     assert_eq!(answer["losses"][0]["complete"], false);
     assert_eq!(answer["inputFindings"][0]["code"], "salvaged");
-    let text = shown(dir, &format!("keys {DB} --salvage --quiet"), 1);
+    let text = shown(dir, &format!("keys {DB} --salvage --quiet --no-wal"), 1);
     assert!(text.contains("the records from revisions 577 to 578 are lost"), "{text}");
 }
 

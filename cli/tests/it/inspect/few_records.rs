@@ -68,7 +68,7 @@ fn a_record_that_cannot_be_decoded_is_read_from_the_log() {
     let (before, keys) = (answers(&data, &key), total(&data));
     // The first byte is the tag of the key.
     spoil(&db_of(&data), &record, 0);
-    assert_eq!(etcdsnap(&["get", text(&db_of(&data)), &key]).status.code(), Some(1));
+    assert_eq!(etcdsnap(&["get", text(&db_of(&data)), &key, "--no-wal"]).status.code(), Some(1));
     assert!(answers(&data, &key) == before);
     assert_eq!(total(&data), keys);
     // The message must appear once, although the query runs twice.

@@ -301,8 +301,8 @@ fn damage_below_a_running_server_is_first_a_reason_to_take_a_snapshot() {
     rustix::fs::flock(&locked, rustix::fs::FlockOperation::LockExclusive).unwrap();
     let (saved, restored) = (dir.path().join("saved.db"), dir.path().join("restored"));
     for args in [
-        vec!["keys", text(&db)],
-        vec!["save", text(&db), text(&saved)],
+        vec!["keys", text(&db), "--no-wal"],
+        vec!["save", text(&db), text(&saved), "--no-wal"],
         vec!["restore", text(&db), "--data-dir", text(&restored)],
     ] {
         let output = etcdsnap(&args);
@@ -392,7 +392,8 @@ fn a_data_dir_is_read_with_its_wal_by_default() {
     assert_eq!(top(&[])["revision"], with);
     assert_eq!(top(&["--no-wal"])["revision"], without);
     // The changes in the WAL are the difference between the db and the member.
-    let db = data.join("member/snap/db");
+    let db = data.with_file_name("copy.db");
+    fs::copy(data.join("member/snap/db"), &db).unwrap();
     let output = etcdsnap(&["diff", text(&db), text(&data), "-w", "json", "--verbose"]);
     assert_eq!(output.status.code(), Some(1));
     let diff: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -11,9 +11,7 @@ use std::{
 use tempfile::TempDir;
 
 use crate::{
-    inspect::facts::unpack,
-    recovery::recover::{run, shown},
-    support::golden::assert_golden,
+    inspect::facts::unpack, recovery::recover::shown, support::golden::assert_golden,
     support::program::etcdsnap_command,
 };
 
@@ -113,25 +111,6 @@ fn a_plain_restore_says_that_a_running_etcd_is_unchanged() {
         let told = shown(dir.path(), &format!("restore snapshot.db {flags}"), 0);
         assert_eq!(told.contains("does not affect a running etcd"), is_said, "{told}");
         assert_eq!(told.contains("--apply"), is_said, "{told}");
-    }
-}
-
-#[test]
-fn a_restore_warns_of_a_file_that_etcdutl_refuses() {
-    let dir = unpack("kube-36");
-    for (line, warns) in [
-        ("snapshot restore data/member/snap/db", true),
-        ("restore data/member/snap/db -w json", true),
-        ("snapshot restore data/member/snap/db --skip-hash-check", false),
-        ("snapshot restore snapshot.db", false),
-        ("restore data", false),
-        ("restore data --no-wal", false),
-    ] {
-        let ran = run(dir.path(), &format!("{line} --dry-run"));
-        let stderr = String::from_utf8(ran.stderr).unwrap();
-        assert_eq!(ran.status.code(), Some(0), "{line}: {stderr}");
-        let warning = "etcdutl refuses such a file without --skip-hash-check";
-        assert_eq!(stderr.contains(warning), warns, "{line}: {stderr}");
     }
 }
 

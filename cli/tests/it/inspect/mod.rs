@@ -1,7 +1,9 @@
 //! Reading the data of one member or backup.
 
+pub mod checksum;
 pub mod clock;
 pub mod crashed;
+pub mod db_path;
 pub mod disk_usage;
 pub mod downgrade;
 pub mod facts;

@@ -114,7 +114,7 @@ fn the_checksum_of_a_snapshot_is_listed_when_a_wal_continues_it() {
     assert_eq!(statuses(&verified)["trailer"], "passed");
     flip_byte(&dir.join("old.db"), 1);
     assert!(shown(dir, lines[1], 1).contains("SHA-256"));
-    assert!(!outcomes(&said(dir, "info old.db", 0)).contains(&"starts"));
+    assert!(!outcomes(&said(dir, "info old.db", 1)).contains(&"starts"));
 }
 
 #[test]

@@ -93,7 +93,9 @@ fn inputs_without_a_v2_store_are_refused() {
         let said = String::from_utf8(output.stderr).unwrap();
         assert!(said.contains("pass a member's data dir"), "{said}");
     };
-    refused(&["export-v2", text(&dir.path().join("d/member/snap/db"))]);
+    let copy = dir.path().join("copy.db");
+    fs::copy(dir.path().join("d/member/snap/db"), &copy).unwrap();
+    refused(&["export-v2", text(&copy)]);
     refused(&["export-v2", text(&dir.path().join("d")), "--no-wal"]);
     let member = unpack("clean-35");
     let answer = json(&["export-v2", text(&member.path().join("data"))]);

@@ -37,7 +37,9 @@ fn bench_measures_a_synthetic_file() {
     let names: Vec<&str> = jobs.iter().map(|job| job["name"].as_str().unwrap()).collect();
     let all = [
         "status",
+        "status-skip-hash",
         "hashkv",
+        "hashkv-skip-hash",
         "check",
         "verify",
         "top",

@@ -2,6 +2,7 @@
 //!
 //! Files are recognised by their content, not by their names.
 
+mod adjacent;
 mod deprecated;
 mod foreign;
 mod identity;
@@ -10,6 +11,7 @@ mod nearby;
 mod running;
 mod tree;
 
+pub use adjacent::dir_with_wal_of;
 pub(crate) use foreign::is_tar;
 pub use foreign::{Advice, Foreign, foreign, is_blank};
 pub use identity::{RaftIdentity, raft_identity};

@@ -29,6 +29,7 @@ struct KeptInput {
 struct InputKey {
     path: PathBuf,
     ignores_wal: bool,
+    applies_adjacent_wal: bool,
     wal_dir: Option<PathBuf>,
     salvages: bool,
     /// A salvage also depends on whether the job lists changes.
@@ -41,6 +42,7 @@ impl InputKey {
         Self {
             path: path.to_owned(),
             ignores_wal: options.no_wal && may_have_wal,
+            applies_adjacent_wal: options.dir_with_adjacent_wal(path).is_some(),
             wal_dir: options.wal_dir.clone(),
             salvages: options.salvage,
             salvages_key_history: options.salvage && options.wanted_key_history.is_some(),

@@ -16,6 +16,7 @@
 //!
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
+mod adjacent_wal;
 mod apply_wal;
 mod archived;
 mod backups;

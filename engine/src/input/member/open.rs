@@ -8,7 +8,9 @@ use std::{
 };
 
 use super::{
-    Error, InputKind, Opened, Options, archived,
+    Error, InputKind, Opened, Options,
+    adjacent_wal::open_db_with_wal,
+    archived,
     chain_directory::GardenerBackupDir,
     data_dir::{open_member, open_packed_member},
     delta_chain,
@@ -28,6 +30,9 @@ use crate::{
 /// the work was interrupted. A damaged db or log is not an error: [`Opened`] reports what happened
 /// to it.
 pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Opened, Error> {
+    if let Some(dir) = options.dir_with_adjacent_wal(path) {
+        return open_db_with_wal(path, &dir, options, progress);
+    }
     let unpacking = &options.unpacking;
 
     // The files from a tar or zip file only stay unpacked as long as something holds them.

@@ -48,10 +48,16 @@ pub struct Options {
     /// [`StateRead::losses`](crate::jobs::StateRead::losses) says what the answer lacks.
     /// [`open`](super::open()) and the jobs that check or write files ignore this.
     pub salvage: bool,
+    /// Do not check the SHA-256 checksum of a snapshot. The jobs that only read are then faster,
+    /// but may return a changed value without a finding. This has no effect on the jobs that verify
+    /// or write files, on a salvage, or on a snapshot to which a WAL or deltas are applied.
+    pub skip_hash_check: bool,
     /// The moment to read; `None` for the job's revision, or else the newest.
     /// [`open`](super::open()) follows it in a continuous archive.
     /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
+    /// Whether the path of a member's `snap/db` stands for that member, if its WAL is beside it.
+    pub(crate) applies_adjacent_wal: bool,
     /// What was uncertain when a time became the revision of `moment`.
     pub(crate) time_to_revision_warnings: Vec<Finding>,
     /// For a continuous archive: the changes that the job lists.
@@ -144,7 +150,9 @@ impl Options {
             depth: Depth::All,
             any_program: false,
             salvage: false,
+            skip_hash_check: false,
             moment: None,
+            applies_adjacent_wal: false,
             time_to_revision_warnings: Vec::new(),
             wanted_key_history: None,
             searches_wal_history: false,
@@ -169,6 +177,11 @@ impl Options {
         Self { salvage: false, ..self.clone() }
     }
 
+    /// The same for a job that returns no values, or whose snapshot is checked by another step.
+    pub(crate) fn without_hash_check(&self) -> Self {
+        Self { skip_hash_check: true, ..self.clone() }
+    }
+
     /// The same for a job that writes. It must not turn a file that stays open into its output.
     pub(crate) fn for_job_that_writes_files(&self) -> Self {
         let mut options = self.without_salvage();
@@ -181,7 +194,12 @@ impl Options {
 
     /// The same access to files, without the options about a member's log.
     pub(crate) fn with_only_file_access_options(&self) -> Self {
-        Self { unpacking: self.unpacking.clone(), salvage: self.salvage, ..Self::new(self.access) }
+        Self {
+            unpacking: self.unpacking.clone(),
+            salvage: self.salvage,
+            skip_hash_check: self.skip_hash_check,
+            ..Self::new(self.access)
+        }
     }
 
     /// The same for a job that needs this of an archive. A log is only applied to pages, and

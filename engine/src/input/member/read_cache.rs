@@ -11,13 +11,15 @@ use std::{
     },
 };
 
-use crate::keyspace::mvcc::Versions;
+use crate::{base::finding::Finding, keyspace::mvcc::Versions};
 
 /// Describes the bytes of one state, so it must be reset when they are replaced.
 #[derive(Debug, Default)]
 pub(crate) struct ReadCache {
     has_readable_pages: AtomicBool,
     key_queries: AtomicUsize,
+    /// Set once the SHA-256 checksum of a snapshot has been checked.
+    pub checksum_damage: OnceLock<Option<Finding>>,
     pub complete_index: OnceLock<Arc<Versions>>,
     /// The module `clock` builds on this one, so its type cannot be named here.
     pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,

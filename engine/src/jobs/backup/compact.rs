@@ -106,9 +106,12 @@ fn compact_here(
     refuse_dry_stream(&target, options.dry_run)?;
     // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
-    Input::open_and_run_without_retry(path, &options.reading, progress, |input| {
-        compact_input(input, out, &target, stream, options, progress)
-    })
+    Input::open_and_run_without_retry(
+        path,
+        &options.reading.with_adjacent_wal(),
+        progress,
+        |input| compact_input(input, out, &target, stream, options, progress),
+    )
 }
 
 fn compact_input(

@@ -143,7 +143,7 @@ pub(in crate::jobs) fn save_to_writer(
 }
 
 fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
-    let reading = &job.options.reading;
+    let reading = &job.options.reading.with_adjacent_wal();
 
     Input::open_and_run_without_retry(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;

@@ -134,7 +134,7 @@ pub fn verify(
             return Ok(Answered::with_only_input_path(path, Verified::new(path, verification)));
         }
 
-        let reading = with_full_integrity_check(&options.reading);
+        let reading = with_full_integrity_check(&options.reading).without_adjacent_wal(path);
         let mut answered = ask(path, &reading, progress, |input| {
             verify_opened_input(path, input, options, progress)
         })?;
@@ -149,7 +149,8 @@ fn with_full_integrity_check(reading: &member::Options) -> member::Options {
         integrity_level: IntegrityLevel::TreeDigestAndPageChecksums,
         ..StreamingScanNeeds::default()
     };
-    reading.leaving_db_compressed(scan).without_salvage()
+    // The verification hashes the file itself.
+    reading.leaving_db_compressed(scan).without_salvage().without_hash_check()
 }
 
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous

@@ -43,7 +43,11 @@ pub fn check(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Pages>, Error> {
-    let reading = Options { no_wal: true, any_program: true, ..reading.without_salvage() };
+    let reading = Options {
+        no_wal: true,
+        any_program: true,
+        ..reading.without_salvage().without_hash_check()
+    };
     ask(path, &reading, progress, |input| {
         let findings = bolt::check::check(&input.db()?, progress)?;
         let sound = findings.iter().all(|finding| finding.severity != Severity::Damage);

@@ -51,14 +51,19 @@ pub fn hashkv(
         needs_value_checksums: true,
         ..StreamingScanNeeds::default()
     });
-    ask(path, &reading.at_revision(options.revision), progress, |input| {
-        let hash = input.verify_pages_and_scan(Passes::One, progress, |db| {
-            hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
-        })??;
-        Ok(HashKv {
-            hash: hash.hash,
-            hash_revision: hash.revision,
-            compact_revision: hash.compact_revision,
-        })
-    })
+    ask(
+        path,
+        &reading.at_revision(options.revision).without_adjacent_wal(path),
+        progress,
+        |input| {
+            let hash = input.verify_pages_and_scan(Passes::One, progress, |db| {
+                hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
+            })??;
+            Ok(HashKv {
+                hash: hash.hash,
+                hash_revision: hash.revision,
+                compact_revision: hash.compact_revision,
+            })
+        },
+    )
 }

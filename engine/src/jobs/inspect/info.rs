@@ -182,7 +182,7 @@ pub fn info(
     let reading = super::at::exactly(path, reading, progress)?;
     ask_about_few(
         path,
-        &reading.with_needed_content(NeededContent::Records),
+        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
         progress,
         question,
         |_| false,
@@ -203,7 +203,7 @@ pub fn readable_info(
     let reading = super::at::exactly(path, reading, progress)?;
     ask_about_few(
         path,
-        &reading.with_needed_content(NeededContent::Records),
+        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
         progress,
         question,
         has_met_damage,

@@ -97,8 +97,10 @@ pub fn log<T: Send, S: Sink<T>>(
         .at_revision(to.unwrap_or_default())
         .with_changes(wanted)
         .searching_wal_history_if(options.past);
-    ask(path, &reading, progress, |input| {
-        let space = input.key_space(progress)?;
+    ask(path, &reading.without_hash_check(), progress, |input| {
+        // Each change carries the findings, so the check must end before the first one is listed.
+        let space =
+            input.check_checksum_during(&reading, progress, || input.key_space(progress))?;
         let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
         let mut past = WalHistory::read_if(options.past, input, &space, &has_key, progress)?;
         let prefix = options.prefix.as_slice();

@@ -48,7 +48,7 @@ pub struct Status {
 }
 
 /// Checks the page tree and computes the statistics. A damaged freelist or meta page header does not prevent this,
-/// because all data is still readable.
+/// because all data is still readable. A wrong checksum is a finding of the answer's state.
 ///
 /// The statistics of a compressed snapshot come from its manifest, if all checksums of the file are right. In an object
 /// store, only the ends of the file are read.
@@ -80,7 +80,7 @@ pub fn status(
     if let Some(stated) = stated {
         return Ok(stated);
     }
-    ask(path, reading, progress, |input| {
+    ask(path, &reading.without_adjacent_wal(path), progress, |input| {
         let kind = input.kind();
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);

@@ -163,15 +163,18 @@ pub fn audit<T: Send, S: Sink<T>>(
         .objects
         .reading
         .with_changes(WantedChanges { since: options.since, ..WantedChanges::default() });
-    ask_past_store(path, (&options.objects, &reading), options.past, progress, |store| {
+    // Each event says whether the input is damaged, so the check of the checksum must end before the first one.
+    let opening = reading.without_hash_check();
+    ask_past_store(path, (&options.objects, &opening), options.past, progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
         if options.objects.prefix.is_none() && !(options.past && input.has_holes()) {
             store.require_objects()?;
         }
         let is_wanted = |key: &ObjectKey<'_>| !key.is_internal() && options.objects.is_within(key);
+        let read = || Background::read(store, &reading, options.past, &is_wanted, progress);
         let Background { compared_with_wal, changed_values: changed, past, clock } =
-            Background::read(store, &reading, options.past, &is_wanted, progress)?;
+            input.check_checksum_during(&reading, progress, read)?;
         let last = options.objects.revision;
         let searched = SearchedRevisions::for_request(input, space, last, view.revision());
         let head = Head {
@@ -186,7 +189,10 @@ pub fn audit<T: Send, S: Sink<T>>(
             by: by.as_ref(),
             secrets: options.secrets,
             since: options.since,
-            is_damaged: changed.iter().any(|it| it.severity == Severity::Damage),
+            is_damaged: changed
+                .iter()
+                .chain(input.known_checksum_damage())
+                .any(|it| it.severity == Severity::Damage),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
         let listed = since.listed(

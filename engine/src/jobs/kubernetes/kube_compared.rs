@@ -29,7 +29,7 @@ pub enum Compared {
     Oldest,
 }
 
-/// Checks the digest of `input`, and compares it with its log. `reading` must be the options that it was opened with.
+/// Compares `input` with its log. `reading` must be the options that it was opened with.
 pub(super) fn changed_values(
     input: &Input,
     reading: &Options,
@@ -48,6 +48,5 @@ pub(super) fn changed_values(
     };
     let mut findings = against.map(|it| it.findings).unwrap_or_default();
     findings.retain(|finding| finding.severity != Severity::Note);
-    findings.extend(input.find_checksum_mismatch(progress)?);
     Ok((compared, findings))
 }

@@ -14,7 +14,6 @@ use crate::{
         require_non_negative_revision,
     },
     keyspace::mvcc::{KeySpace, View},
-    keyspace::snapshot,
     kubernetes::kube::{Held, ObjectKey, PREFIX, Prefixes, default_prefix},
 };
 
@@ -290,10 +289,10 @@ pub(super) fn ask_past_store<T>(
     Ok(Answered { answer, committed, state })
 }
 
-/// Like [`ask_store`], for objects that may go back into a cluster: a SHA-256 that fails becomes a remark.
+/// Like [`ask_store`], for objects that may go back into a cluster.
 ///
 /// # Errors
-/// Also if it fails and the objects are to be `clean`, because a pipe to kubectl ignores every warning.
+/// Also if the SHA-256 checksum is wrong and the objects are to be `clean`, because a pipe to kubectl ignores every warning.
 pub(crate) fn ask_checked_store<T>(
     path: &Path,
     (options, reading): (&Options, &member::Options),
@@ -313,19 +312,22 @@ pub(super) fn ask_checked_past_store<T>(
     progress: &dyn Progress,
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    ask_past_store(path, (options, reading), past, progress, |store| {
-        match store.input.find_checksum_mismatch(progress)? {
-            Some(damage) if clean && !options.skip_hash_check => {
-                let error =
-                    Error::new(snapshot::Error::Damaged { findings: vec![damage] }).at(path);
-                Err(error
+    if !clean {
+        return ask_past_store(path, (options, reading), past, progress, question);
+    }
+
+    // The question may write files, so the check comes first.
+    let accepts_damage = options.skip_hash_check || reading.skip_hash_check;
+    ask_past_store(path, (options, &reading.without_hash_check()), past, progress, |store| {
+        if store.input.checksum_damage(progress)?.is_some() && !accepts_damage {
+            store.input.refuse_checksum_damage().map_err(|error| {
+                error
                     .while_doing("nothing was written because the SHA-256 checksum does not match")
-                    .hint(Hint::WrongDigest))
-            }
-            damage => Ok((question(store)?, damage)),
+                    .hint(Hint::WrongDigest)
+            })?;
         }
+        question(store)
     })
-    .map(Answered::move_findings_to_remarks)
 }
 
 /// Like [`ask_store`], for an input that is open.

@@ -24,34 +24,41 @@ pub(super) struct IndexedInput {
     pub index: Arc<Versions>,
     pub state: StateRead,
     pub committed: Committed,
-    /// Only possible if the options ask for a salvage, or for a WAL without its db.
+    /// Only possible if the options ask for a salvage or for a WAL without its db, or if the WAL
+    /// beside a db file cannot be used.
     may_lack_records: bool,
 }
 
 impl IndexedInput {
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        let answered =
-            ask(path, &reading.with_needed_content(NeededContent::Records), progress, |input| {
-                let index = input.index_of_all_key_versions(progress)?;
-                let may_lack_writes = match require_all_writes(input, reading) {
-                    Err(error) if !reading.salvage => return Err(error),
-                    result => result.is_err(),
-                };
+        // The check must end before the state is read, so it runs inside the query.
+        let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
+        let answered = ask(path, &opening, progress, |input| {
+            let build_index = || input.index_of_all_key_versions(progress);
+            let index = input.check_checksum_during(reading, progress, build_index)?;
+            if !reading.salvage {
+                input.refuse_checksum_damage()?;
+            }
+            let may_lack_writes = match require_all_writes(input, reading) {
+                Err(error) if !reading.salvage => return Err(error),
+                result => result.is_err(),
+            };
 
-                let state = StateRead {
-                    time_warnings: reading.time_to_revision_warnings.clone(),
-                    ..StateRead::of(input)
-                };
-                Ok(Self {
-                    input: Input(Arc::clone(&input.0)),
-                    index,
-                    may_lack_records: may_lack_writes
-                        || input.has_holes()
-                        || state.without_restored.is_some(),
-                    state,
-                    committed: input.committed(),
-                })
-            });
+            let state = StateRead {
+                time_warnings: reading.time_to_revision_warnings.clone(),
+                ..StateRead::of(input)
+            };
+            Ok(Self {
+                input: Input(Arc::clone(&input.0)),
+                index,
+                may_lack_records: may_lack_writes
+                    || input.has_holes()
+                    || input.has_unusable_adjacent_wal()
+                    || state.without_restored.is_some(),
+                state,
+                committed: input.committed(),
+            })
+        });
         Ok(answered.map_err(with_first_finding)?.answer)
     }
 

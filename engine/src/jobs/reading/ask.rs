@@ -19,7 +19,7 @@ use crate::{
     error::{Cause, Error, ErrorKind},
     input::archive::{self, Archive},
     input::container::{Container, Facts},
-    input::datadir::Kind,
+    input::datadir::{Kind, dir_with_wal_of},
     input::member::{
         Committed, Lacking, Losses, Options, Rebuilt, get_cached_or_open_with,
         may_have_deltas_or_wal_chunks, open_cached, query_with_retry_if_files_change,
@@ -50,7 +50,7 @@ pub struct Answered<T> {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct StateRead {
-    /// The path that was given.
+    /// The path that was given. For a member's db that was read with its WAL, the data dir.
     pub path: PathBuf,
     /// Whether a server had the files open.
     pub running: bool,
@@ -72,11 +72,12 @@ pub struct StateRead {
     /// If the state comes from a log that a restore created, without the restored data: the number
     /// of later requests that delete keys or have conditions, which may have changed nothing.
     pub without_restored: Option<u64>,
-    /// Whether the caller asked for a member's db without its WAL.
+    /// Whether a member's db was read without its WAL.
     pub db_alone: bool,
     /// Damage in the compressed file that held the state.
     pub archive_damage: Vec<Finding>,
-    /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
+    /// Which entry of an archive was read, what was undone, which deltas were applied or lost, and
+    /// whether the checksum of a snapshot is wrong.
     pub remarks: Vec<Finding>,
     pub(crate) applied_entry_count: Option<u64>,
     pub(crate) time_warnings: Vec<Finding>,
@@ -93,7 +94,7 @@ impl StateRead {
         if let Some(original) = input.original_with_later_revisions() {
             // Only the original knows the files that were read.
             return Self {
-                remarks: input.remarks().to_vec(),
+                remarks: remarks_and_checksum_damage(input),
                 ..Self::of(&Input(original.clone()))
             };
         }
@@ -110,12 +111,13 @@ impl StateRead {
             lacking: input.wal_damage(),
             may_be_cut: truncated_wal_warning(input).is_some(),
             without_restored: count_deletes_and_conditional_txns_since_restore(input),
-            db_alone: input.is_from_member_dir() && input.member_files().is_none(),
+            db_alone: input.member_files().is_none()
+                && (input.is_from_member_dir() || dir_with_wal_of(&input.located().path).is_some()),
             archive_damage: input
                 .unpacked()
                 .map(|unpacked| unpacked.checked.findings.clone())
                 .unwrap_or_default(),
-            remarks: input.remarks().to_vec(),
+            remarks: remarks_and_checksum_damage(input),
             applied_entry_count: input.applied_entry_count(),
             time_warnings: input.time_to_revision_warnings.clone(),
             wal_findings: wal_findings(input),
@@ -184,6 +186,10 @@ impl StateRead {
     }
 }
 
+fn remarks_and_checksum_damage(input: &Input) -> Vec<Finding> {
+    input.remarks().iter().chain(input.known_checksum_damage()).cloned().collect()
+}
+
 /// Returns `None` unless the state lacks the restored keys, on which such requests may depend.
 fn count_deletes_and_conditional_txns_since_restore(input: &Input) -> Option<u64> {
     let is_from_wal_alone = input.wal_replay()?.base == Base::Empty;
@@ -230,6 +236,9 @@ impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
 /// Opens `path` and answers `query` about it. Tries again if the files change meanwhile: a
 /// running server commits only now and then, and its files do not change between two commits.
 ///
+/// The checksum of a snapshot is checked while `query` runs, and a mismatch is a finding of the
+/// answer's state. The path of a member's `snap/db` is read with the WAL beside it.
+///
 /// # Errors
 /// If the path cannot be opened, if the files changed during every attempt, or if `query` fails.
 pub fn ask<T>(
@@ -256,6 +265,7 @@ fn run_query_retrying_if_files_change(
     progress: &dyn Progress,
     query: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
+    let options = &options.with_adjacent_wal();
     let mut searched_revisions_and_gaps = None;
     let query_with_coverage = &mut |input: &Input| {
         // Some questions write files.
@@ -271,7 +281,10 @@ fn run_query_retrying_if_files_change(
         }
 
         let open_input = || open_cached(path, options, progress).map(Input);
-        let (input, answer) = query_with_retry_if_files_change(open_input, query_with_coverage)
+        let checked_query = |input: &Input| {
+            input.check_checksum_during(options, progress, || query_with_coverage(input))
+        };
+        let (input, answer) = query_with_retry_if_files_change(open_input, checked_query)
             .map_err(|error| explain_open_error(path, error))?;
         add_input_description(&input, options, answer)
     })?;
@@ -304,11 +317,21 @@ fn salvage_and_run_query(
     add_input_description(&input, options, answer)
 }
 
+fn may_mean_not_found(error: &Error) -> bool {
+    error.is_refusal() || matches!(error.cause(), Cause::KeySpace(mvcc::Error::Future { .. }))
+}
+
+/// A namespace or revision may only seem to be missing, because its record has changed.
+fn attribute_error_to_checksum(input: &Input, error: Error) -> Error {
+    match input.refuse_checksum_damage() {
+        Err(damage) if may_mean_not_found(&error) => damage.while_doing(error.cause().to_string()),
+        _ => error,
+    }
+}
+
 /// A missing namespace or revision may be among the lost records.
 fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
-    let may_mean_not_found =
-        error.is_refusal() || matches!(error.cause(), Cause::KeySpace(mvcc::Error::Future { .. }));
-    if !may_mean_not_found || !input.may_lack_records() {
+    if !may_mean_not_found(&error) || !input.may_lack_records() {
         return error;
     }
 
@@ -337,10 +360,13 @@ pub fn ask_about_few<T>(
         return ask(path, options, progress, query);
     }
 
-    let without_verifying_all_records = Options { depth: Depth::Small, ..options.clone() };
+    let without_verifying_all_records =
+        Options { depth: Depth::Small, ..options.with_adjacent_wal() };
     let open_input = || open_cached(path, &without_verifying_all_records, progress).map(Input);
+    let checked_query =
+        |input: &Input| input.check_checksum_during(options, progress, || query(input));
     let (input, answer) = require_enough_memory(|| {
-        query_with_retry_if_files_change(open_input, &query)
+        query_with_retry_if_files_change(open_input, checked_query)
             .map_err(|error| explain_open_error(path, error))
     })?;
 
@@ -420,8 +446,9 @@ fn add_input_description<T>(
     options: &Options,
     answer: Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let answer =
-        answer.map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
+    let answer = answer
+        .map_err(|error| attribute_error_to_checksum(input, error))
+        .map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
     let mut answered = Answered::of(input, answer);
     // An input that stays open still has the warnings of an earlier query.

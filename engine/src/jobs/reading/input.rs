@@ -1,5 +1,6 @@
 //! An opened input, as jobs use it.
 
+mod checksum;
 mod errors;
 
 use std::{path::Path, sync::Arc};
@@ -222,34 +223,6 @@ impl Input {
 
         self.read_cache.note_readable_pages();
         Ok(db)
-    }
-
-    /// The finding if this is a snapshot whose SHA-256 fails. That costs a pass over the file, so
-    /// it is for answers that claim absence or soundness, or that are applied. Our compressed
-    /// snapshots need none, because each chunk has a checksum.
-    #[cfg(feature = "kube")]
-    pub(crate) fn find_checksum_mismatch(
-        &self,
-        progress: &dyn Progress,
-    ) -> Result<Option<Finding>, Error> {
-        use crate::{
-            base::finding::{Code, Place},
-            keyspace::snapshot::has_right_digest,
-        };
-
-        let original: &Opened = self.as_originally_opened();
-        let image = original.image();
-        let is_data_dir = original.located().member.is_some();
-        let is_compressed_with_chunk_checksums =
-            original.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some());
-        let needs_no_sha256_check = is_data_dir || is_compressed_with_chunk_checksums;
-        if needs_no_sha256_check || has_right_digest(&image, progress)? {
-            return Ok(None);
-        }
-
-        let checksum_offset = Place::Offset(image.database().len() as u64);
-        let message = "the SHA-256 checksum of the snapshot does not match, so any key or value may be wrong; use another copy";
-        Ok(Some(Finding::damage(Code::Digest, checksum_offset, message)))
     }
 
     /// Runs `job` on [`Input::sound_db`]. If `job` begins with a scan of all records, the pages are

@@ -3,6 +3,7 @@
 mod checked;
 mod from_compressed;
 mod handover;
+mod lone_file;
 mod repeated;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,7 @@ pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning}
 pub(crate) use self::repeated::ReplacedMember;
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
-    base::finding::{Code, Finding, Place},
+    base::finding::Finding,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
@@ -49,7 +50,7 @@ pub struct Options {
     /// The new cluster, its data dirs, and which parts of the input they contain:
     /// [`restore::Options`].
     pub plan: restore::Options,
-    /// Whether to skip the digest check of a snapshot. The structure is always verified.
+    /// Whether to accept a file whose SHA-256 checksum is wrong or missing. The structure is always verified.
     pub skip_hash_check: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
@@ -187,13 +188,14 @@ pub(super) fn restore_with_adjusted_plan(
 
     let result = Input::open_and_run_without_retry(path, &reading, progress, |input| {
         input.require_complete_and_consistent(&options.reading, progress)?;
+        lone_file::refuse_unsafe_file(input, options, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
         adjust_plan(input, &mut plan);
         let mut restored =
             restore_opened_input(input, &plan, options, &KnownInputFacts::default(), progress)?;
 
-        add_input_findings(&mut restored, path, input, options, unused_file_warnings);
+        add_input_findings(&mut restored, input, options, unused_file_warnings);
         Ok(restored)
     });
     result.map_err(|error| {
@@ -237,7 +239,6 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
 
 fn add_input_findings(
     restored: &mut Restored,
-    path: &Path,
     input: &Input,
     options: &Options,
     unused_file_warnings: Vec<Finding>,
@@ -246,26 +247,6 @@ fn add_input_findings(
     restored.findings.extend(findings_on_disk(input));
     restored.findings.extend(restored.state.non_wal_findings());
     restored.findings.extend(unused_file_warnings);
-    restored.findings.extend(missing_checksum_note(path, options, restored));
-}
-
-/// A snapshot that was truncated just before its checksum looks like a db file. A caller that has
-/// used etcdutl relies on its refusal.
-fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
-    let is_member_read_without_wal = restored.state.db_alone;
-
-    let is_standalone_file =
-        !path.is_dir() && !is_member_read_without_wal && !restored.state.is_wal_applied();
-    let was_only_structure_checked = restored.checked == [InputCheck::Structure];
-    if !is_standalone_file || options.skip_hash_check || !was_only_structure_checked {
-        return None;
-    }
-
-    let message = format!(
-        "{} has no SHA-256 checksum, so it is a copy of a db file or a truncated snapshot",
-        path.display()
-    );
-    Some(Finding::note(Code::NoTrailer, Place::File, message))
 }
 
 /// What the caller has found out about the input already.

@@ -96,7 +96,7 @@ pub fn deletion(
 ) -> Result<Option<Deletion>, Error> {
     let reading =
         Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
-    let found = ask(path, &reading, progress, |input| {
+    let found = ask(path, &reading.without_hash_check(), progress, |input| {
         let Some(report) = input.report() else { return Ok(None) };
         if !wal_may_put(input, which) {
             return Ok(None);

@@ -62,6 +62,7 @@ mod wals;
 pub use account::{DataLossLedger, RecoveredData};
 pub use applied_wals::AppliedWal;
 pub use folder::{RevisionDropCause, SkipCause, UnchosenBackupFile, WhyNotChosen};
+pub(crate) use leases_and_auth::is_write;
 pub use line::LedgerLine;
 pub(crate) use line::{ReportedFileKind, ReportedFileOrigin};
 pub use parts::{LedgerError, RecoveryInput};

@@ -53,7 +53,10 @@ impl NodeFiles {
         progress: &dyn Progress,
     ) -> Result<Vec<Finding>, Error> {
         let Some(keys) = Keys::in_files(self) else { return Ok(Vec::new()) };
-        Ok(ask(path, reading, progress, |input| keys.compare(input, None, progress))?.answer)
+        Ok(ask(path, &reading.without_hash_check(), progress, |input| {
+            keys.compare(input, None, progress)
+        })?
+        .answer)
     }
 }
 

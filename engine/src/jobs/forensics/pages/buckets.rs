@@ -95,7 +95,7 @@ pub fn buckets(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Buckets>, Error> {
-    mapped(path, reading, false, progress, |db, map| {
+    mapped(path, &reading.without_hash_check(), false, progress, |db, map| {
         // The first one is the root bucket, which has no name and contains the top-level buckets.
         let named = map.buckets().iter().enumerate().skip(1);
         let buckets = named.map(|(number, of)| Bucket::new(map, number, of, db.page_size()));

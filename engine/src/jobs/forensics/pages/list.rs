@@ -51,7 +51,7 @@ pub fn pages<T, S: Sink<T>>(
     render: impl Fn(Page) -> T,
     begin: impl Fn(&FilePages) -> S,
 ) -> Result<Answered<Long<FilePages, S>>, Error> {
-    mapped(path, reading, true, progress, |db, map| {
+    mapped(path, &reading.without_hash_check(), true, progress, |db, map| {
         let head = FilePages::new(db, map);
         let mut sink = begin(&head);
         for page in listed(db, map) {

@@ -54,8 +54,13 @@ pub fn select_past(
     }
     let is_before = matches!(moment, Moment::Before(_));
     let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
-    let Some(at) =
-        ask(path, &reading.with_needed_content(NeededContent::Records), progress, in_wal)?.answer
+    let Some(at) = ask(
+        path,
+        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
+        progress,
+        in_wal,
+    )?
+    .answer
     else {
         return select(path, reading, moment, progress).map_err(|error| match error.next() {
             // The caller has already followed this hint.
@@ -137,7 +142,8 @@ pub(crate) fn select_as(
         return Ok(measured);
     }
     // This state has every revision that is in question.
-    let widest = with(Moment::At(time)).with_needed_content(NeededContent::Records);
+    let widest =
+        with(Moment::At(time)).with_needed_content(NeededContent::Records).without_hash_check();
     let at =
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {
@@ -190,7 +196,8 @@ fn by_revision(
         && earlier
             .iter()
             .any(|it| it.timeline == newest.timeline && it.revisions().contains(&revision))
-        && ask(path, &reading, progress, Input::revisions)?.answer.compacted > revision
+        && ask(path, &reading.without_hash_check(), progress, Input::revisions)?.answer.compacted
+            > revision
     {
         reading.to = Some(revision.unsigned_abs());
     }

@@ -81,7 +81,7 @@ pub(crate) fn exactly(
             format!("a db keeps no history of leases, users, members or alarms, and {why}");
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
-    let entry = ask(path, reading, progress, |input| {
+    let entry = ask(path, &reading.without_hash_check(), progress, |input| {
         let revision = match moment {
             Moment::Revision(revision) => revision,
             _ if input.is_continuous_archive() => return Ok(None),

@@ -3,14 +3,14 @@
 use super::{Info, ReadableInfo, Server};
 use crate::{
     base::finding::{self, Finding, Severity},
-    base::{limits::Limits, progress::Progress},
+    base::progress::Progress,
     error::{Error, ErrorKind},
     input::clock::{Bounds, Clock, Processes},
     input::member::{DbOnDisk, DbState, Options},
     jobs::{Input, reading::wal_findings::unapplied_wal_finding},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
-    keyspace::snapshot::{self, Trailer},
+    keyspace::snapshot::Trailer,
     recovery::diagnose::{self, ServerStart, StartOutcome},
 };
 
@@ -63,8 +63,7 @@ pub(super) fn gather(
         diagnose::checks_of_unopenable_db(Some(why))
     } else {
         gathered.read_db(input, progress)?;
-        snapshot::verify(&input.image(), Limits::default(), progress)
-            .map_err(|error| input.explain(error))?
+        input.verify_with_checksum(reading, progress)?
     };
 
     // A server that starts on damaged files can serve wrong data, so the prediction takes all

@@ -202,18 +202,16 @@ pub fn find<T, S: Sink<T>>(
         };
         let lacks_namespace = report.lacks_namespace;
         let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
-        let damage = if count == 0 { input.find_checksum_mismatch(progress)? } else { None };
         if let Some(name) = &options.namespace
             && lacks_namespace
             && !options.past
-            && damage.is_none()
         {
             let message = format!(
                 "there is no namespace {name:?}. If it was deleted, search past versions too"
             );
             return Err(Error::new(Cause::Option(message.into())).at(path));
         }
-        Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))
+        Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, None))
     };
     let reading = finder.reading(&options.reading).searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| match search(input, true) {

@@ -11,10 +11,10 @@ use crate::{
     base::os::{FlattenedError, SystemFault},
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
+    input::member,
     input::member::may_share_members,
-    input::member::{self, NeededContent},
     jobs::{
-        Answered, Input, KeyName, ask,
+        Answered, Input, KeyName,
         backup::catalog::Bombs,
         find::{Unopened, strays},
         kube_history::ObjectName,
@@ -88,7 +88,7 @@ type Read<'r, V> = &'r dyn Fn(&Path, &member::Options) -> Result<Answered<State<
 
 /// Reads each backup of `shelf`. One that fails is a gap.
 ///
-/// Only the end shows which clusters overlap, and which backups an undo would use. If that changes anything, all are read again.
+/// Only the end shows which clusters overlap. If that changes anything, all are read again.
 pub(super) fn follow<V: Content, T>(
     shelf: &Shelf,
     progress: &dyn Progress,
@@ -103,9 +103,7 @@ pub(super) fn follow<V: Content, T>(
         describe,
         members: shelf.members.iter().cloned().enumerate().collect_map(),
         gaps: BTreeMap::new(),
-        checked: BTreeSet::new(),
         strays: BTreeMap::new(),
-        checks_all: false,
     };
     loop {
         let assumed = lineages.number(&follower.members);
@@ -113,10 +111,7 @@ pub(super) fn follow<V: Content, T>(
         let numbers = lineages.number(&follower.members);
         progress.go_on()?;
         if numbers.iter().all(|(backup, number)| assumed.get(backup) == Some(number)) {
-            if follower.has_sound_sources(&traced)? {
-                return Ok(traced);
-            }
-            follower.checks_all = true;
+            return Ok(traced);
         }
     }
 }
@@ -130,9 +125,6 @@ struct Follower<'f, V, T> {
     /// The members of each backup that is no gap.
     members: BTreeMap<usize, BTreeSet<MemberId>>,
     gaps: BTreeMap<usize, Gap>,
-    /// The backups whose SHA-256 needs no further check.
-    checked: BTreeSet<usize>,
-    checks_all: bool,
     /// The data beside the members in tar and zip archives, and why it is not read. The shelf lists that in directories.
     strays: BTreeMap<PathBuf, Gap>,
 }
@@ -157,7 +149,7 @@ impl<V: Content, T> Follower<'_, V, T> {
                     }
                     answered => answered,
                 };
-                match whole(path, answered.and_then(|it| self.check(at, it, cluster)))? {
+                match whole(path, answered.and_then(|it| self.note_strays(it)))? {
                     Ok(mut state) => {
                         (backup.revision, backup.cluster) = (Some(state.revision), Some(number));
                         backup.goes_back = state.revision < cluster.revision;
@@ -194,58 +186,16 @@ impl<V: Content, T> Follower<'_, V, T> {
         self.gaps.insert(backup, why);
     }
 
-    /// Checks the SHA-256 of a backup in which keys are absent, gone or changed, because damage looks the same.
-    fn check(
-        &mut self,
-        backup: usize,
-        mut read: Answered<State<V>>,
-        cluster: &Cluster<V, T>,
-    ) -> Result<Answered<State<V>>, Error> {
-        let input = read.answer.input.take();
-        // Our compressed snapshots have a checksum for each chunk.
-        let Some(input) = input.filter(|it| it.manifest().is_none()) else {
-            self.checked.insert(backup);
-            return Ok(read);
-        };
-        if input.is_packed_member() {
+    /// Notes the data that lies beside a member in a tar or zip file.
+    fn note_strays(&mut self, mut read: Answered<State<V>>) -> Result<Answered<State<V>>, Error> {
+        if let Some(input) = read.answer.input.take().filter(|it| it.is_packed_member()) {
             let entries = strays::of(&input, true, self.progress)?;
             let entries = entries.iter().filter(|it| !it.is_left_by_server());
             self.strays.extend(
                 entries.map(|it| (it.path.clone(), Gap::new(strays::reason(it), it.read_fault()))),
             );
         }
-        let state = &read.answer;
-        let is_due =
-            self.checks_all || state.keys.is_empty() || cluster.loses_version(state, self.describe);
-        if is_due && self.checked.insert(backup) {
-            read.state.remarks.extend(input.find_checksum_mismatch(self.progress)?);
-            input.settle()?;
-        }
         Ok(read)
-    }
-
-    /// Checks the SHA-256 of the last backup before each change or deletion, from which an undo takes its value.
-    fn has_sound_sources(&mut self, traced: &Traced<T>) -> Result<bool, Error> {
-        let Self { shelf, progress, .. } = *self;
-        let newest_first = traced.traces.iter().flat_map(|it| it.versions.iter().rev().enumerate());
-        for (_, version) in newest_first.filter(|(age, it)| *age > 0 || it.gone.is_some()) {
-            let unchecked =
-                shelf.items.get(version.last).filter(|_| self.checked.insert(version.last));
-            let Some((_, item)) = unchecked else { continue };
-            let reading =
-                item.reading(&shelf.options.reading).with_needed_content(NeededContent::Records);
-            let digest = |input: &Input| Ok(((), input.find_checksum_mismatch(progress)?));
-            let path = &item.deltas().last().unwrap_or(&item.file).path;
-            if let Err(why) = whole(
-                path,
-                ask(&item.file.path, &reading, progress, digest)
-                    .map(Answered::move_findings_to_remarks),
-            )? {
-                self.add_gap(version.last, why);
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 }
 
@@ -335,14 +285,6 @@ impl<V: Content, T> Cluster<V, T> {
             unknown: None,
             lives: BTreeMap::new(),
         }
-    }
-
-    /// Whether a key is gone or changed in `state`.
-    fn loses_version(&self, state: &State<V>, describe: Describe<'_, V, T>) -> bool {
-        self.lives.iter().filter(|(_, life)| life.content.is_some()).any(|(key, life)| {
-            let now = state.keys.get(key).and_then(|seen| seen.writes.last()?.1.as_ref());
-            now.is_none_or(|now| describe(key, life.content.as_ref(), now).is_some())
-        })
     }
 
     fn add(&mut self, backup: usize, state: State<V>, describe: Describe<'_, V, T>) {

@@ -131,7 +131,8 @@ pub fn take(
         .reading
         .without_salvage()
         .at_revision(require_non_negative_revision(options.revision)?);
-    ask(path, &reading, progress, |input: &Input| {
+    // A snapshot is verified below.
+    ask(path, &reading.without_hash_check(), progress, |input: &Input| {
         if let Some(taken) = logged::taken(input, options, progress)? {
             return Ok(taken);
         }

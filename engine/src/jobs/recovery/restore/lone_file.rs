@@ -1,0 +1,92 @@
+//! Refuses to restore a single file that may lack writes, or in which a changed value would go
+//! unnoticed.
+
+use std::path::Path;
+
+use super::{InputCheck, InputChecks, Options};
+use crate::{
+    base::progress::Progress,
+    error::{Error, Hint},
+    input::member::{self, Base, DbState},
+    jobs::{
+        Input, StateRead, ask,
+        writing::{scratch, verified},
+    },
+    recovery::ledger::is_write,
+};
+
+/// Accepts every input that is more than one file, such as a data dir or a series of backups.
+pub(super) fn refuse_unsafe_file(
+    input: &Input,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let located = input.located();
+    if located.member.is_some() || located.path != located.db || !input.is_single_db() {
+        return Ok(());
+    }
+
+    // A file that is no database, or whose given WAL does not fit, has a more useful error.
+    input.db()?;
+    if StateRead::of(input).db_alone && !options.reading.no_wal {
+        refuse_db_behind_its_wal(&located.path, &options.reading, progress)?;
+    }
+    if !options.skip_hash_check {
+        require_checksum(input, progress)?;
+    }
+    Ok(())
+}
+
+/// Unlike a read, a restore must not apply that WAL unasked. Other nodes may be restoring a copy of
+/// the db alone, and members that start with different data never converge.
+fn refuse_db_behind_its_wal(
+    db: &Path,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let member = ask(db, &reading.without_salvage().without_hash_check(), progress, |member| {
+        let is_db_intact = member.db_state().is_none_or(|state| state == DbState::Sound);
+        Ok(is_db_intact.then(|| has_later_writes(member)))
+    })?;
+    // If the db is damaged, the restore says so itself.
+    let Some(has_later_writes) = member.answer else { return Ok(()) };
+    if has_later_writes {
+        let message = "nothing was written because the WAL beside this db has later writes";
+        return Err(Error::refusal(message).at(db).hint(Hint::DataDirOrDbAlone));
+    }
+
+    // Later writes may be in a part of the WAL that was not applied.
+    let Some(finding) = member.state.findings().into_iter().next() else { return Ok(()) };
+    Err(Error::refusal(finding.message)
+        .at(db)
+        .with_message_prefix("nothing was written")
+        .hint(Hint::DoctorOrDbAlone))
+}
+
+fn has_later_writes(member: &Input) -> bool {
+    let Some((replay, raft_files)) = member.wal_replay().zip(member.raft_files()) else {
+        return false;
+    };
+    if matches!(replay.base, Base::Received(_)) {
+        return true;
+    }
+
+    let db_index = member.meta_on_disk().and_then(|meta| meta.consistent_index).unwrap_or_default();
+    let entries = raft_files.as_log().effective();
+    let later_entries = entries.iter().filter(|logged| logged.entry.index > db_index);
+    later_entries.filter_map(|logged| logged.request()).any(|request| is_write(&request))
+}
+
+/// A snapshot that was truncated just before its checksum looks like a db file, and scripts rely on
+/// etcdutl's refusal of both.
+fn require_checksum(input: &Input, progress: &dyn Progress) -> Result<(), Error> {
+    let skips_sha256 = false;
+    if InputChecks::performed_on(input, skips_sha256).to_vec() != [InputCheck::Structure] {
+        return Ok(());
+    }
+
+    // Skipping the check would not help a file with visible damage.
+    verified(input, &input.image(), scratch(None).as_ref(), progress)?;
+    let message = "nothing was written because the file has no SHA-256 checksum, so it is a copy of a db file or a truncated snapshot";
+    Err(Error::refusal(message).at(&input.located().path).hint(Hint::RecoverOrSkipHashCheck))
+}
