@@ -58,6 +58,7 @@ pub fn said(hint: Hint) -> String {
         Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),
+        Hint::AllowRedacted => "use a real backup. To start a test cluster on this copy, pass --allow-redacted to `restore` or `recover`".to_owned(),
         Hint::Recover => "run `etcdsnap recover` to rebuild the damaged values from the WAL".to_owned(),
         Hint::Entry => "choose one with --entry NAME".to_owned(),
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),

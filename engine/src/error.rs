@@ -152,6 +152,8 @@ pub enum Hint {
     Doctor,
     /// Dump the keys with their values, or confirm that the values are empty.
     EmptyValues,
+    /// Use a real backup, or allow the restore of a redacted copy.
+    AllowRedacted,
 }
 
 impl Hint {

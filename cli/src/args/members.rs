@@ -111,6 +111,9 @@ pub struct RestoreContents {
     /// Turn authentication off, for example if the root password is lost. Users and roles are kept.
     #[arg(long)]
     pub disable_auth: bool,
+    /// Accept a copy that `redact` wrote, although its values are not the real ones.
+    #[arg(long)]
+    pub allow_redacted: bool,
     /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
     pub for_etcd: Option<ReleaseLine>,

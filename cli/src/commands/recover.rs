@@ -375,6 +375,14 @@ impl Recovering<'_> {
                 )
             }
             true => ("RECOVERED", "with every write found in these files"),
+            false if self.recovery.is_complete_and_intact() => {
+                match self.recovery.omissions.iter().any(|it| it.code == Code::V2Data) {
+                    true => ("RECOVERED WITH LOSS", "but the data of the v2 API is left out"),
+                    false => {
+                        ("RECOVERED WITH POSSIBLE DATA LOSS", "but writes may be missing or wrong")
+                    }
+                }
+            }
             false if !self.recovery.holes.is_empty() => {
                 ("RECOVERED WITH HOLES", "but some data is missing or damaged in every input file")
             }
@@ -410,6 +418,9 @@ impl Recovering<'_> {
             lines.push(Detail::Labelled("repaired", escape(&output::cause(repair).message)));
         }
         lines.extend(recovery.unsettled.iter().map(|it| Detail::Labelled("unresolved", coded(it))));
+        let omissions = recovery.omissions.iter();
+        lines
+            .extend(omissions.map(|it| Detail::Finding(format!("{}: {}", it.severity, coded(it)))));
         lines.extend(found.losses().map(|loss| Detail::Finding(escape(&loss.message))));
         if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
@@ -429,7 +440,11 @@ impl Recovering<'_> {
 
     /// The steps that resolve a possible data loss.
     fn resolution(&self) -> String {
-        if self.recovery.is_whole() { String::new() } else { doctor::settle(&self.found.answer) }
+        if self.recovery.is_complete_and_intact() {
+            String::new()
+        } else {
+            doctor::settle(&self.found.answer)
+        }
     }
 
     fn details(&self) -> String {

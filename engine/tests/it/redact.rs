@@ -83,9 +83,13 @@ fn copies_of_real_files_are_sound_and_only_lack_values() {
             let facts = |bytes: &[u8]| {
                 let db = Image::split(bytes).db(Limits::default()).unwrap();
                 let status = status(&db, &Silent).unwrap();
-                (*db.metas(), status.revision, status.live_keys, status.size_bytes, status.version)
+                let mut metas = db.metas().slots;
+                metas.iter_mut().flatten().for_each(|meta| meta.sequence = 0);
+                (metas, status.revision, status.live_keys, status.size_bytes, status.version)
             };
             assert_eq!(facts(&bytes), facts(&copy), "{path}");
+            let mark = Image::split(&copy).db(Limits::default()).unwrap().meta().sequence;
+            assert_eq!(&mark.to_le_bytes(), b"REDACTED", "{path}");
         }
     }
 }

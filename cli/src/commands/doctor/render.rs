@@ -346,6 +346,10 @@ fn is_intact_backup(member: &MemberAnswer, answer: &Answer) -> bool {
     member.role == "snapshot"
         && member.verdict == Verdict::Recoverable.as_str()
         && member.findings.iter().all(|it| it.severity != Severity::Damage)
+        && member
+            .findings
+            .iter()
+            .all(|it| !matches!(it.code, Code::PartialSalvage | Code::Redacted))
         && !differs
 }
 

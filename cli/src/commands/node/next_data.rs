@@ -237,9 +237,19 @@ fn recovered(
         .iter()
         .chain(&recovery.unsettled)
         .map(|it| (it.code.to_string(), it.message.clone()));
+    let omissions = recovery.omissions.iter().filter_map(|omission| {
+        let kind = match omission.code {
+            // The plan reports the v2 data of any input.
+            Code::V2Data => return None,
+            Code::WalMissing | Code::WalBehind => LossKind::MissingWal,
+            code => LossKind::IncompleteRecovery(code.to_string()),
+        };
+        Some(DataLoss { kind, text: omission.message.clone() })
+    });
     let losses = open
         .chain(doubts)
         .map(|(kind, text)| DataLoss { kind: LossKind::IncompleteRecovery(kind), text })
+        .chain(omissions)
         .collect();
     Ok(Some(NextData {
         staged,

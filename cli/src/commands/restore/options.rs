@@ -82,6 +82,7 @@ pub fn restore_contents_from_args(args: &args::RestoreContents) -> Result<Conten
     contents.clear_alarms = args.clear_alarms;
     contents.cancel_downgrade = args.cancel_downgrade;
     contents.disable_auth = args.disable_auth;
+    contents.allow_redacted = args.allow_redacted;
     let target_etcd_version = args.for_etcd;
     contents.for_etcd = target_etcd_version;
     Ok(contents)

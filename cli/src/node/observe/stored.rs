@@ -112,7 +112,7 @@ impl Diagnosis {
                 is_recoverable_without_backup: answer
                     .recovery
                     .as_ref()
-                    .is_some_and(|it| it.is_whole()),
+                    .is_some_and(|it| it.is_complete_and_intact()),
                 revision: answer.members.first().and_then(|it| it.revision),
                 keys: answer.members.first().and_then(|it| it.keys),
             }),

@@ -38,10 +38,18 @@ pub struct DataLoss {
     pub text: String,
 }
 
+impl DataLoss {
+    fn needs_acceptance(&self) -> bool {
+        self.kind != LossKind::MissingWal
+    }
+}
+
 /// The kind of a loss, without the numbers that grow while etcd runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LossKind {
     IncompleteRecovery(String),
+    /// A data dir has no WAL that reaches its db, and perhaps no later write. No flag is needed for that, but the exit code is 1.
+    MissingWal,
     KeyFileMismatch,
     NoKubernetes,
     V2,
@@ -262,7 +270,8 @@ impl LossAssessment {
         node: &Observation,
         request: &NodeRequest,
     ) -> Result<(), PlanRefusal> {
-        if self.losses.is_empty() || request.accepts_loss || request.is_dry_run {
+        let needs_acceptance = self.losses.iter().any(DataLoss::needs_acceptance);
+        if !needs_acceptance || request.accepts_loss || request.is_dry_run {
             return Ok(());
         }
 
@@ -313,7 +322,7 @@ impl LossAssessment {
         request: &NodeRequest,
     ) -> Result<bool, PlanRefusal> {
         let known_losses = previewed_losses.unwrap_or_default();
-        if self.losses.iter().all(|loss| known_losses.contains(loss)) {
+        if self.losses.iter().all(|loss| known_losses.contains(loss) || !loss.needs_acceptance()) {
             return Ok(false);
         }
 

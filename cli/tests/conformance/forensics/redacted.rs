@@ -173,7 +173,8 @@ fn a_server_boots(dir: &Path) -> Result<()> {
         ensure!(facts(&before) == facts(&after), "{before:?} {after:?}");
         let url = free_url()?;
         let flags = RestoreFlags::single(dir.join("data"), &url);
-        ensure!(ours::restore(&copy, &flags, &[])?.code == Some(0), "the copy is not restored");
+        let restored = ours::restore(&copy, &flags, &["--allow-redacted"])?;
+        ensure!(restored.code == Some(0), "the copy is not restored");
         let mut spec = Spec::single(Line::V36, &dir.join("data"), &url);
         spec.name = crate::support::boot::spec(Line::V36, &flags).name;
         spec.initial_cluster = format!("{}={url}", spec.name);

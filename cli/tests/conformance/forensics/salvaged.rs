@@ -22,13 +22,14 @@ use crate::{
         boot,
         broken::{Damage, Lives, is_same, live, records, untouched},
         dataset::{Dataset, loaded, seed},
-        facts::keys_at,
+        facts::{keys_at, latest_hashkv},
         gateway::{bytes as unbase64, key, list, text},
+        load::ROOT_PASSWORD,
         ours,
         peers::{self, Line, Needs},
         restore_flags::RestoreFlags,
         run::Ran,
-        server::{Member, free_url},
+        server::{Member, Spec, free_url, start_cluster},
         suite::{Suite, is_long},
     },
 };
@@ -42,6 +43,11 @@ pub fn trials(suite: &mut Suite) {
                 move |dir| matrix(&*loaded(line)?, damage, dir),
             );
         }
+        suite.add(
+            format!("salvaged::the_record_of_gaps_ends_when_{}_runs", line.tag()),
+            Needs::lines(&[line]),
+            move |dir| record_ends_when_etcd_runs(&*loaded(line)?, dir),
+        );
     }
     suite.add("salvaged::a_sound_member_loses_nothing", Needs::lines(&[Line::V36]), |dir| {
         let set = loaded(Line::V36)?;
@@ -67,6 +73,46 @@ pub fn trials(suite: &mut Suite) {
         );
         Ok(())
     });
+}
+
+/// etcd's own tool restores a partial salvage for three members, which then agree, and make ordinary backups.
+fn record_ends_when_etcd_runs(set: &Dataset, dir: &Path) -> Result<()> {
+    let has_record = |path: &Path| -> Result<bool> {
+        let (_, verified) = ours::verify(path, &[])?;
+        Ok(verified.findings.iter().any(|finding| finding.code == "partial-salvage"))
+    };
+    let [broken, saved, later] = ["broken.db", "saved.db", "later.db"].map(|name| dir.join(name));
+    let bytes = fs::read(set.db())?;
+    fs::write(&broken, Damage::Branch.done_to(&bytes, &mut Rng::with_seed(seed())))?;
+    let ran = ours::etcdsnap(&[Path::new("salvage"), &broken, Path::new("--output"), &saved])?;
+    ensure!(ran.code == Some(1) && has_record(&saved)?, "{ran}");
+
+    let specs = Spec::cluster(set.line, dir, 3)?;
+    for spec in &specs {
+        let flags = RestoreFlags {
+            name: spec.name.clone(),
+            initial_cluster: spec.initial_cluster.clone(),
+            ..RestoreFlags::single(spec.data_dir.clone(), &spec.peer_url)
+        };
+        let ran = peers::restore(set.line, &saved, &flags)?;
+        ensure!(ran.code == Some(0), "{ran}");
+    }
+
+    let saved_bytes = fs::read(&saved)?;
+    let has_auth = auth::enabled(&Store::new(Db::from_bytes(&saved_bytes, Limits::default())?))?;
+    let members = start_cluster(specs)?;
+    let mut hashes = Vec::new();
+    for member in &members {
+        hashes.push(latest_hashkv(member, &boot::gateway(member, has_auth)?, has_auth)?);
+    }
+    ensure!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+
+    let user = has_auth.then(|| format!("root:{ROOT_PASSWORD}"));
+    let args = ["snapshot".as_ref(), "save".as_ref(), later.as_os_str()];
+    peers::etcdctl(set.line, &members[0].client_url, user.as_deref(), &args)?;
+    let (ran, _) = ours::verify(&later, &[])?;
+    ensure!(ran.code == Some(0) && !has_record(&later)?, "{ran}");
+    Ok(())
 }
 
 /// Runs `salvage -w json` and returns its report.

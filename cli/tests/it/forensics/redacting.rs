@@ -7,6 +7,14 @@ use serde_json::Value;
 
 use crate::inspect::facts::{etcdsnap, json, state, text, unpack};
 
+/// Removes the note that the input is a redacted copy from the JSON of a command.
+fn without_mark(mut said: Value) -> Value {
+    if let Some(findings) = said.get_mut("findings").and_then(Value::as_array_mut) {
+        findings.retain(|finding| finding["code"] != "redacted");
+    }
+    said
+}
+
 #[test]
 fn a_redacted_copy_is_sound_and_has_no_values() {
     let dir = unpack("authon-36");
@@ -33,7 +41,7 @@ fn a_redacted_copy_is_sound_and_has_no_values() {
         );
     }
     let without = |command: &[&str], path| {
-        let mut said = json(&[command, &[text(path), "-w", "json"]].concat());
+        let mut said = without_mark(json(&[command, &[text(path), "-w", "json"]].concat()));
         for field in ["path", "hash", "checks"] {
             said[field] = Value::Null;
         }
@@ -69,7 +77,7 @@ fn a_damaged_file_gives_a_copy_with_the_same_damage_and_exit_code_1() {
         let findings = |path| -> Value {
             let output = etcdsnap(&[command, text(path), "-w", "json"]);
             assert_eq!(output.status.code(), Some(1), "{command}");
-            serde_json::from_slice::<Value>(&output.stdout).unwrap()["findings"].clone()
+            without_mark(serde_json::from_slice(&output.stdout).unwrap())["findings"].take()
         };
         assert!(!findings(&damaged).as_array().unwrap().is_empty());
         assert_eq!(findings(&damaged), findings(&copy), "{command}");

@@ -171,15 +171,16 @@ fn doctor_describes_damage_to_the_log() {
         // The verdict must be right: `save` only succeeds on what is not damaged, unless a flag chooses the state.
         let out = dir.path().join("out.db");
         let save = etcdsnap(&["save", "--data-dir", text(&data), text(&out), "-q"]);
-        assert_eq!(save.status.success(), !is_damaged, "{code}: {save:?}");
-        if is_damaged {
+        let is_refused = is_damaged || code == "torn-wal";
+        assert_eq!(save.status.success(), !is_refused, "{code}: {save:?}");
+        if is_refused {
             assert!(!out.exists());
             let save = etcdsnap(&["save", "--data-dir", text(&data), text(&out), "-q", "--no-wal"]);
             assert_eq!(save.status.code(), Some(0), "{code}: {save:?}");
             let recovered = etcdsnap(&["recover", text(&data), "--output", text(&out), "-q"]);
             assert_eq!(
                 recovered.status.code(),
-                Some(i32::from(code == "foreign-wal")),
+                Some(i32::from(matches!(code, "foreign-wal" | "wal-missing" | "wal-behind" | "torn-wal"))),
                 "{code}: {recovered:?}"
             );
             if code == "wal-damaged" {

@@ -809,7 +809,10 @@ fn cut_before(data: &Path, index: u64) {
     let wal = wal.filter(|path| path.extension().is_some_and(|end| end == "wal")).max().unwrap();
     let listed = json_lines(&["wal", text(&wal), "-w", "json", "--from", &index.to_string()]);
     let offset = listed[0]["offset"].as_u64().unwrap();
-    File::options().write(true).open(&wal).unwrap().set_len(offset).unwrap();
+    let segment = File::options().write(true).open(&wal).unwrap();
+    segment.set_len(offset).unwrap();
+    // A segment without its preallocated space would count as cut off.
+    segment.set_len(64_000_000).unwrap();
 }
 
 #[test]

@@ -272,7 +272,9 @@ pub fn append(wal: &Path, requests: &[InternalRaftRequest]) {
         encoder.entry(&Entry { r#type: Some(0), term, index, data: Some(request.encode_to_vec()) });
         encoder.state(&HardState { term, vote: None, commit: index });
     }
-    fs::write(path, encoder.finish().0).unwrap();
+    fs::write(&path, encoder.finish().0).unwrap();
+    // A segment without its preallocated space would count as cut off.
+    fs::File::options().write(true).open(&path).unwrap().set_len(64_000_000).unwrap();
 }
 
 /// The old members have compacted the two revisions at which the restored cluster wrote a key.

@@ -21,4 +21,5 @@ pub mod restored_logs;
 pub mod screen;
 pub mod strays;
 pub mod two_ways;
+pub mod unsound_inputs;
 pub mod voters;

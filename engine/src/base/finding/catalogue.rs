@@ -776,4 +776,12 @@ catalogue! {
     PartialDump("partial-dump", Snapshot, [Damage, Warning],
         "The dump was made with a limit, or keys were removed from it afterwards. Only the keys in the dump are written.",
         "If you need the other keys too, make a new dump without a limit, or take them from a backup.", [Keys]),
+    /// An earlier salvage wrote this data, and could not save all of it.
+    PartialSalvage("partial-salvage", Member, [Damage, Warning],
+        "The db is intact, but it was written from damaged files and records which revisions it lacks. Keys may be missing, values may be outdated, and deleted keys may still be present. The record ends when etcd starts on this data.",
+        "Run recover on this data together with any backups and other data dirs, which may contain the missing records. If you have no other copy, restore it and check your keys.", [DiagnoseAll, Recover]),
+    /// The file is a redacted copy.
+    Redacted("redacted", Member, [Damage, Warning, Note],
+        "The values in this file were replaced so that it can be shared. You can read and serve it, but it does not count as a backup.",
+        "Use the original file or a backup to restore the cluster.", []),
 }

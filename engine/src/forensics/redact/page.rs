@@ -84,7 +84,7 @@ fn header(page: &[u8], out: &mut [u8]) {
     }
 }
 
-/// Copies the valid fields of a meta page.
+/// Copies the valid fields of a meta page, and marks the copy as redacted.
 fn meta(page: &[u8], out: &mut [u8]) {
     header(page, out);
     let field = |at: usize| META + at;
@@ -107,6 +107,11 @@ fn meta(page: &[u8], out: &mut [u8]) {
     let (from, to) = (field(0), field(layout::META_CHECKSUM));
     let checksum = |page: &[u8]| page.get(from..to).map(layout::fnv1a64);
     let right = raw.u64_le(to).is_some_and(|stored| checksum(page) == Some(stored));
+    // A damaged meta page stays as it is, so that it shows the same finding.
+    let sequence = field(layout::META_SEQUENCE);
+    if right && let Some(out) = out.get_mut(sequence..sequence + 8) {
+        out.copy_from_slice(&schema::redacted::MARK.to_le_bytes());
+    }
     match (right, checksum(out), out.get_mut(to..field(META_SIZE))) {
         (true, Some(new), Some(out)) => out.copy_from_slice(&new.to_le_bytes()),
         _ => copy(page, out, to, META_SIZE - layout::META_CHECKSUM),

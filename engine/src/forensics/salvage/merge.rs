@@ -22,8 +22,6 @@ pub(super) struct Merged {
     pub(super) losses: KeyLosses,
     /// The last record that was taken.
     pub(super) last: Option<RecordKey>,
-    /// Pairs of records between which others may be missing, in order.
-    unproven: Vec<(RecordKey, RecordKey)>,
 }
 
 impl Merged {
@@ -33,8 +31,8 @@ impl Merged {
 
     /// Returns whether the database may have had the record `key` although the merge did not see it.
     pub(super) fn may_lack(&self, key: RecordKey) -> bool {
-        let at = self.unproven.partition_point(|(_, before)| *before <= key);
-        self.unproven.get(at).is_some_and(|(after, _)| *after <= key)
+        let at = self.losses.unproven.partition_point(|(_, before)| *before <= key);
+        self.losses.unproven.get(at).is_some_and(|(after, _)| *after <= key)
     }
 }
 
@@ -67,7 +65,7 @@ pub(super) fn merge<'a>(
         let main = merged.last.map_or(0, |last| last.revision.main.saturating_add(1));
         let revision = Revision { main, sub: 0 };
         merged.losses.doubt_below = Some(RecordKey { revision, tombstone: false });
-        merged.unproven = vec![(START, END)];
+        merged.losses.unproven = vec![(START, END)];
     }
     Ok(merged)
 }
@@ -133,7 +131,10 @@ impl<'s, 'a> Merge<'s, 'a> {
             let next = Revision { main, sub: sub + 1 };
             let after = self.out.last.map(|last| last.revision);
             self.hole(Hole { after, before: Some(next), certain: false }, record.key);
-            self.out.unproven.push((record.key, RecordKey { revision: next, tombstone: false }));
+            self.out
+                .losses
+                .unproven
+                .push((record.key, RecordKey { revision: next, tombstone: false }));
         }
         Some(Doubt::Zeros)
     }
@@ -228,12 +229,12 @@ impl<'s, 'a> Merge<'s, 'a> {
         let step = Step { sources: self.sources, before, key, in_tree, broken, gap, copies };
         if step.skips_in_tree() {
             self.out.losses.skipped_below = Some(key);
-            self.out.unproven.push((last, key));
+            self.out.losses.unproven.push((last, key));
         }
         if step.is_proven() {
             return &[];
         }
-        self.out.unproven.push((last, key));
+        self.out.losses.unproven.push((last, key));
         let headless = &self.sources.headless;
         let from = headless.partition_point(|record| record.key.revision <= last.revision);
         let to = headless.partition_point(|record| record.key.revision < key.revision);
@@ -280,9 +281,10 @@ impl<'s, 'a> Merge<'s, 'a> {
         if open_end && self.sources.trust.hidden != Hidden::Nothing || is_misplaced || broken {
             let after = self.before.map(|(last, _)| last.revision);
             self.hole(Hole { after, before: None, certain: broken }, END);
-            self.out.unproven.push((self.before.map_or(START, |(last, _)| last), END));
+            self.out.losses.unproven.push((self.before.map_or(START, |(last, _)| last), END));
         }
         self.out.losses.lost_records = self.tree.lost;
+        self.out.losses.scheduled_compaction = self.sources.trust.scheduled;
         self.out.records.lost = self.tree.lost_count;
         self.out
     }

@@ -22,6 +22,7 @@ mod carve;
 mod commits;
 mod deprecated;
 mod doubtful;
+mod earlier;
 mod error;
 mod fate;
 mod flaw;

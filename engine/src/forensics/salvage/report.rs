@@ -325,6 +325,12 @@ pub struct KeyLosses {
     /// Doubtful records, in revision order.
     #[serde(skip)]
     pub runs: Vec<Run>,
+    /// Pairs of records between which others may be missing, in order.
+    #[serde(skip)]
+    pub(crate) unproven: Vec<(RecordKey, RecordKey)>,
+    /// No compaction of the source is known to have gone further; −1 for none.
+    #[serde(skip)]
+    pub(crate) scheduled_compaction: i64,
 }
 
 /// A record of a tree that could not be read.

@@ -77,6 +77,8 @@ pub(crate) struct SalvagedContents<'a> {
     pub puts_carved_from_broken_pages: Vec<SalvagedRecord<'a>>,
     /// The newest comes first.
     pub bolt_commits: Vec<SalvagedCommit>,
+    /// Whether this is salvaged data that a restore has given a new raft log. The commits describe the old log.
+    pub has_new_raft_log: bool,
     /// The row that is being read.
     open: Option<GaplessRange>,
 }
@@ -93,6 +95,7 @@ impl<'a> SalvagedContents<'a> {
             newest_tree_leaves: leaves,
             puts_carved_from_broken_pages: fragments,
             bolt_commits: commits,
+            has_new_raft_log: false,
             open: None,
         };
         let all = scan(&pages, &PageSet::new(pages.count()), progress)?;
@@ -148,6 +151,7 @@ impl<'a> SalvagedContents<'a> {
                 .extend(commit.filter(|it| ceiling.is_none() || Some(it.index) < newest));
         }
         SectorDamageSign::excuse(file.records.iter_mut().map(|record| &mut record.damage_sign));
+        file.apply_salvage_record();
         Ok(file)
     }
 
@@ -246,7 +250,7 @@ impl<'a> SalvagedContents<'a> {
         }
     }
 
-    fn begin(&mut self, from: Revision, marks: CompactionBounds) -> &mut GaplessRange {
+    pub(super) fn begin(&mut self, from: Revision, marks: CompactionBounds) -> &mut GaplessRange {
         let next = self.records.len();
         self.open.get_or_insert(GaplessRange {
             revisions: from..from,
@@ -255,7 +259,7 @@ impl<'a> SalvagedContents<'a> {
         })
     }
 
-    fn push(&mut self, record: SalvagedRecord<'a>, marks: CompactionBounds) {
+    pub(super) fn push(&mut self, record: SalvagedRecord<'a>, marks: CompactionBounds) {
         let at = record.revision();
         let row = self.begin(at, marks);
         row.revisions.end = Revision { sub: at.sub + 1, ..at };
@@ -264,7 +268,7 @@ impl<'a> SalvagedContents<'a> {
     }
 
     /// Ends the open row before `next`, or else after its last record.
-    fn close(&mut self, next: Option<Revision>) {
+    pub(super) fn close(&mut self, next: Option<Revision>) {
         if let Some(mut row) = self.open.take() {
             row.revisions.end = next.into_iter().fold(row.revisions.end, Ord::max);
             self.gapless_ranges.push(row);

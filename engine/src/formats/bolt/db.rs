@@ -86,6 +86,11 @@ impl<'a> Db<'a> {
         Some(Self { metas: Metas { active, ..self.metas }, deferred_check: None, ..self })
     }
 
+    /// The database as it was before a patch, which only appends pages. `active` was its meta.
+    pub(crate) fn before_patch(self, active: Meta) -> Self {
+        Self { metas: Metas { active, ..self.metas }, deferred_check: None, ..self }
+    }
+
     /// The same database, marked as standing for a larger one with this size.
     pub(crate) fn abridged_from(self, original_bytes: Option<u64>) -> Self {
         Self { original_bytes, ..self }

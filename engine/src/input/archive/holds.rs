@@ -1,6 +1,6 @@
 //! Looks into a file without keeping its backup.
 
-use std::path::Path;
+use std::{io::Read, path::Path};
 
 use super::{
     Archive, Error, Unpacking,
@@ -9,8 +9,9 @@ use super::{
 };
 use crate::{
     base::progress::{Progress, Silent},
-    input::container::is_container,
+    input::container::{is_container, zstd},
     input::datadir::{Advice, Foreign, MemberFile, foreign, is_blank},
+    keyspace::schema::redacted,
 };
 
 /// How many bytes are read to recognise a file. They include both meta pages.
@@ -35,6 +36,8 @@ pub(crate) enum Holds {
     Blank,
     /// The pages of a db without its meta pages, or an archive in which the backup is blank or which cannot be unpacked.
     Ruin,
+    /// A redacted copy of a database.
+    Redacted,
     /// Something encrypted that the caller cannot decrypt.
     Secret,
     /// A database or a member, which may be damaged.
@@ -60,13 +63,26 @@ fn is_too_short(file: &[u8]) -> bool {
     if is_armoured(file) { file.len() < 600 } else { content < 256 }
 }
 
+/// Whether the db or the container that begins with `head` has the mark of a redacted copy.
+fn is_redacted(head: &[u8]) -> bool {
+    if !is_container(head) {
+        return redacted::is_marked(head);
+    }
+
+    // `head` may end in the middle of a frame. What was decoded up to there is kept.
+    let mut plain = Vec::new();
+    let _ = zstd::decoder(head)
+        .and_then(|frames| frames.take(FORMAT_DETECTION_BYTES).read_to_end(&mut plain));
+    redacted::is_marked(&plain)
+}
+
 impl Unpacking {
     /// Finds out what the file at `path` holds. It reads an archive up to its first backup.
     pub(crate) fn holds(&self, path: &Path, progress: &dyn Progress) -> Result<Holds, Error> {
         let file = self.bytes(path, progress)?;
         let stored = file.read(0..FORMAT_DETECTION_BYTES)?;
         if is_database(&stored) || is_container(&stored) {
-            return Ok(Holds::Backup);
+            return Ok(if is_redacted(&stored) { Holds::Redacted } else { Holds::Backup });
         } else if is_encrypted(&stored) && self.identities.files.is_empty() {
             return Ok(if is_too_short(&stored) { Holds::Ruin } else { Holds::Secret });
         }
@@ -83,6 +99,7 @@ impl Unpacking {
             let is_named =
                 name.ends_with(".db") || (name.contains("snapshot") && !name.contains('.'));
             holds = holds.max(match () {
+                () if redacted::is_marked(head) => Holds::Redacted,
                 () if is_database(head) || MemberFile::of(&place.name).is_some() => Holds::Backup,
                 () if foreign(head).is_some_and(|file| file.is_segment()) => Holds::Segment,
                 () if name.is_empty() && is_delta(head) => Holds::Delta,
@@ -94,7 +111,7 @@ impl Unpacking {
                 () if place.is_packed() || is_encrypted(&stored) => Holds::Other,
                 () => Holds::Unknown,
             });
-            if holds == Holds::Backup {
+            if holds == Holds::Backup || (holds == Holds::Redacted && name.is_empty()) {
                 walk.stop();
             }
             Ok(false)

@@ -124,6 +124,7 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
     let is_promised = hint == NameHint::Backup;
     match content {
         Holds::Backup => EntryKind::Backup,
+        Holds::Redacted => EntryKind::RedactedCopy,
         Holds::Segment => EntryKind::Segment,
         Holds::Delta => EntryKind::Delta,
         Holds::Secret => kind_of_locked_file(Needs::Key, file, hint),

@@ -21,6 +21,8 @@ pub(crate) enum EntryKind {
     Special,
     /// A file that contains a db or a member. It may be packed or damaged.
     Backup,
+    /// A copy of a db without its real values.
+    RedactedCopy,
     /// A segment of a WAL, which may be packed.
     Segment,
     /// A delta of etcd-backup-restore.
@@ -78,7 +80,10 @@ impl Entry {
     /// Whether this entry has keys or WAL entries, or may have some.
     pub fn may_hold_data(&self) -> bool {
         match self.kind {
-            EntryKind::Special | EntryKind::Empty | EntryKind::FileWithoutEtcdData => false,
+            EntryKind::Special
+            | EntryKind::Empty
+            | EntryKind::RedactedCopy
+            | EntryKind::FileWithoutEtcdData => false,
             EntryKind::UnreadableWithoutBackupName { may_hold_data, .. } => may_hold_data,
             EntryKind::Member
             | EntryKind::ContinuousArchiveDir

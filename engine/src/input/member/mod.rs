@@ -32,6 +32,7 @@ mod error;
 mod foreign_files;
 mod kept_open;
 mod kind;
+mod marks;
 mod new_wal;
 mod on_disk;
 mod open;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{moments::moments, verify::Verified};
 use crate::{
-    base::{progress::Silent, time::Time},
+    base::{finding::Code, progress::Silent, time::Time},
     input::{
         datadir::locate,
         member,
@@ -66,7 +66,7 @@ impl Jobs {
         reading: &member::Options,
         now: Time,
     ) {
-        let sound = verified.filter(|it| it.sound);
+        let sound = verified.filter(|it| it.sound && !it.has(Code::Redacted));
         let (time, time_from) =
             sound.filter(|_| Suspect::of(path).is_none()).and_then(|it| taken(it, reading)).unzip();
         let past = time.filter(|time| *time <= now.plus(SKEW));

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     base::collections::StableSort,
+    base::finding::Code,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::sha256::Sha256Hasher,
@@ -586,7 +587,8 @@ impl<'i> Judged<'i> {
         let is_intact = if completely {
             let options =
                 verify::Options { reading: self.item.reading(reading), against_log: false };
-            verify::verify(&backup.path, &options, progress).map(|verified| verified.answer.sound)
+            verify::verify(&backup.path, &options, progress)
+                .map(|verified| verified.answer.sound && !verified.answer.has(Code::Redacted))
         } else {
             let sound =
                 ask_without_decompressing(&backup.path, reading, progress, |container, _, _| {

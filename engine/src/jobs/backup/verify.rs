@@ -94,6 +94,10 @@ impl Verified {
         self.statuses.of(check)
     }
 
+    pub(crate) fn has(&self, code: Code) -> bool {
+        self.findings.iter().any(|finding| finding.code == code)
+    }
+
     /// Whether the data is sound, whatever has become of the node files beside it.
     pub(crate) fn has_intact_data(&self) -> bool {
         let is_about_kubernetes_certs_or_config = |finding: &Finding| {

@@ -15,7 +15,6 @@ use crate::{
         schema::{Store, bucket},
         snapshot,
     },
-    recovery::diagnose::truncated_wal_warning,
 };
 
 /// What all clones of a `Kv` share.
@@ -115,12 +114,5 @@ fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
         return Err(Error::new(cause).at(path).hint(Hint::VerifyAndSalvage));
     }
 
-    if let Some(finding) = truncated_wal_warning(input)
-        && let Some(report) = input.report()
-        && reading.to.is_none()
-    {
-        let hint = Hint::GoOnTo(report.applied_to());
-        return Err(Error::new(Cause::Incomplete(finding.message)).at(path).hint(hint));
-    }
-    Ok(())
+    input.require_end_of_wal(reading)
 }

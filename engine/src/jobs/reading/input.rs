@@ -15,7 +15,7 @@ use crate::{
     base::progress::Progress,
     base::source::Source,
     base::staging::Staged,
-    error::{Error, Hint},
+    error::{Cause, Error, Hint},
     formats::bolt::{
         self, Db, Passes,
         check::{Regular, check_during},
@@ -28,7 +28,7 @@ use crate::{
     input::v2store::Summary,
     keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
-    recovery::diagnose::{cluster::Again, find_logical_damage},
+    recovery::diagnose::{cluster::Again, find_logical_damage, truncated_wal_warning},
 };
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
@@ -331,6 +331,30 @@ impl Input {
             .hint(suggest_stopping_before_damage))
     }
 
+    /// Refuses a member whose WAL was cut off, unless the caller chose the last entry. The files of
+    /// a running member are not a copy, so nothing can have cut them off.
+    pub(crate) fn require_end_of_wal(&self, reading: &Options) -> Result<(), Error> {
+        if let Some(finding) = truncated_wal_warning(self)
+            && let Some(report) = self.report()
+            && reading.to.is_none()
+            && !self.is_running()
+        {
+            let error = Error::new(Cause::Incomplete(finding.message)).at(&self.located().path);
+            return Err(error.hint(Hint::GoOnTo(report.applied_to())));
+        }
+        Ok(())
+    }
+
+    /// Refuses to make data dirs of a redacted copy, unless that `is_allowed`.
+    pub(crate) fn refuse_redacted_copy(&self, is_allowed: bool) -> Result<(), Error> {
+        if is_allowed || !self.is_redacted() {
+            return Ok(());
+        }
+        let message =
+            "nothing was written: this is a redacted copy without the real values, not a backup";
+        Err(Error::refusal(message).at(&self.located().path).hint(Hint::AllowRedacted))
+    }
+
     fn require_complete_backup_series(&self) -> Result<(), Error> {
         let Some(last_intact_revision) = self.known_current_revision() else { return Ok(()) };
         let has_lost_deltas = self.highest_revision_lost_from_backup.is_some();
@@ -358,6 +382,7 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         self.require_all_entries()
+            .and_then(|()| self.require_end_of_wal(reading))
             .map_err(|error| error.with_message_prefix("nothing was written"))?;
 
         let Some(wal_comparison) = find_logical_damage(self, reading, progress)? else {

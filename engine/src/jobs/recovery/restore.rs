@@ -271,6 +271,7 @@ pub(crate) fn restore_opened_input(
     known: &KnownInputFacts<'_>,
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
+    input.refuse_redacted_copy(plan.contents.allow_redacted)?;
     let store = Store::new(input.db()?);
     let startup_advisor =
         ClusterStartupAdvisor::new(input, &options.reading, &store, plan, &options.plan, known)?;

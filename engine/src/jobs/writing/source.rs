@@ -73,7 +73,8 @@ pub fn findings(input: &Input, verification: Verification) -> Vec<Finding> {
 /// The damage and the warnings in a member's files that the data with its WAL applied does not show.
 pub fn findings_on_disk(input: &Input) -> impl Iterator<Item = Finding> {
     let in_db = input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned();
-    in_db.chain(truncated_wal_warning(input))
+    let gaps = input.salvage_record().map(|record| record.finding(Severity::Warning, "this data"));
+    in_db.chain(truncated_wal_warning(input)).chain(gaps)
 }
 
 fn is_no_note(finding: &Finding) -> bool {

@@ -10,7 +10,9 @@ pub mod json;
 pub mod members;
 pub mod meta;
 mod program;
+pub(crate) mod redacted;
 pub mod revision;
+pub(crate) mod salvaged;
 pub mod servers;
 pub mod small;
 

@@ -93,7 +93,7 @@ impl<'a> ReadableCopy<'a> {
             copy.raise_commit_index_of_term(term, index);
         }
 
-        if let Some(raft_files) = files.wal {
+        if let Some(raft_files) = files.wal.filter(|_| !copy.db.has_new_raft_log) {
             let wal = raft_files.as_log();
             if !copy.is_wal_of_other_cluster(wal) {
                 copy.wal_owner = wal_owner(wal);

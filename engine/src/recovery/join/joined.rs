@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use super::{
     build::{ReplayResult, build_db_at_replay_start, replay_joined_wal},
     family::SameHistoryCopies,
+    gaps::record_gaps,
     plan::{DbRebuildPlan, MergedDbsAndWals},
     report::JoinReport,
 };
@@ -96,6 +97,8 @@ fn build_and_verify<'a>(
         }
 
         if verification.is_usable() {
+            let is_complete = report.found_no_loss_or_contradiction();
+            let db = if is_complete { db } else { record_gaps(db, merged, &plan)? };
             let entries = merged.wal.entries_between(0, plan.last_index).to_vec();
             return Ok(Some(JoinedDb {
                 db,

@@ -17,6 +17,7 @@
 //! | `plan` | from which revision does the WAL lead furthest? |
 //! | `build` | which leaves of one file can stay in place in the new db? |
 //! | `report` | what came from which input, and what is missing? |
+//! | `gaps` | what must an incomplete db record about itself? |
 //!
 //! Start at the method `join` in `joined`.
 
@@ -28,6 +29,7 @@ mod cut;
 mod effects;
 mod family;
 mod fill;
+mod gaps;
 mod history;
 mod joined;
 mod partial_keys;

@@ -40,7 +40,7 @@ impl NonKeyBucketGroup {
         }
     }
 
-    fn bucket_names(self) -> &'static [&'static str] {
+    pub fn bucket_names(self) -> &'static [&'static str] {
         match self {
             // An alarm refuses a grant.
             Self::LeasesAndAlarms => &[bucket::ALARM, bucket::LEASE],

@@ -25,7 +25,7 @@ use crate::{
     },
     keyspace::{
         mvcc::{Error, Record, is_readable_by_clients},
-        schema::{MetaRecords, Store},
+        schema::{MetaRecords, Store, salvaged::SalvageRecord},
         snapshot::Image,
     },
 };
@@ -62,6 +62,8 @@ pub struct DamagedDbScan<'a> {
     highest_index_in_live_or_freed_pages: Option<u64>,
     /// The highest revision of a compaction in any root page, also in a free one.
     pub compact_revision: Option<i64>,
+    /// Set if an earlier salvage wrote the file. Its pages are then intact, but it has gaps.
+    salvage_record: Option<SalvageRecord>,
 }
 
 /// A record of which the damaged file and the recovered data have different copies.
@@ -135,6 +137,7 @@ impl<'a> DamagedDbScan<'a> {
             page_scan.highest_revision = (min_reached_revision > 0).then_some(min_reached_revision);
         }
 
+        page_scan.salvage_record = SalvageRecord::read(&Store::new(db));
         page_scan.has_both_meta_pages = db.metas().slots.iter().all(Result::is_ok);
         if page_scan.has_both_meta_pages {
             page_scan.db_read_via_btree = IntactDb::read(db).ok();
@@ -156,6 +159,10 @@ impl<'a> DamagedDbScan<'a> {
         let kv = record.kv;
         if revision > recovered_db.revision {
             self.add_later_record(revision, kv.key);
+            return Ok(());
+        }
+
+        if self.salvage_record.as_ref().is_some_and(|it| it.unverified.contains(revision)) {
             return Ok(());
         }
 
@@ -222,6 +229,8 @@ impl<'a> DamagedDbScan<'a> {
 
         let reason = if are_its_wal_entries_recovered {
             LossCheckOutcome::DamagedButCoveredByWal
+        } else if self.is_salvage_of_same_or_earlier_state(evidence.recovered_db) {
+            LossCheckOutcome::SalvagedAndNotNewer
         } else if self.ends_with_same_entry(evidence.recovered_db) {
             LossCheckOutcome::DamagedButEndsAtSameEntry
         } else if self.is_earlier_than(evidence.recovered_db) {
@@ -261,6 +270,24 @@ impl<'a> DamagedDbScan<'a> {
             }
         }
         Ok(unverified_keys)
+    }
+
+    /// Whether an earlier salvage wrote this db, and it has nothing that `recovered_db` lacks. The
+    /// file has no unreadable pages, so its gaps hide no write.
+    fn is_salvage_of_same_or_earlier_state(&self, recovered_db: &IntactDb<'_>) -> bool {
+        let (Some(record), Some(db)) = (&self.salvage_record, &self.db_read_via_btree) else {
+            return false;
+        };
+        let has_no_later_leases_or_auth = || {
+            record.consistent_index <= Some(recovered_db.applied_index)
+                || db.leases_and_auth.differences_from(&recovered_db.leases_and_auth).is_empty()
+        };
+        let is_not_newer = record.revision < recovered_db.revision
+            || (record.revision == recovered_db.revision && has_no_later_leases_or_auth());
+
+        is_not_newer
+            && self.last_revision_shared_with_recovered_db > 0
+            && self.revisions_with_conflicting_key.is_empty()
     }
 
     /// Whether this damaged db is shown to end with the same raft entry as `recovered_db`, and to

@@ -343,10 +343,11 @@ impl<'s> UnusedFileChecker<'s> {
         })
     }
 
-    /// Whether `opened` was unpacked without a loss, and its db passes the checks of pages, records
-    /// and digest.
+    /// Whether `opened` was unpacked without a loss, has no gaps from a salvage, and its db passes
+    /// the checks of pages, records and digest.
     fn is_intact(&self, opened: &Opened) -> bool {
         opened.unpacked().is_none_or(|unpacked| !unpacked.checked.has_loss)
+            && opened.salvage_record().is_none()
             && verify(&opened.image(), Limits::default(), self.evidence.progress)
                 .is_ok_and(|verification| verification.is_usable())
     }

@@ -95,7 +95,8 @@ impl<'a> DbAndWal<'a> {
             db_and_wal.is_member_dir = opened.located().member.is_some();
             db_and_wal.read_replay_report(opened);
             db_and_wal.read_db(opened, input.is_intact)?;
-            if let Some(mut wal) = db_and_wal.read_wal(opened) {
+            let has_unused_wal = !input.is_intact && opened.is_restored_salvage();
+            if !has_unused_wal && let Some(mut wal) = db_and_wal.read_wal(opened) {
                 wal.last_index_including_unreadable =
                     wal.last_index_including_unreadable.max(last_archived_index);
                 db_and_wal.wal = Some(wal);

@@ -114,6 +114,7 @@ pub enum LossCheckOutcome {
     DamagedButCoveredByWal,
     DamagedButEndsAtSameEntry,
     DamagedButEarlier,
+    SalvagedAndNotNewer,
     DamagedAndNewer,
     DamagedWithConflictingKeys,
     DamagedWithConflictingValues,
@@ -216,6 +217,7 @@ impl LossCheckOutcome {
             | DamagedButCoveredByWal
             | DamagedButEndsAtSameEntry
             | DamagedButEarlier
+            | SalvagedAndNotNewer
             | EntriesRecovered(_)
             | DiscardedButRecovered
             | DeltaSnapshotInRecoveredData

@@ -94,6 +94,9 @@ pub(super) fn explanation_of(reason: &LossCheckOutcome) -> String {
         DamagedButEarlier => {
             "this db is damaged, but its last record is intact and the recovered data continues from that record"
         }
+        SalvagedAndNotNewer => {
+            "this db was salvaged, and has no later records than the recovered data"
+        }
         DamagedAndNewer => {
             "this damaged db is newer than the recovered data and may have contained more writes"
         }

@@ -123,6 +123,8 @@ pub struct Contents {
     pub cancel_downgrade: bool,
     /// Whether to turn authentication off. Users and roles stay.
     pub disable_auth: bool,
+    /// Whether to accept a redacted copy, whose values are not the real ones.
+    pub allow_redacted: bool,
     /// The release that must start on the data, although a later one wrote it. This also ends a
     /// downgrade.
     pub for_etcd: Option<ReleaseLine>,

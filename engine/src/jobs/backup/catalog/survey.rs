@@ -312,6 +312,7 @@ fn role_of_file(kind: &EntryKind) -> Result<Role, &'static str> {
         | EntryKind::Unread(_)
         | EntryKind::Locked(Needs::Program { is_unexpected: true }) => Ok(Role::Corrupt),
         EntryKind::Locked(_) | EntryKind::Ambiguous(Some(_)) => Err(FOREIGN),
+        EntryKind::RedactedCopy => Err("a redacted copy, not a backup"),
         EntryKind::UnfinishedBackup => Err(UNFINISHED),
         EntryKind::UnreadableWithoutBackupName { .. } => Err(UNREAD),
         _ => Err("contains no database"),

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use super::UNUSED_FILES_CHECK;
 use crate::{
-    base::finding::{Code, Finding},
+    base::finding::{Code, Finding, Severity},
     base::limits::Limits,
     base::os::FlattenedError,
     base::progress::Progress,
@@ -20,6 +20,7 @@ use crate::{
         writing::{manifest_facts, scratch_for},
     },
     keyspace::mvcc::rules::ScanStorage,
+    keyspace::schema::redacted,
     keyspace::snapshot::{self, CheckStatus, Verification},
     recovery::diagnose::{
         AGAINST_WAL, check_files, checks_of_unopenable_db, unopenable_db_beside_wal,
@@ -263,6 +264,17 @@ pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verifi
     check_changes_in_transit(input, verification);
     check_delta_snapshots(input, verification);
     check_unread_parts(input, verification);
+    check_marks(input, verification);
+}
+
+fn check_marks(input: &Input, verification: &mut Verification) {
+    if let Some(record) = input.salvage_record() {
+        let finding = record.finding(Severity::Damage, "this data");
+        verification.add("salvage", "the data has gaps".to_owned(), vec![finding]);
+    }
+    if input.is_redacted() {
+        verification.add_findings_outside_checks([redacted::finding(Severity::Note, "this")]);
+    }
 }
 
 /// A file that other programs refuse is damaged, even if nothing is lost.

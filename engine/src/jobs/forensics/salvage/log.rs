@@ -41,8 +41,8 @@ pub(super) fn open_wal(
 /// A saved db after its WAL, if any, was applied.
 pub(super) struct Saved {
     pub(super) source: Source,
-    /// The changes from the WAL.
-    pub(super) patched: Option<Patched>,
+    /// The changes that `source` has and its file lacks, in order.
+    pub(super) patches: Vec<Patched>,
     pub(super) log: LogUse,
     /// How much of the state is known to be committed; `None` if no WAL was applied.
     pub(super) committed: Option<Committed>,
@@ -93,7 +93,7 @@ impl Saved {
         let is_incomplete = replayed.report.applied > 0 && !report.keys_are_whole();
         let named = is_incomplete.then(|| Named::by(applied_entries()));
         Ok(Self {
-            patched: replayed.patched,
+            patches: Vec::from_iter(replayed.patched),
             named,
             gaps_before_compaction,
             ..Self::replayed(source, &replayed.report)
@@ -135,7 +135,7 @@ impl Saved {
     fn unpatched(source: Source, log: LogUse, committed: Option<Committed>) -> Self {
         Self {
             source,
-            patched: None,
+            patches: Vec::new(),
             log,
             committed,
             named: None,

@@ -4,6 +4,7 @@
 //! how the member's WAL was used, `judged` verifies the result, and `place` handles the output location.
 
 mod answer;
+mod gaps;
 mod judged;
 mod log;
 mod named;

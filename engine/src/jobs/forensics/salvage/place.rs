@@ -147,14 +147,14 @@ impl DbFile {
         Ok(Source::open_file(file, label, access)?)
     }
 
-    /// Writes the changes from the WAL, if there are any, and syncs the file.
-    pub(super) fn finish(self, patched: Option<&Patched>) -> Result<Option<Stage>, Error> {
+    /// Writes the `patches`, and syncs the file.
+    pub(super) fn finish(self, patches: &[Patched]) -> Result<Option<Stage>, Error> {
         let DbFile::Staged(stage, owner) = self else { return Ok(None) };
         let file = stage.handle();
-        for (offset, bytes) in patched.iter().flat_map(|patched| patched.writes()) {
+        for (offset, bytes) in patches.iter().flat_map(Patched::writes) {
             use crate::base::os::FileExt as _;
             let written = file.write_all_at(bytes, offset);
-            written.map_err(IoError::at("write the WAL's changes", stage.path()))?;
+            written.map_err(IoError::at("write the last changes", stage.path()))?;
         }
         file.sync_all().map_err(IoError::at("sync", stage.path()))?;
         if let Some(owner) = owner {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     Salvaged,
     answer::Made,
+    gaps::record_gaps,
     judged::Judged,
     log::{Saved, open_wal},
     place::{DbFile, Destination, Place},
@@ -137,13 +138,18 @@ impl Salvaging<'_> {
             self.save(&steps, plan.map_err(|error| steps.explain_error(error))?, place)
         };
         let (file, saved, report) = match &from_wal {
-            None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
+            None => {
+                let mut saved = Saved::with_log(saved, log, &report, options, progress)?;
+                record_gaps(&mut saved, &report, input.salvage_record(), limits)?;
+                (file, saved, report)
+            }
             Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(db.bytes())?;
                 db.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
+            // The filled db already records any gaps that remain.
             Some(WalRepair::GapsFilledFromWal(filled)) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(filled.db.bytes())?;
@@ -213,10 +219,10 @@ impl Salvaging<'_> {
 
     /// Publishes the db file under its final name.
     fn publish(&self, file: DbFile, saved: Saved, planned: Planned) -> Result<Made, Error> {
-        let Saved { source, patched, .. } = saved;
+        let Saved { source, patches, .. } = saved;
         // Close the view of the file before changing the file.
         drop(source);
-        if let Some(stage) = file.finish(patched.as_ref())? {
+        if let Some(stage) = file.finish(&patches)? {
             self.input.settle()?;
             stage.commit()?;
         }
@@ -231,6 +237,7 @@ impl Salvaging<'_> {
         saved: &Saved,
         planned: Planned,
     ) -> Result<Made, Error> {
+        self.input.refuse_redacted_copy(plan.contents.allow_redacted)?;
         let db = Db::from_bytes(saved.source.bytes(), self.options.limits)?;
         // The older records of a doubtful key are evidence, so only a server may compact them.
         let plan = &mut plan.clone();

@@ -10,6 +10,7 @@ mod sentences;
 mod timeline;
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
@@ -19,7 +20,8 @@ pub(super) use self::naming::with_newest_backup;
 use self::{clusters::Series, timeline::Timeline};
 use crate::{
     base::collections::{StableSort, map_of, set_of},
-    base::{finding, progress::Progress},
+    base::finding::{self, Code},
+    base::progress::Progress,
     error::Error,
     input::archive::PackedTree,
     input::inventory::{Entry, EntryKind},
@@ -57,6 +59,8 @@ pub(super) struct BackupFolder {
 pub(super) struct WithSiblings {
     pub examined: Examined,
     pub siblings: Vec<UnchosenBackupFile>,
+    /// The salvaged files that were passed over. They may have later writes, so each must become an input of its own.
+    pub salvaged: Vec<PathBuf>,
 }
 
 /// The result of a choice among the backups.
@@ -101,17 +105,25 @@ impl BackupFolder {
         progress: &dyn Progress,
         examine: impl Fn(&Path) -> Result<Examined, Error>,
     ) -> Result<WithSiblings, Error> {
+        let salvaged = RefCell::new(Vec::new());
         let is_intact = |attempt: &Result<Examined, Error>| {
-            attempt.as_ref().is_ok_and(|examined| examined.facts.usable().is_some())
+            let Ok(Examined { facts, .. }) = attempt else { return false };
+            if facts.is_partial_salvage() {
+                salvaged.borrow_mut().push(facts.path.clone());
+            }
+            facts.usable().is_some() && !facts.is_partial_salvage() && !facts.has(Code::Redacted)
         };
         let Chosen { timeline, position, attempt } =
             self.choose_backup(inputs, preference, progress, examine, is_intact)?;
         let mut examined = attempt?;
+        let mut salvaged = salvaged.into_inner();
         if let Ok(diagnosis) = &mut examined.facts.judged {
-            diagnosis.findings.push(self.finding_about_choice(&examined.facts.path, &timeline));
+            let choice = self.finding_about_choice(&examined.facts.path, &timeline, &salvaged);
+            diagnosis.findings.push(choice);
             finding::sort(&mut diagnosis.findings);
         }
-        Ok(WithSiblings { examined, siblings: self.siblings_of(&timeline, position) })
+        salvaged.retain(|path| *path != examined.facts.path);
+        Ok(WithSiblings { examined, siblings: self.siblings_of(&timeline, position), salvaged })
     }
 
     /// This folder is the data dir of `member`, with backups in it. Returns the files that need no full comparison with the recovered

@@ -1,15 +1,16 @@
 //! Names the backup to use, for a job that reads no backup that its caller did not choose.
 
 use std::{
-    cell::LazyCell,
+    cell::{LazyCell, RefCell},
     path::{Path, PathBuf},
 };
 
 use super::{BackupFolder, Chosen, Preference, sentences::NAMED};
 use crate::{
-    base::finding::{comma_list_up_to, counted},
+    base::finding::{Code, comma_list_up_to, counted},
     base::progress::Progress,
     error::{Cause, Error, ErrorKind, Hint},
+    input::archive::Holds,
     input::datadir::{self, Nearby},
     input::member::Options,
     input::shelf::Suspect,
@@ -44,12 +45,18 @@ pub(in crate::jobs::recovery) fn with_newest_backup(
     if nearby.cut_short && nearby.found.is_empty() {
         return error;
     }
-    let Some(mut folder) = BackupFolder::after_error(path, &error, reading, progress) else {
-        return error;
-    };
-    folder.read_unknown_revisions(progress);
+    let is_redacted =
+        |path: &Path| reading.unpacking.holds(path, progress).is_ok_and(|it| it == Holds::Redacted);
     let Recommendation { backup, phrase, has_rivals } =
-        folder.recommend_backup(progress, unaccounted_paths);
+        if let Some(mut folder) = BackupFolder::after_error(path, &error, reading, progress) {
+            folder.read_unknown_revisions(progress);
+            folder.recommend_backup(progress, unaccounted_paths)
+        } else if let Some(copy) = nearby.meant().filter(|path| is_redacted(path)) {
+            let phrase = format!("{} is a redacted copy, not a backup", copy.display());
+            Recommendation { backup: None, phrase, has_rivals: false }
+        } else {
+            return error;
+        };
     if let Err(interrupted) = progress.go_on() {
         return interrupted.into();
     }
@@ -70,7 +77,9 @@ impl BackupFolder {
         progress: &dyn Progress,
         unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
     ) -> Recommendation {
-        let describe = |path: &Path| self.describe_if_usable(path, progress);
+        let salvaged = RefCell::new(Vec::new());
+        let describe =
+            |path: &Path| self.describe_if_usable(path, &mut salvaged.borrow_mut(), progress);
         let other_inputs = [];
         let chosen = self.choose_backup(
             &other_inputs,
@@ -101,7 +110,8 @@ impl BackupFolder {
             let paths = timeline.backups.iter().rev().map(|backup| backup.path.display());
             phrase += &format!(", and none is intact: {}", comma_list_up_to(paths, NAMED));
         }
-        let rivals = self.paths_with_other_writes(&siblings, unaccounted_paths);
+        let mut rivals = salvaged.into_inner();
+        rivals.extend(self.paths_with_other_writes(&siblings, unaccounted_paths));
         if !rivals.is_empty() {
             let paths = comma_list_up_to(rivals.iter().map(|path| path.display()), NAMED);
             phrase += &format!(". However, {paths} may contain different writes");
@@ -112,8 +122,13 @@ impl BackupFolder {
     }
 
     /// Verifies the backup at `path`, and returns a phrase that recommends it. Returns `None` if it is damaged. A backup that only
-    /// lacks its key or a permission is not damaged.
-    fn describe_if_usable(&self, path: &Path, progress: &dyn Progress) -> Option<String> {
+    /// lacks its key or a permission is not damaged. A salvaged file with gaps is added to `salvaged`.
+    fn describe_if_usable(
+        &self,
+        path: &Path,
+        salvaged: &mut Vec<PathBuf>,
+        progress: &dyn Progress,
+    ) -> Option<String> {
         if Suspect::of(path) == Some(Suspect::Corrupt) {
             return None;
         }
@@ -122,6 +137,11 @@ impl BackupFolder {
             self.entries.iter().any(|entry| entry.path == path && entry.is_inaccessible_backup());
         let shown = path.display();
         match verify(path, &options, progress) {
+            Ok(verified) if verified.answer.has(Code::PartialSalvage) => {
+                salvaged.push(path.to_owned());
+                None
+            }
+            Ok(verified) if verified.answer.has(Code::Redacted) => None,
             Ok(verified) if verified.answer.has_intact_data() => {
                 Some(format!("the newest intact one is {shown}"))
             }

@@ -1,6 +1,6 @@
 //! Says which backup of a folder was taken, or why none was.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{BackupFolder, clusters, timeline::Timeline};
 use crate::{
@@ -12,8 +12,14 @@ use crate::{
 pub(super) const NAMED: usize = 5;
 
 impl BackupFolder {
-    /// The note that the backup at `taken` was chosen. It is a warning if better ones in `timeline` were unusable.
-    pub(super) fn finding_about_choice(&self, taken: &Path, timeline: &Timeline<'_>) -> Finding {
+    /// The note that the backup at `taken` was chosen. It is a warning if better ones in `timeline` were unusable, other than the
+    /// `salvaged` files, which are still used.
+    pub(super) fn finding_about_choice(
+        &self,
+        taken: &Path,
+        timeline: &Timeline<'_>,
+        salvaged: &[PathBuf],
+    ) -> Finding {
         let count = self.backup_count();
         let mut message = format!(
             "chose {} from the {} in {}",
@@ -26,11 +32,12 @@ impl BackupFolder {
             let belong = counted(of_other_clusters, "belongs", "belong");
             message += &format!(" ({belong} to other clusters)");
         }
-        if timeline.unusable.is_empty() {
+        let unusable = timeline.unusable.iter().rev().map(|it| &timeline.backups[*it].path);
+        let paths = Vec::from_iter(unusable.filter(|path| !salvaged.contains(path)));
+        if paths.is_empty() {
             return Finding::note(Code::BackupChosen, Place::File, message);
         }
-        let unusable = timeline.unusable.iter().rev();
-        let paths = unusable.map(|position| timeline.backups[*position].path.display());
+        let paths = paths.iter().map(|path| path.display());
         message += &format!(". Damaged or unreadable: {}", comma_list_up_to(paths, NAMED));
         Finding::warning(Code::BackupChosen, Place::File, message)
     }

@@ -210,8 +210,16 @@ impl Found {
                 && self.answer.members.iter().any(|one| one.findings.contains(it))
                 && (LOST_DB.contains(&it.code)
                     || matches!(it.place, Place::Page { .. } | Place::Element { .. }));
-            let is_left_out = is_loss(it) || (it.code == Code::StrayData && !recovery.is_whole());
-            is_repaired
+            let is_left_out =
+                is_loss(it) || (it.code == Code::StrayData && !recovery.is_complete_and_intact());
+            let is_omission = recovery.omissions.iter().any(|omission| omission.code == it.code);
+            let is_hole = recovery.holes.iter().any(|hole| hole.code == it.code);
+            // The gaps of a salvaged input are either filled or listed among the holes.
+            let is_about_mark =
+                it.code == Code::PartialSalvage || it.code == Code::Redacted && is_hole;
+            is_omission
+                || is_about_mark
+                || is_repaired
                 || is_lent
                 || is_left_out
                 || recovery.repairs.contains(it)
@@ -331,6 +339,10 @@ impl Found {
         progress: &dyn Progress,
     ) -> Result<Saved, Error> {
         let (state, recovery) = self.state()?;
+        if state.is_redacted() {
+            let message = "nothing was written: the input is a redacted copy without the real values, so a snapshot of it would not be a backup";
+            return Err(Error::refusal(message));
+        }
         if state.still_compressed_db().is_some() {
             return Err(Cause::Option(
                 "the recovered data can only be written to data dirs: to write a snapshot, run the recovery again with a snapshot as the output".into(),

@@ -25,7 +25,7 @@ pub(super) fn recovery((_, recovered): &Attempt) -> Option<&Recovery> {
 
 /// Whether `attempt` has recovered an undamaged state that is proven to have every write of the inputs and of the files near them.
 pub(super) fn is_whole(attempt: &Attempt) -> bool {
-    recovery(attempt).is_some_and(Recovery::is_whole)
+    recovery(attempt).is_some_and(Recovery::is_complete_and_intact)
 }
 
 /// Whether `attempt` has recovered a state with all writes in the inputs' own dbs and WALs. Other files, such as the backups that were not

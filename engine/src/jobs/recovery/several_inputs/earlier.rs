@@ -66,7 +66,7 @@ impl Rebuilt {
             .clone_in_memory_as_backup_at(path)
             .map_err(|error| explain_open_error(path, error))?;
         let examined = Examined::verify_and_diagnose(path, backup, reading, diagnoses, progress)?;
-        Ok(WithSiblings { examined, siblings: self.later.clone() })
+        Ok(WithSiblings { examined, siblings: self.later.clone(), salvaged: Vec::new() })
     }
 }
 
@@ -174,8 +174,13 @@ impl Examiner<'_> {
                     .map(Slot::fresh_copy)
                     .chain([slot])
                     .collect();
-                let mut examiner =
-                    Self { slots, launch: self.launch.clone(), search: Search::default(), ..*self };
+                let mut examiner = Self {
+                    slots,
+                    launch: self.launch.clone(),
+                    search: Search::default(),
+                    redacted_copies: Vec::new(),
+                    ..*self
+                };
                 let next = examiner.recovered_with(
                     Preference::Present,
                     UserStatedFacts { restored_with_bump, ..user_settings },

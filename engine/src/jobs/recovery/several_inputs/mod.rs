@@ -1,9 +1,11 @@
 //! Examines several inputs, and compares them only while their files hold still.
 //!
 //! `attempts` decides what to take from their folders, and `earlier` builds the state that an earlier recovery began with.
+//! `redacted` keeps redacted copies out.
 
 mod attempts;
 mod earlier;
+mod redacted;
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +24,7 @@ use crate::{
     input::in_place::{IntegrityLevel, StreamingScanNeeds, ValueAnnotator},
     input::inventory::{EntryKind, Inventory},
     input::member::{LikelihoodOfHavingWal, Opened, Options, retry_while_files_change},
-    input::{clock, datadir},
+    input::{archive::real_path, clock, datadir},
     jobs::{
         Input, PlainWords, Words,
         reading::{input::explain_open_error, sibling_backups},
@@ -102,6 +104,8 @@ pub(crate) struct Examiner<'e> {
     /// Whether the caller needs the pages of the state. A log then cannot be applied to an outline.
     needs_pages: bool,
     search: Search,
+    /// The given paths that were dropped from `slots`.
+    redacted_copies: Vec<PathBuf>,
 }
 
 impl<'e> Examiner<'e> {
@@ -127,6 +131,7 @@ impl<'e> Examiner<'e> {
             is_in_place: false,
             needs_pages: false,
             search: Search::default(),
+            redacted_copies: Vec::new(),
         }
     }
 
@@ -213,6 +218,7 @@ impl<'e> Examiner<'e> {
                 Ok(found) if self.reopen_as_folder(place, &found.examined) => {}
                 Ok(found) => {
                     self.slots[place].siblings = found.siblings;
+                    self.add_inputs_found_in(place, found.salvaged);
                     if let Some(input) = self.note_backups_in_data_dir(place, found.examined) {
                         examined.insert(place, input);
                     }
@@ -222,11 +228,20 @@ impl<'e> Examiner<'e> {
             }
         }
         if self.slots.iter().any(|slot| slot.refused.is_none()) {
-            return Ok(examined.into_values().collect());
+            return Ok(self.without_redacted_copies(examined.into_values().collect()));
         }
         let last = self.slots.pop().and_then(|slot| slot.refused);
         self.report_refused();
         Err(last.unwrap_or_else(no_path))
+    }
+
+    /// Adds the `paths` that lie in the input with the index `place` as further inputs, unless they are inputs already.
+    fn add_inputs_found_in(&mut self, place: usize, paths: Vec<PathBuf>) {
+        for path in paths {
+            if self.slots.iter().all(|known| real_path(&known.path) != real_path(&path)) {
+                self.slots.push(self.slots[place].inner(path));
+            }
+        }
     }
 
     /// Opens and checks one input, `slot`. If opening it has failed before, the result only reports that. If it is a folder, the
@@ -238,7 +253,8 @@ impl<'e> Examiner<'e> {
         examined: &BTreeMap<usize, Examined>,
     ) -> Result<WithSiblings, Error> {
         let examine = |path: &Path| self.examine_with_retries(path, &slot.reading);
-        let alone = |examined| WithSiblings { examined, siblings: Vec::new() };
+        let alone =
+            |examined| WithSiblings { examined, siblings: Vec::new(), salvaged: Vec::new() };
         if let Some(error) = &slot.refused {
             Ok(alone(self.unreadable(&slot.path, error)))
         } else if let (Some(folder), Some(preference)) = (&slot.folder, self.preference) {
@@ -593,7 +609,7 @@ fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
     let is_packed_at = |input: InputIndex| examined.for_input(input).is_some_and(is_packed);
     let mut damaged =
         recovery.ledger.iter().filter(|line| line.cause == LossCheckOutcome::DiffersOnlyByDamage);
-    recovery.is_whole()
+    recovery.is_complete_and_intact()
         && !damaged.any(|line| is_packed_at(line.input_index) || is_packed_at(recovered.db_input))
 }
 

@@ -91,7 +91,9 @@ impl Judgement {
             };
         }
         let lacks_majority = lacks_majority(answer);
-        if lacks_majority || answer.recovery.as_ref().is_none_or(|recovery| !recovery.is_whole()) {
+        if lacks_majority
+            || answer.recovery.as_ref().is_none_or(|recovery| !recovery.is_complete_and_intact())
+        {
             sentence = format!("{}. {sentence}", titled_sentence(&answer.summary));
         }
         let level = if lacks_majority && level == VerdictLevel::Good {

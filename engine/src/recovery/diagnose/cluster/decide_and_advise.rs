@@ -3,8 +3,8 @@
 use super::{
     advice::{
         answer::Answer, build_answer::build_answer, context::Gathered,
-        distribution_steps::KubernetesDistribution, roster::MemberRoster,
-        stray_notes::with_unused_file_notes, task::Task,
+        distribution_steps::KubernetesDistribution, omissions::find_omissions,
+        roster::MemberRoster, stray_notes::with_unused_file_notes, task::Task,
     },
     choice::{
         choose::{RecoveryDecision, choose_best_state},
@@ -23,7 +23,7 @@ use super::{
     },
 };
 use crate::{
-    base::{ids::ClusterId, progress::Progress},
+    base::{finding::Code, ids::ClusterId, progress::Progress},
     input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
@@ -102,6 +102,15 @@ pub(crate) fn diagnose_and_choose_state(
         examined.iter().flat_map(Examined::members_in_wal_if_own_name_is_unknown).collect();
     let mut answer = build_answer(&advice_context, &assessment, settings, &members_in_wals);
     add_member_details(&mut answer, examined, settings);
+    if let Some(recovery) = &mut answer.recovery {
+        let recovered = chosen_candidate.and_then(|candidate| candidate.opened(&inputs));
+        recovery.omissions = find_omissions(&advice_context, examined, recovered);
+    }
+    if advice_context.recovery_source().is_some_and(|source| source.has(Code::Redacted)) {
+        answer.summary = "a redacted copy has no values to recover. Use a real backup".into();
+        (answer.next, answer.next_short, answer.next_for_copy) = Default::default();
+        (answer.next_step, answer.is_next_step_one_command) = (None, false);
+    }
 
     let new_roster = MemberRoster::decide_new_cluster_members(&advice_context, &assessment).roster;
     let chosen_facts = advice_context.recovery_source();

@@ -27,6 +27,7 @@ mod new_cluster_steps;
 mod next_steps;
 mod node_commands;
 mod nospace_steps;
+pub(super) mod omissions;
 mod possible_loss_steps;
 mod recover_command;
 mod recovery_findings;

@@ -84,6 +84,10 @@ pub struct Recovery {
     /// have had this state.
     #[serde(serialize_with = "finding::alone")]
     pub holes: Vec<Finding>,
+    /// What else it loses or cannot vouch for: keys of the v2 API, the writes of a WAL that is
+    /// missing or cut off, or the data of a member with the CORRUPT alarm.
+    #[serde(serialize_with = "finding::alone", skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<Finding>,
     /// If it is joined: all keys that `holes` and `unsettled` count.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub doubtful_keys: Vec<KeyName>,
@@ -110,10 +114,12 @@ impl Recovery {
     /// Whether the recovered state is proven to have every write of every input, and has no missing
     /// or possibly damaged data.
     pub fn is_whole(&self) -> bool {
-        self.is_complete_and_intact()
+        self.is_complete_and_intact() && self.omissions.is_empty()
     }
 
-    pub(crate) fn is_complete_and_intact(&self) -> bool {
+    /// Like [`Recovery::is_whole`], but ignores the `omissions`, which no other choice among the
+    /// inputs would avoid.
+    pub fn is_complete_and_intact(&self) -> bool {
         let has_lost_writes = !self.left_out.is_empty();
         let has_suspected_damage = !self.unsettled.is_empty();
         let has_missing_data = !self.holes.is_empty();

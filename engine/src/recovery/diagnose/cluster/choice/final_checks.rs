@@ -9,12 +9,12 @@ use super::{
     proposal::{RecoveryProposal, is_about_main_db_of_input},
 };
 use crate::{
-    base::finding::{Code, Finding, Place},
+    base::finding::{Code, Finding, Place, Severity},
     input::member::Opened,
     input::replay::restored::{InferredRestore, UncertainRestore},
     keyspace::mvcc::{self, Cut, KeyName, REVISION_BUMP_UNIT, View, bump_past},
     keyspace::rewrite::Rewrite,
-    keyspace::schema::{MetaRecords, Store},
+    keyspace::schema::{MetaRecords, Store, redacted},
     recovery::diagnose::cluster::comparison::{
         contents::Held,
         divergence::DataDivergence,
@@ -329,7 +329,7 @@ fn describe_recovery(
     let mut recovery = Recovery {
         taken: join_report.contributions,
         records_from_logs: join_report.records_only_in_wal,
-        holes: join_report.missing_data,
+        holes: [join_report.missing_data, holes_of_base(inputs, proposal)].concat(),
         doubtful_keys: join_report.unverified_keys,
         rule: state_origin.as_str(),
         proposed_by: state_origin,
@@ -359,6 +359,23 @@ fn describe_recovery(
     }
 
     Ok(recovery)
+}
+
+/// What the db that `proposal` begins with is marked as lacking.
+fn holes_of_base(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> Vec<Finding> {
+    let candidate = &proposal.candidate;
+    let Some(base) = inputs.opened(candidate.db_input) else { return Vec::new() };
+    let path = inputs.display_path(candidate.db_input);
+
+    // A join reports its own holes, and a cluster that was restored from the db has accepted them.
+    let are_gaps_settled =
+        candidate.merged_copies_report.is_some() || candidate.restore_origin.is_some();
+    let gaps = base.salvage_record().filter(|_| !are_gaps_settled);
+    let redaction = base.is_redacted().then(|| redacted::finding(Severity::Damage, &path));
+    gaps.map(|record| record.finding(Severity::Damage, &path))
+        .into_iter()
+        .chain(redaction)
+        .collect()
 }
 
 /// The bump passes the highest revision of any input. It is much larger if that revision is

@@ -51,12 +51,15 @@ fn may_lack_last_entries(input: &Facts) -> bool {
     LOST_WAL_END_CODES.iter().any(|code| input.has(*code))
 }
 
-/// Whether `input` has a finding of damage, a torn bbolt meta page, or a WAL that was not synced.
+/// Whether `input` has a finding of damage, a torn bbolt meta page, a WAL that was not synced, or
+/// the gaps of an earlier salvage.
 fn has_damage(input: &Facts) -> bool {
-    input.findings().iter().any(|finding| {
-        finding.severity == Severity::Damage
-            || matches!(finding.code, Code::TornMeta | Code::UnsyncedWal)
-    })
+    let counts_as_damaged = input.is_partial_salvage() && input.recoverable_state().is_none();
+    counts_as_damaged
+        || input.findings().iter().any(|finding| {
+            finding.severity == Severity::Damage
+                || matches!(finding.code, Code::TornMeta | Code::UnsyncedWal)
+        })
 }
 
 /// Returns a finding that names the keys of `candidate` in whose values a disk sector looks
@@ -131,7 +134,14 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
             let last_raft_index = copies[copy].last_raft_index();
             let has_last_entries = !may_lack_last_entries(facts);
             let path_as_tie_breaker = Reverse(&facts.path);
-            (facts.is_data_dir(), last_raft_index, has_last_entries, path_as_tie_breaker)
+            let is_original = !facts.is_partial_salvage();
+            (
+                facts.is_data_dir(),
+                last_raft_index,
+                has_last_entries,
+                is_original,
+                path_as_tie_breaker,
+            )
         });
         let Some(representative_copy) = representative_copy else { continue };
 

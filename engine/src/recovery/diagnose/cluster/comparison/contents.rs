@@ -212,7 +212,7 @@ impl Contents {
         Ok(Self { groups, differences, ..Self::default() })
     }
 
-    pub(super) fn input_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
+    pub(crate) fn input_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
         self.groups.iter().map(|group| group.iter().copied().map(InputIndex::new).collect())
     }
 

@@ -12,7 +12,7 @@ use super::{
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
 use crate::{
-    base::finding::{self, Code, Finding, Place},
+    base::finding::{self, Code, Finding, Place, Severity},
     base::ids::{ClusterId, MemberId},
     base::limits::Limits,
     base::parallel,
@@ -23,7 +23,7 @@ use crate::{
     input::member::{Opened, Options, ReceivedDb, Stray},
     input::replay::membership,
     keyspace::mvcc::Error,
-    keyspace::schema::{MetaRecords, Store, members::Member, meta::Version},
+    keyspace::schema::{MetaRecords, Store, members::Member, meta::Version, redacted},
     keyspace::snapshot::{Verification, verify},
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
@@ -379,6 +379,12 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
     }
 
     diagnosis.findings.extend_from_slice(opened.remarks());
+    if let Some(record) = opened.salvage_record() {
+        diagnosis.findings.push(record.finding(Severity::Warning, "this data"));
+    }
+    if opened.is_redacted() {
+        diagnosis.findings.push(redacted::finding(Severity::Warning, "this"));
+    }
 
     let has_lost_delta_snapshots = opened.highest_revision_lost_from_backup.is_some();
     if has_lost_delta_snapshots {

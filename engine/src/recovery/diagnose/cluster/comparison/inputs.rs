@@ -1,6 +1,9 @@
 //! The examined inputs together.
 
-use super::{examined::Examined, facts::Facts, given::RecoverySettings};
+use super::{
+    examined::Examined, facts::Facts, given::RecoverySettings,
+    salvaged::treat_salvaged_inputs_as_damaged,
+};
 use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
@@ -47,6 +50,7 @@ impl<'i> RecoveryInputs<'i> {
         progress: &'i dyn Progress,
     ) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|input| input.facts.clone()).collect();
+        treat_salvaged_inputs_as_damaged(&mut facts, examined);
         infer_missing_ids(&mut facts);
 
         Self {
@@ -104,7 +108,10 @@ impl<'i> RecoveryInputs<'i> {
             let facts_after_comparing_inputs = self.facts.for_input(input);
             let is_contradicted_by_wal =
                 facts_after_comparing_inputs.is_some_and(Facts::db_contradicts_wal);
-            let has_intact_db = facts.has_usable_db() && !is_contradicted_by_wal;
+            let counts_as_damaged = facts_after_comparing_inputs
+                .is_some_and(|it| it.is_partial_salvage() && !it.has_usable_db());
+            let has_intact_db =
+                facts.has_usable_db() && !is_contradicted_by_wal && !counts_as_damaged;
             let is_intact_and_empty =
                 facts.is_wiped() && verification.as_ref().is_some_and(Verification::is_usable);
             let open_error = facts.open_error().unwrap_or_default();

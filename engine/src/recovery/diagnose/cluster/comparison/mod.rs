@@ -25,6 +25,7 @@ pub(super) mod release;
 pub(super) mod repaired_members;
 mod replay_check;
 mod replay_route;
+mod salvaged;
 mod snapshot_pair;
 mod snapshot_source;
 pub(super) mod survey;

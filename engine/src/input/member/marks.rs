@@ -1,0 +1,32 @@
+//! The marks that etcdsnap leaves in data that is not a faithful copy: salvaged or redacted.
+
+use super::{DbOnDisk, Opened};
+use crate::keyspace::schema::{Store, redacted, salvaged::SalvageRecord};
+
+impl Opened {
+    /// What the data lacks, if an earlier salvage wrote it and etcd has not run on it since.
+    ///
+    /// The file on disk decides, because applying a WAL in memory fills no gap.
+    pub(crate) fn salvage_record(&self) -> Option<SalvageRecord> {
+        let db = self.database().ok()?;
+        let db_in_file = match self.db_on_disk() {
+            DbOnDisk::BaseOfReplay(file) if self.still_compressed_db().is_none() => {
+                db.before_patch(file.meta)
+            }
+            _ => db,
+        };
+        SalvageRecord::read(&Store::new(db_in_file))
+    }
+
+    /// Whether this is salvaged data with gaps in a new raft log, to which nothing was written.
+    pub(crate) fn is_restored_salvage(&self) -> bool {
+        let Ok(db) = self.database() else { return false };
+        let store = Store::new(db);
+        SalvageRecord::read(&store).is_some_and(|record| record.was_restored_as(&store))
+    }
+
+    /// Whether this is a redacted copy, whose values are not the real ones.
+    pub(crate) fn is_redacted(&self) -> bool {
+        self.database().is_ok_and(|db| redacted::is_redacted(&Store::new(db)))
+    }
+}

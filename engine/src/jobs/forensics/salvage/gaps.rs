@@ -1,0 +1,70 @@
+//! Records in a saved db what it lacks, so that a later recovery does not take it for complete.
+
+use super::log::Saved;
+use crate::{
+    base::limits::Limits,
+    error::{Cause, Error},
+    forensics::salvage::{BucketFrom, Report},
+    formats::bolt::Db,
+    keyspace::mvcc::KeySpace,
+    keyspace::schema::{Store, bucket, salvaged::SalvageRecord},
+};
+
+/// Adds the record to `saved`, unless nothing is lost. `report` describes the db before the WAL
+/// was applied, and `earlier` is the record of a source that was itself salvaged.
+pub(super) fn record_gaps(
+    saved: &mut Saved,
+    report: &Report,
+    earlier: Option<SalvageRecord>,
+    limits: Limits,
+) -> Result<(), Error> {
+    let db = Db::from_bytes(saved.source.bytes(), limits)?;
+    let revision = KeySpace::open(&Store::new(db))?.current_revision();
+
+    let mut record = gaps_of(report, revision);
+    if let Some(earlier) = earlier {
+        record.include(earlier);
+    }
+    if record.is_empty() {
+        return Ok(());
+    }
+
+    let patch = record.store_in(&db, revision).map_err(|error| {
+        Cause::Option(format!("the lost revisions cannot be recorded: {error}").into())
+    })?;
+    saved.source = saved.source.try_clone()?.overlaid(patch.offset, &patch.writes())?;
+    saved.patches.push(patch);
+    Ok(())
+}
+
+fn gaps_of(report: &Report, latest_revision: i64) -> SalvageRecord {
+    let incomplete_buckets = report.buckets.iter().filter(|it| {
+        it.from != BucketFrom::Tree && it.name != bucket::KEY && bucket::ALL.contains(&&*it.name)
+    });
+    let mut record = SalvageRecord {
+        finished_compaction: report.compact_revision.max(0),
+        scheduled_compaction: report.keys.scheduled_compaction.max(0),
+        incomplete_buckets: incomplete_buckets.map(|it| it.name.clone()).collect(),
+        ..SalvageRecord::default()
+    };
+    if report.keys_are_whole() {
+        return record;
+    }
+
+    let after_end = latest_revision.saturating_add(1);
+    record.missing.add(report.keys.unproven.iter().map(|(after, before)| {
+        // A transaction may have lost its last records.
+        let first = after.revision.main.max(2);
+        let last = before.revision.main - i64::from(before.revision.sub == 0);
+        first..=last.min(after_end)
+    }));
+    let doubtful_runs = report.keys.runs.iter();
+    record.unverified.add(doubtful_runs.map(|it| it.first.revision.main..=it.last.revision.main));
+
+    // Without the lost keys, a transaction of the WAL may have taken the other branch.
+    if !record.missing.is_empty() || !record.unverified.is_empty() {
+        let last_in_db = report.revision.max(report.compact_revision).max(1);
+        record.unverified.add([last_in_db.saturating_add(1)..=latest_revision]);
+    }
+    record
+}

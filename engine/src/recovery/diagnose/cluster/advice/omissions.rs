@@ -1,0 +1,108 @@
+//! What a recovery loses or cannot vouch for, although it has every write in the inputs' dbs and
+//! WALs.
+
+use super::context::{ComparedInput, Gathered};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity},
+    base::ids::MemberId,
+    formats::pb::etcdserverpb::AlarmType,
+    input::member::Opened,
+    keyspace::schema::{Store, small},
+    recovery::diagnose::cluster::comparison::{examined::Examined, facts::Facts},
+};
+
+/// The signs that the member of a data dir had later entries than its WAL shows.
+const LOST_WAL_END_CODES: [Code; 4] =
+    [Code::NextSegmentMissing, Code::TornWal, Code::WalBehind, Code::WalMissing];
+
+/// `recovered` is the data that was chosen among the `examined` inputs.
+pub(in crate::recovery::diagnose::cluster) fn find_omissions(
+    gathered: &Gathered<'_>,
+    examined: &[Examined],
+    recovered: Option<&Opened>,
+) -> Vec<Finding> {
+    let mut omissions = Vec::from_iter(dropped_v2_data(examined));
+    if !ends_with_complete_wal(gathered) && !has_complete_wals_of_every_quorum(gathered) {
+        omissions.extend(gathered.data_dirs().filter_map(|dir| {
+            let sign = lost_wal_end(dir)?;
+            Some(warning(sign.code, format!("{}: {}", dir.path.display(), sign.message)))
+        }));
+    }
+    omissions.extend(recovered.and_then(|recovered| corrupt_source(gathered, recovered)));
+    omissions
+}
+
+fn warning(code: Code, message: String) -> Finding {
+    Finding::warning(code, Place::File, message)
+}
+
+fn dropped_v2_data(examined: &[Examined]) -> Option<Finding> {
+    examined.iter().filter(|input| input.facts.has(Code::V2Data)).find_map(|input| {
+        let content = input.opened.as_ref()?.v2_summary()?.ok()?.content()?;
+        let path = input.facts.path.display();
+        let message = format!("the recovered data omits {content} from the v2 API in {path}");
+        Some(warning(Code::V2Data, message))
+    })
+}
+
+/// The torn last record of an ordinary crash is only a note.
+fn lost_wal_end(dir: &Facts) -> Option<&Finding> {
+    dir.findings().iter().find(|finding| {
+        let is_being_written = dir.running && finding.code != Code::WalMissing;
+        LOST_WAL_END_CODES.contains(&finding.code)
+            && finding.severity != Severity::Note
+            && !is_being_written
+    })
+}
+
+/// If so, a member with a shorter WAL is no worse than one that was not given.
+fn ends_with_complete_wal(gathered: &Gathered<'_>) -> bool {
+    let source = gathered.recovery_source();
+    source.is_some_and(|source| source.log.is_some() && lost_wal_end(source).is_none())
+}
+
+/// If so, the end of any other WAL has no acknowledged write of its own.
+fn has_complete_wals_of_every_quorum(gathered: &Gathered<'_>) -> bool {
+    let Some(quorum) = gathered.quorum().filter(|quorum| quorum.complete) else { return false };
+    let is_complete =
+        |input: &ComparedInput<'_>| input.has_trusted_wal() && lost_wal_end(input.facts).is_none();
+    let lacks_complete_wal = |voter: &&u64| {
+        !gathered.inputs().filter(is_complete).any(|it| it.belongs_to_one_of(&[MemberId(**voter)]))
+    };
+    quorum.conf.voters.iter().filter(lacks_complete_wal).count() < quorum.conf.majority()
+}
+
+/// Whether a quorum of the voters has the same data as the source of the recovery.
+fn agrees_with_quorum(gathered: &Gathered<'_>) -> bool {
+    let (Some(quorum), Some(source)) = (gathered.quorum(), gathered.recovery_source_index()) else {
+        return false;
+    };
+    let mut groups = gathered.contents.input_groups();
+    let group = groups.find(|group| group.contains(&source)).unwrap_or_default();
+    let agrees = |voter: &&u64| {
+        let mut dirs = gathered.inputs().filter(|input| group.contains(&input.index));
+        dirs.any(|dir| dir.belongs_to_one_of(&[MemberId(**voter)]))
+    };
+    quorum.conf.voters.iter().filter(agrees).count() >= quorum.conf.majority()
+}
+
+fn corrupt_source(gathered: &Gathered<'_>, recovered: &Opened) -> Option<Finding> {
+    let source = gathered.recovery_source()?;
+    let alarms = small::alarms(&Store::new(recovered.database().ok()?)).ok()?.records;
+    let sender_of_backup = || recovered.unpacked()?.manifest.as_ref()?.facts.member_id;
+    let member = source.member.or_else(sender_of_backup);
+
+    // etcd raises the alarm for member 0 if it cannot tell which member is corrupt.
+    let is_source = |id: u64| member.is_some_and(|member| member.0 == id);
+    let is_unclear = |id: u64| (id == 0 || member.is_none()) && !agrees_with_quorum(gathered);
+    let named = alarms.iter().filter(|it| it.alarm() == AlarmType::Corrupt).map(|it| it.member_id);
+    let id = named.filter(|id| is_source(*id) || is_unclear(*id)).max()?;
+
+    let message = format!(
+        "the data comes from {}, and the CORRUPT alarm {} its member, so keys and values may be \
+         wrong. Compare it with the data of the other members",
+        source.path.display(),
+        if is_source(id) { "is active for" } else { "may be active for" }
+    );
+    Some(warning(Code::Corrupt, message))
+}
