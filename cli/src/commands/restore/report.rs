@@ -18,7 +18,7 @@ use super::super::written::{
 use crate::{
     args::Format,
     context::Context,
-    exit::{Answer, say, say_whole},
+    exit::{Answer, Exit, say, say_whole},
     output::{self, Table, Tone, command_line, escape, finding_line, wrapped},
 };
 
@@ -41,7 +41,7 @@ pub fn render_answer(
         Format::Table => Table::of_fields(fields_per_member.flatten()).render(),
         Format::Simple => render_simple(restored, summary),
     };
-    Ok(Answer::success(text))
+    Ok(Answer::new(text, if restored.is_suspect { Exit::Damage } else { Exit::Success }))
 }
 
 fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
@@ -58,7 +58,12 @@ pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'st
         count => format!("{count} new data dirs"),
     };
     let keys = counted(restored.keys, "key", "keys");
-    let verdict = output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"));
+    let verdict = if restored.is_suspect {
+        let detail = format!("{keys} into {destination}, but read the warnings before you use it");
+        output::verdict_line(title, Tone::Uneasy, &detail)
+    } else {
+        output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"))
+    };
 
     let revision = match restored.bump_revision {
         0 => restored.revision.to_string(),

@@ -171,8 +171,12 @@ fn the_history_before_an_empty_start_is_named_with_the_way_to_it() {
     let dir = case("archive-newest-history-is-empty");
     let dir = dir.path();
     sh(dir, "tar cf a.tar a");
-    for (input, flag) in [("a", ""), ("a --before @1798431671", ""), ("a.tar", "a.tar --entry")] {
-        let warning = told(&restores(dir, input, (4, 3)), "archive-history");
+    for (input, flag, code) in
+        [("a", "", 1), ("a --before @1798431671", "", 0), ("a.tar", "a.tar --entry", 1)]
+    {
+        let answer = said(dir, &format!("restore {input} --dry-run"), code);
+        assert_eq!((&answer["sourceRevision"], &answer["keys"]), (&4.into(), &3.into()), "{input}");
+        let warning = told(&answer, "archive-history");
         assert!(warning.contains("Timeline 1 ends at revision 201 with 200 keys"), "{warning}");
         assert!(shown(dir, &format!("keys {input} -q"), 0).contains("[archive-history]"));
         restores(dir, &format!("{flag} {}", warning.rsplit(' ').next().unwrap()), (201, 200));

@@ -180,7 +180,10 @@ fn doctor_describes_damage_to_the_log() {
             let recovered = etcdsnap(&["recover", text(&data), "--output", text(&out), "-q"]);
             assert_eq!(
                 recovered.status.code(),
-                Some(i32::from(matches!(code, "foreign-wal" | "wal-missing" | "wal-behind" | "torn-wal"))),
+                Some(i32::from(matches!(
+                    code,
+                    "foreign-wal" | "wal-missing" | "wal-behind" | "torn-wal"
+                ))),
                 "{code}: {recovered:?}"
             );
             if code == "wal-damaged" {

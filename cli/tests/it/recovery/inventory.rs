@@ -55,8 +55,8 @@ fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
             let next = &said(dir, arguments(&found["next"][0]), 0)["next"][0];
             assert_eq!(state(&said(dir, &format!("{} --dry-run", arguments(next)), 0)).0, revision);
         }
-        for command in ["verify data", "restore data --data-dir new"] {
-            assert!(shown(dir, command, 0).contains("data/member.bak"), "{command}");
+        for (command, code) in [("verify data", 0), ("restore data --data-dir new", 1)] {
+            assert!(shown(dir, command, code).contains("data/member.bak"), "{command}");
         }
         sh(dir, "rm -r data/member");
         assert_eq!(in_all_forms(dir, "", 0).map(|it| state(&it).0), [revision; 3]);

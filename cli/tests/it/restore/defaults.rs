@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use crate::{
     backup::parts::sh,
-    inspect::facts::unpack,
+    inspect::facts::{case, unpack},
     recovery::recover::{said, shown},
     support::program::ETCDSNAP,
 };
@@ -135,4 +135,13 @@ fn the_nightly_job_goes_on_under_the_new_id_without_an_alarm() {
         assert!(!told.contains("warning"), "{told}");
         shown(dir, "verify b --max-age 26h", 0);
     }
+}
+
+#[test]
+fn a_corrupt_alarm_that_survives_gives_exit_code_1() {
+    let dir = case("corrupt-alarm-stays");
+    let dir = dir.path();
+    let told = shown(dir, "restore cp1 --dry-run", 1);
+    assert!(told.contains("alarm CORRUPT"), "{told}");
+    shown(dir, "restore cp1 --dry-run --clear-alarms", 0);
 }

@@ -64,6 +64,7 @@ pub fn convert(
         if input.located().db != path {
             return no_file();
         }
+        order.refuse_upload_of_decrypted(input)?;
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
         order.write_keeping_old_backup_if_revision_dropped(input, None, || {
             if let Some((written, verification)) =

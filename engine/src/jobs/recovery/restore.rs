@@ -19,11 +19,12 @@ pub(crate) use self::handover::{ClusterStartupAdvisor, separate_wal_dir_warning}
 pub(crate) use self::repeated::ReplacedMember;
 use self::writer::{DataDirWriter, RestoreInProgress};
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding, Severity},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
     error::Error,
+    formats::pb::etcdserverpb::AlarmType,
     input::in_place::{IntegrityLevel, StreamingScanNeeds},
     input::member::{self, Committed, NeededContent},
     input::v2store::Summary,
@@ -34,7 +35,7 @@ use crate::{
         writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
-    keyspace::schema::{Store, members},
+    keyspace::schema::{Store, members, small},
     keyspace::snapshot::Verification,
     recovery::diagnose::unused_data_warnings,
     recovery::restore::{self, LaterHistory, Member, Outcome, Plan, USUAL_KUBERNETES_KEYS},
@@ -118,6 +119,10 @@ pub struct Restored {
     pub db_bytes: u64,
     /// By how much the revision was raised.
     pub bump_revision: u64,
+    /// Whether the data may not be what the caller needs: an unused file or an earlier timeline of
+    /// the input has writes that it lacks, or the CORRUPT alarm is active. `findings` says which.
+    #[serde(skip)]
+    pub is_suspect: bool,
     /// The token that the member ids were computed from.
     #[serde(skip)]
     pub(crate) token: String,
@@ -191,11 +196,16 @@ pub(super) fn restore_with_adjusted_plan(
         lone_file::refuse_unsafe_file(input, options, progress)?;
         let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
+        // An unpacked input may become the new db, so it is read first.
+        let has_corrupt_alarm = has_corrupt_alarm(input);
+
         adjust_plan(input, &mut plan);
         let mut restored =
             restore_opened_input(input, &plan, options, &KnownInputFacts::default(), progress)?;
 
         add_input_findings(&mut restored, input, options, unused_file_warnings);
+        restored.is_suspect = (has_corrupt_alarm && !plan.contents.clear_alarms)
+            || leaves_writes_behind(&restored, input, &reading);
         Ok(restored)
     });
     result.map_err(|error| {
@@ -247,6 +257,23 @@ fn add_input_findings(
     restored.findings.extend(findings_on_disk(input));
     restored.findings.extend(restored.state.non_wal_findings());
     restored.findings.extend(unused_file_warnings);
+}
+
+/// The verification refuses a db whose alarms cannot be read.
+fn has_corrupt_alarm(input: &Input) -> bool {
+    let alarms = input.db().ok().and_then(|db| small::alarms(&Store::new(db)).ok());
+    alarms.is_some_and(|it| it.records.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt))
+}
+
+/// Whether the input has writes outside the restored data that nobody has chosen to give up.
+fn leaves_writes_behind(restored: &Restored, input: &Input, reading: &member::Options) -> bool {
+    let warns_of = |code| {
+        restored.findings.iter().any(|it| it.code == code && it.severity == Severity::Warning)
+    };
+    let has_chosen_moment = reading.moment.is_some();
+    !has_chosen_moment
+        && (warns_of(Code::StrayData)
+            || (warns_of(Code::ArchiveHistory) && input.follows_timeline_without_restore(reading)))
 }
 
 /// What the caller has found out about the input already.
@@ -369,6 +396,7 @@ fn describe_restore(
         old_cluster: startup_advisor.old_initial_cluster,
         db_bytes: outcome.db_bytes,
         bump_revision: plan.bump_revision,
+        is_suspect: false,
         token: plan.token.clone(),
         state: input.how_input_was_read,
     }

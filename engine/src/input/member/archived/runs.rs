@@ -45,6 +45,15 @@ impl Opened {
             .is_some_and(|base| base.shows_restore_since(&Vec::from_iter(&earlier_bases)))
     }
 
+    /// Whether the opened timeline follows another one although no restore began it, as when a
+    /// cluster has lost its data and started empty.
+    pub(crate) fn follows_timeline_without_restore(&self, options: &Options) -> bool {
+        let Some(opened_run) = self.opened_archiver_run() else { return false };
+        let mut runs = self.archiver_runs().iter();
+        let previous_run = runs.rfind(|run| run.timeline_number < opened_run.timeline_number);
+        previous_run.is_some_and(|run| !self.is_restored_after(run, options))
+    }
+
     /// The revision of the first base in the timeline that follows that of `earlier_run`.
     pub(crate) fn first_revision_of_next_timeline(
         &self,

@@ -14,8 +14,8 @@ use crate::{
     },
     error::Error,
     input::{
-        archive::is_local,
-        datadir::locate,
+        archive::{is_local, is_url},
+        datadir::{Kind, locate},
         shelf::{GeneratedName, Suspect},
     },
     jobs::{
@@ -132,6 +132,7 @@ impl<'o> SaveJob<'o> {
         input: &Input,
         read_provenance: ReadProvenance<'_>,
     ) -> Result<Saved, Error> {
+        self.refuse_upload_of_decrypted(input)?;
         let Self { destination, options, progress, .. } = self;
         let writer =
             SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
@@ -153,6 +154,17 @@ impl<'o> SaveJob<'o> {
         };
 
         self.finish(input, &written, verification)
+    }
+
+    /// A forgotten recipient must not put the content of an encrypted backup into a bucket.
+    pub fn refuse_upload_of_decrypted(&self, input: &Input) -> Result<(), Error> {
+        let out = &self.destination.output.path;
+        let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
+        if !is_decrypted || !is_url(out) || self.options.packing.recipients.is_some() {
+            return Ok(());
+        }
+        let message = "the input is encrypted, but the object would not be. Specify a recipient or a passphrase, or decrypt the input to a local file and upload that file";
+        Err(Error::refusal(message).at(out))
     }
 
     /// Describes the snapshot, and saves the node files beside it if the options ask for them.
