@@ -431,7 +431,8 @@ impl Recovering<'_> {
         for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {
             lines.push(Detail::Labelled("per-file summary", escape(&line.in_words())));
         }
-        for finding in &self.warnings {
+        let is_omission = |code: Code| recovery.omissions.iter().any(|it| it.code == code);
+        for finding in self.warnings.iter().filter(|it| !is_omission(it.code)) {
             let text = coded(&output::cause(finding));
             lines.push(Detail::Finding(format!("{}: {text}", finding.severity)));
         }

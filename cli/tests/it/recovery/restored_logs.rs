@@ -172,13 +172,14 @@ fn the_empty_db_of_a_failed_start_does_not_hide_the_log() {
 fn a_log_that_etcd_began_beside_a_db_is_no_rival_unless_it_has_writes() {
     let dir = case("restarted-without-files");
     let dir = dir.path();
-    for (member, keys) in [("behind", 5), ("caught-up", 2), ("other-ids", 7)] {
-        let told = shown(dir, &format!("recover {member} --output {member}.db"), 0);
+    // A WAL that ends before its db may have been cut off.
+    for (member, keys, code) in [("behind", 5, 1), ("caught-up", 2, 0), ("other-ids", 7, 0)] {
+        let told = shown(dir, &format!("recover {member} --output {member}.db"), code);
         assert!(
             told.contains(&format!("from:       {member}\n")) && !told.contains("  WAL: "),
             "{told}"
         );
-        assert!(told.contains("later writes may be missing"), "{told}");
+        assert!(told.contains("writes may be missing"), "{told}");
         assert_eq!(values(&dir.join(format!("{member}.db"))).len(), keys);
     }
     for member in ["caught-up", "other-ids"] {

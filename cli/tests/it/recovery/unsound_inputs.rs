@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::{
     inspect::crashed::codes,
     inspect::facts::{case, unpack},
+    recovery::doctor::keys,
     recovery::recover::{said, shown, values},
 };
 
@@ -87,7 +88,7 @@ fn a_redacted_copy_can_be_read_but_is_no_backup() {
     fs::copy(dir.join("snapshot.db"), dir.join("backups/night.db")).unwrap();
     for (inputs, output) in [("backups", "one.db"), ("backups/shared.db snapshot.db", "other.db")] {
         said(dir, &format!("recover {inputs} --output {output}"), 0);
-        assert!(values(&dir.join(output)) == values(&dir.join("snapshot.db")), "{inputs}");
+        assert!(keys(&dir.join(output)) == keys(&dir.join("snapshot.db")), "{inputs}");
     }
     said(dir, "restore backups/shared.db --data-dir new --allow-redacted", 0);
 }

@@ -212,13 +212,11 @@ impl Found {
                     || matches!(it.place, Place::Page { .. } | Place::Element { .. }));
             let is_left_out =
                 is_loss(it) || (it.code == Code::StrayData && !recovery.is_complete_and_intact());
-            let is_omission = recovery.omissions.iter().any(|omission| omission.code == it.code);
             let is_hole = recovery.holes.iter().any(|hole| hole.code == it.code);
             // The gaps of a salvaged input are either filled or listed among the holes.
             let is_about_mark =
                 it.code == Code::PartialSalvage || it.code == Code::Redacted && is_hole;
-            is_omission
-                || is_about_mark
+            is_about_mark
                 || is_repaired
                 || is_lent
                 || is_left_out
