@@ -161,5 +161,7 @@ impl Drop for Server {
         self.etcd.kill();
         // Its files are in a temporary directory.
         let _ = fs::remove_dir_all(&self.member.data);
+        // etcd 3.4 does not start if an earlier server has left its socket for clients behind.
+        let _ = fs::remove_file(self.member.socket());
     }
 }
