@@ -29,7 +29,7 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let unreadable = &answered.answer.unreadable;
     // A stray object may belong to any namespace.
     let is_terminating =
-        exported.answer.restoring.iter().any(|notes| notes.terminating_since.is_some());
+        answered.answer.restoring.iter().any(|notes| notes.terminating_since.is_some());
     let is_whole = !is_terminating && unreadable.is_empty() && answered.state.kube.strays == 0;
     let exit = if is_whole { Exit::Success } else { Exit::Damage };
     if objects::format(context, args.form) == Format::Json {
