@@ -113,7 +113,9 @@ fn a_log_damaged_before_the_end_of_the_db_loses_nothing() {
         let save = advice["next"][0]["command"].as_str().unwrap();
         assert!(save.starts_with("etcdsnap recover "), "{name}: {save}");
         let saved = dir.path().join("recovered.db");
-        json(&["recover", text(&data), "--output", text(&saved), "-w", "json"]);
+        // The files cannot show that the lost end of the WAL had no later write.
+        let recovered = etcdsnap(&["recover", text(&data), "--output", text(&saved)]);
+        assert_eq!(recovered.status.code(), Some(1), "{name}: {recovered:?}");
         let kept = json(&["hashkv", text(&saved), "-w", "json"]);
         assert_eq!(kept["hash"], own["hash"], "{name}: {save}");
         assert_eq!(kept["hashRevision"], own["hashRevision"], "{name}: {save}");

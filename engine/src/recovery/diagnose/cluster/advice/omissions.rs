@@ -8,7 +8,11 @@ use crate::{
     formats::pb::etcdserverpb::AlarmType,
     input::member::Opened,
     keyspace::schema::{Store, small},
-    recovery::diagnose::cluster::comparison::{examined::Examined, facts::Facts},
+    recovery::diagnose::Verdict,
+    recovery::diagnose::cluster::comparison::{
+        examined::Examined,
+        facts::{Facts, LogFacts},
+    },
 };
 
 /// The signs that the member of a data dir had later entries than its WAL shows.
@@ -49,10 +53,17 @@ fn dropped_v2_data(examined: &[Examined]) -> Option<Finding> {
 fn lost_wal_end(dir: &Facts) -> Option<&Finding> {
     dir.findings().iter().find(|finding| {
         let is_being_written = dir.running && finding.code != Code::WalMissing;
-        LOST_WAL_END_CODES.contains(&finding.code)
-            && finding.severity != Severity::Note
-            && !is_being_written
+        let hides_end = LOST_WAL_END_CODES.contains(&finding.code)
+            || (finding.code == Code::WalDamaged && is_unreadable_before_end_of_db(dir));
+        hides_end && finding.severity != Severity::Note && !is_being_written
     })
+}
+
+/// Damage after the db's last entry is left out here, because the replay counts what it loses.
+fn is_unreadable_before_end_of_db(dir: &Facts) -> bool {
+    let ends_before_db = |log: &LogFacts| log.first + log.marks.len() as u64 <= log.db.index;
+    dir.verdict() == Some(Verdict::RecoverableWithLoss)
+        && dir.log.as_ref().is_some_and(ends_before_db)
 }
 
 /// If so, a member with a shorter WAL is no worse than one that was not given.
