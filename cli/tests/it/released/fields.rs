@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-/// Fields whose content comes from elsewhere: parts of Kubernetes objects, counts by the text of a reason, and a disk
-/// that not every machine has.
-const OPAQUE: [&str; 6] = [
+/// Fields whose content comes from elsewhere: parts of Kubernetes objects, counts by the text of a reason, a disk
+/// that not every machine has, and a load that is only known if the run is long enough.
+const OPAQUE: [&str; 7] = [
     ".requestObject",
     ".responseObject",
     ".fields[].before",
     ".fields[].after",
     "kube deleted: $.unreadable",
     ".machine.disk",
+    "bench: $.otherWork",
 ];
 
 /// The fields of many documents. A path starts with the name of a group of runs: `status: .hash`.
