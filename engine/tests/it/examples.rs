@@ -34,7 +34,8 @@ fn stdout(name: &str, args: &[&Path]) -> String {
 #[ignore = "slow: runs in the gate"]
 fn the_examples_work() {
     let dir = unpack("crashed-36");
-    let (data, db) = (dir.path().join("data"), dir.path().join("data/member/snap/db"));
+    let (data, db) = (dir.path().join("data"), dir.path().join("copy.db"));
+    fs::copy(data.join("member/snap/db"), &db).unwrap();
     let all = stdout("keys_of_crashed_member", &[&data, Path::new("")]);
     let some = stdout("keys_of_crashed_member", &[&data, Path::new("/app/key-001")]);
     let expected: Vec<&str> = all.lines().filter(|line| line.starts_with("/app/key-001")).collect();

@@ -74,7 +74,8 @@ fn a_compressed_snapshot_is_unpacked_once_and_a_changed_file_is_opened_again() {
     assert_eq!(stages.count("unpack"), 1);
 
     // A backup job replaces its file by a rename.
-    let db = data.join("member/snap/db");
+    let db = dir.path().join("copy.db");
+    fs::copy(data.join("member/snap/db"), &db).unwrap();
     save::save(&db, &packed, &Default::default(), &Silent).unwrap();
     assert_ne!(hash(&reader), wanted);
     save::save(&data, &plain, &Default::default(), &Silent).unwrap();

@@ -394,7 +394,7 @@ fn mistakes(bucket: &Bucket) -> Result<()> {
             &["always passes through an unencrypted temporary file", "--allow-plaintext-temp"],
         )?;
     }
-    for words in ["save a.age s3://bucket/", "convert a.age s3://bucket/a.db"] {
+    for words in ["save a.age s3://bucket/a.db", "convert a.age s3://bucket/a.db"] {
         let command = format!("ETCDSNAP_PASSPHRASE=word etcdsnap {words}");
         desk.expect(&command, 2, &["the input is encrypted, but the object would not be"])?;
     }

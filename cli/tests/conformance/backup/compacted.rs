@@ -137,7 +137,7 @@ fn nothing_changes(set: &Dataset, dir: &Path) -> Result<()> {
     let wanted = (ours::status(&set.snapshot, &[])?, ours::hashkv(&set.snapshot, 0, &[])?);
     for (number, source) in [&set.snapshot, &set.db()].into_iter().enumerate() {
         let out = dir.join(format!("out-{number}.db"));
-        let said = ours::compact(source, &out, &[])?;
+        let said = ours::compact(source, &out, &[ours::NO_WAL])?;
         ensure!(said["removed"]["records"] == 0, "{said}");
         let (status, hash) = (ours::status(&out, &[])?, ours::hashkv(&out, 0, &[])?);
         let source_status = ours::status(source, &[])?;

@@ -15,6 +15,7 @@ use etcdsnap_engine::limits::Limits;
 use etcdsnap_engine::schema::{Store, auth};
 use fastrand::Rng;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 use crate::{
     forensics::remains::{Limit, Remains},
@@ -87,6 +88,11 @@ fn record_ends_when_etcd_runs(set: &Dataset, dir: &Path) -> Result<()> {
     let ran = ours::etcdsnap(&[Path::new("salvage"), &broken, Path::new("--output"), &saved])?;
     ensure!(ran.code == Some(1) && has_record(&saved)?, "{ran}");
 
+    // etcdutl wants the checksum that a snapshot ends with.
+    let snapshot = dir.join("snapshot.db");
+    let saved_bytes = fs::read(&saved)?;
+    fs::write(&snapshot, [&saved_bytes[..], &Sha256::digest(&saved_bytes)].concat())?;
+
     let specs = Spec::cluster(set.line, dir, 3)?;
     for spec in &specs {
         let flags = RestoreFlags {
@@ -94,11 +100,10 @@ fn record_ends_when_etcd_runs(set: &Dataset, dir: &Path) -> Result<()> {
             initial_cluster: spec.initial_cluster.clone(),
             ..RestoreFlags::single(spec.data_dir.clone(), &spec.peer_url)
         };
-        let ran = peers::restore(set.line, &saved, &flags)?;
+        let ran = peers::restore(set.line, &snapshot, &flags)?;
         ensure!(ran.code == Some(0), "{ran}");
     }
 
-    let saved_bytes = fs::read(&saved)?;
     let has_auth = auth::enabled(&Store::new(Db::from_bytes(&saved_bytes, Limits::default())?))?;
     let members = start_cluster(specs)?;
     let mut hashes = Vec::new();

@@ -165,7 +165,7 @@ impl Reader {
         let dir = &self.desk.dir;
         Authority::new(dir)?.issue(&dir.join(PKI), &["127.0.0.1".to_owned()])?;
         self.desk.ok(&format!(
-            "etcdsnap restore backup.db --data-dir running; cd {PKI}
+            "etcdsnap restore backup.db --data-dir running --bump-revision 0; cd {PKI}
             mv peer.crt healthcheck-client.crt; mv peer.key healthcheck-client.key"
         ))?;
         let (plain, peer, secure) =

@@ -59,7 +59,9 @@ fn lost_wal(dir: &Path, old_keys: usize, passes_db: bool) -> Result<()> {
     let desk = Desk::new(dir);
     let said = desk.run("etcdsnap doctor etcd")?.stdout_text().replace('\n', " ");
     ensure!(said.contains("etcd lost its WAL"), "{said}");
-    desk.ok("etcdsnap recover etcd --data-dir recovered")?;
+    // The files cannot show whether the lost WAL had writes that the db lacks.
+    let code = i32::from(!passes_db);
+    desk.expect("etcdsnap recover etcd --data-dir recovered", code, &["etcd lost its WAL"])?;
     let listed = desk.ok("etcdsnap get recovered '' --prefix --keys-only")?;
     let missing = acknowledged.iter().find(|name| !listed.contains(*name));
     ensure!(missing.is_none() && !listed.contains("skipped"), "{listed}");

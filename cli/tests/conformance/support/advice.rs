@@ -211,7 +211,9 @@ impl Desk {
         let ran = self.output(line)?;
         // A record that is damaged at the end of a log may have been a write. The caller's ledger judges what is served.
         let names_loss = ran.stdout.starts_with(b"RECOVERED WITH LOSS");
-        ensure!(ran.code == Some(i32::from(names_loss)), "{ran}");
+        let lacks_end_of_wal = ran.stdout.starts_with(b"RECOVERED WITH POSSIBLE DATA LOSS")
+            && ["[wal-behind]", "[torn-wal]"].iter().any(|code| ran.stdout_text().contains(code));
+        ensure!(ran.code == Some(i32::from(names_loss || lacks_end_of_wal)), "{ran}");
         Ok(())
     }
 

@@ -187,7 +187,7 @@ pub fn restored_serves(
     let saved = place.join("to-restore.db");
     done(ours::save(data_dir, &saved, more)?)?;
     let flags = RestoreFlags::single(place.join("restored"), &free_url()?);
-    done(ours::restore(&saved, &flags, &[])?)?;
+    done(ours::restore(&saved, &flags, &["--bump-revision", "0"])?)?;
     peers::status(Line::V37, &saved)?;
     let member = Member::start(boot::spec(verdict.line, &flags))?;
     let gateway = boot::gateway(&member, verdict.auth)?;

@@ -205,7 +205,10 @@ fn uncertain() -> tempfile::TempDir {
         .unwrap();
     let segment = data.join("member/wal").join(state["segment"].as_str().unwrap());
     let file = fs::OpenOptions::new().write(true).open(segment).unwrap();
+    // A crash leaves the rest of the segment allocated, and full of zeros.
+    let allocated = file.metadata().unwrap().len();
     file.set_len(state["offset"].as_u64().unwrap()).unwrap();
+    file.set_len(allocated).unwrap();
     dir
 }
 

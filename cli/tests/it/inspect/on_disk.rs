@@ -158,9 +158,9 @@ fn a_wal_that_was_cut_is_not_called_a_harmless_crash() {
         segment.filter(|path| path.extension().is_some_and(|it| it == "wal")).max().unwrap();
     fs::File::options().write(true).open(segment).unwrap().set_len(2_400_000).unwrap();
     for line in ["restore data --data-dir new", "save data new.db"] {
-        let text = shown(dir.path(), line, 0);
+        let text = shown(dir.path(), line, 1);
         assert!(
-            text.contains("[torn-wal]") && !text.contains("by the crash; it was never"),
+            text.contains("incomplete copy") && !text.contains("by the crash; it was never"),
             "{text}"
         );
     }

@@ -53,7 +53,7 @@ fn every_form_of_salvaged_data_keeps_its_gaps() {
         ("recover damaged.db --salvage --output", 1, "joined.db"),
         ("recover damaged.db --salvage --data-dir", 1, "joined-dir"),
         ("convert saved.db", 0, "saved.db.zst"),
-        ("restore saved.db --data-dir", 0, "restored-dir"),
+        ("restore saved.db --skip-hash-check --data-dir", 0, "restored-dir"),
     ] {
         shown(dir, &format!("{line} {output}"), code);
 

@@ -94,8 +94,10 @@ fn a_namespace_comes_back_as_it_was_when_its_deletion_began() {
     let (then, names, _) = clean(dir, "get a all -n team --rev 615", 0);
     assert_eq!(names, ["team", "default", "cfg", "later"]);
     assert_eq!(then[2]["data"]["v"], "2");
-    for words in ["deleted a -n team", "deleted a all -n team", "deleted a"] {
-        let (objects, _, notes) = clean(dir, words, 0);
+    // The history does not reach the start of the deletion of the other namespace.
+    for (words, code) in [("deleted a -n team", 0), ("deleted a all -n team", 0), ("deleted a", 1)]
+    {
+        let (objects, _, notes) = clean(dir, words, code);
         assert_eq!(objects, then, "{words}");
         assert!(notes.contains("team started terminating at 2026-12-28T04:24:38Z"), "{notes}");
         assert!(

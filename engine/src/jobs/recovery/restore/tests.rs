@@ -22,12 +22,15 @@ fn restore_and_read_db(file: &[u8], adjust_plan: impl FnOnce(&mut PlanOptions)) 
 
     let mut plan = PlanOptions::one_member("m1", "http://localhost:2380", dir.path().join("new"));
     adjust_plan(&mut plan);
-    restore(&input, &Options { plan, ..Options::default() }, &Silent).unwrap();
+    let options = Options { plan, skip_hash_check: true, ..Options::default() };
+    restore(&input, &options, &Silent).unwrap();
 
     fs::read(dir.path().join("new/member/snap/db")).unwrap()
 }
 
 fn bump_revision(plan: &mut PlanOptions) {
+    // Derived IDs would differ between restores with different options.
+    plan.initial_cluster_token = "given".to_owned();
     plan.bump_revision = 1000;
     plan.mark_compacted = true;
 }
