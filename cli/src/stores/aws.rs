@@ -16,7 +16,7 @@ use object_store::{
     aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum},
 };
 
-use super::{link::Link, variable};
+use super::{link::Link, settings, variable, variables};
 
 /// What to add to the error of the last source of credentials.
 pub const NO_CREDENTIALS: &str = "; there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with AWS_PROFILE";
@@ -42,11 +42,11 @@ const FETCHED: [&str; 6] = [
 
 /// Reads the settings.
 pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
-    let mut builder = AmazonS3Builder::from_env();
+    let mut builder = settings("AWS_").fold(AmazonS3Builder::new(), |builder, (setting, value)| {
+        builder.with_config(setting, value)
+    });
     let given = |builder: &AmazonS3Builder, settings: &[Setting]| {
-        settings
-            .iter()
-            .find_map(|one| builder.get_config_value(one).filter(|value| !value.is_empty()))
+        settings.iter().find_map(|one| builder.get_config_value(one))
     };
     let has_credentials =
         given(&builder, &[Setting::AccessKeyId, Setting::WebIdentityTokenFile]).is_some();
@@ -117,12 +117,8 @@ pub fn with_checksums(builder: &AmazonS3Builder, has_parts: bool) -> AmazonS3Bui
         HeaderName::from_static("x-amz-sdk-checksum-algorithm"),
         HeaderValue::from_static("SHA256"),
     )]);
-    let given = std::env::vars_os().filter_map(|(name, value)| {
-        Some((
-            name.to_str()?.strip_prefix("AWS_")?.to_lowercase().parse().ok()?,
-            value.into_string().ok()?,
-        ))
-    });
+    let given = variables("AWS_")
+        .filter_map(|(name, value)| Some((name.strip_prefix("aws_")?.parse().ok()?, value)));
     let options =
         given.fold(ClientOptions::new(), |options, (key, value)| options.with_config(key, value));
     builder.with_client_options(options.with_default_headers(names))

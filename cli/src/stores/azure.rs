@@ -6,7 +6,7 @@ use std::{collections::HashMap, io};
 
 use object_store::azure::{AzureConfigKey as Setting, MicrosoftAzureBuilder};
 
-use super::variable;
+use super::{settings, variable};
 
 /// The variables of the Azure CLI that the library does not know.
 const VARIABLES: [(&str, Setting); 3] = [
@@ -18,7 +18,12 @@ const CONNECTION: &str = "AZURE_STORAGE_CONNECTION_STRING";
 
 /// Reads the settings.
 pub fn builder() -> io::Result<MicrosoftAzureBuilder> {
-    let mut builder = MicrosoftAzureBuilder::from_env();
+    let identity = variable("IDENTITY_ENDPOINT").map(|url| (Setting::MsiEndpoint, url));
+    let mut builder = settings("AZURE_")
+        .chain(identity)
+        .fold(MicrosoftAzureBuilder::new(), |builder, (setting, value)| {
+            builder.with_config(setting, value)
+        });
     // The library's variables may name another account than those of the CLI.
     let has_account = builder.get_config_value(&Setting::AccountName).is_some();
     let mut settings = match variable(CONNECTION).filter(|_| !has_account) {

@@ -10,11 +10,11 @@ use std::{
 use etcdsnap_engine::{FlattenedError, SystemFault, progress::Interrupted};
 use object_store::{
     GetOptions, GetResult, ObjectStore, aws::AmazonS3Builder, client::HttpError,
-    gcp::GoogleCloudStorageBuilder, local::LocalFileSystem, path::Path as Key,
+    local::LocalFileSystem, path::Path as Key,
 };
 use tokio::runtime::Runtime;
 
-use super::{User, aws, azure, link::Link, refusal::Refusal};
+use super::{User, aws, azure, google, link::Link, refusal::Refusal};
 
 /// How often a request that waits looks for a signal.
 const POLL: Duration = Duration::from_millis(50);
@@ -51,7 +51,7 @@ impl Bucket {
                     (Kind::S3(Box::new(builder.clone())), Arc::new(builder.build()?))
                 }
                 ("gs", _) => {
-                    let builder = GoogleCloudStorageBuilder::from_env().with_http_connector(link);
+                    let builder = google::builder().with_http_connector(link);
                     (Kind::Google, Arc::new(builder.with_url(url).build()?))
                 }
                 ("az", _) => (

@@ -106,8 +106,7 @@ impl HttpService for Client {
             true => self.create_only(request).await?,
             false => self.exchange(request).await?,
         };
-        let (head, body) =
-            answer.map_err(|refusal| HttpError::new(HttpErrorKind::Unknown, refusal))?.into_parts();
+        let (head, body) = answer.map_err(refused)?.into_parts();
         let body = if is_listing { self.link.without_unusable_keys(&body) } else { body };
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -188,6 +187,12 @@ impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
+}
+
+/// The library repeats any request after an error of the kind `Request`, within its limits for retries.
+fn refused(refusal: Refusal) -> HttpError {
+    let kind = if refusal.is_transient() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+    HttpError::new(kind, refusal)
 }
 
 fn silent(patience: Duration) -> HttpError {

@@ -1,11 +1,12 @@
 //! Gives the engine access to S3, Google Cloud Storage and Azure.
 //!
-//! `aws` and `azure` read the settings, `bucket` sends requests and waits for them, and `upload` writes an object. `link` lies
+//! `aws`, `azure` and `google` read the settings, `bucket` sends requests and waits for them, and `upload` writes an object. `link` lies
 //! between the library and the network, and adds what the library lacks. Start at `bucket`.
 
 mod aws;
 mod azure;
 mod bucket;
+mod google;
 mod link;
 mod listing;
 mod refusal;
@@ -15,6 +16,7 @@ use std::{
     collections::HashMap,
     io,
     path::{Path, PathBuf},
+    str::FromStr,
     sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::SystemTime,
 };
@@ -155,4 +157,18 @@ impl ReadAt for Reading {
 /// The value of a variable. Like the tools of the providers, this takes an empty one for none.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The variables that begin with `prefix`, with their names in lower case, as the library parses them. Its own `from_env`
+/// would also take the empty ones.
+fn variables(prefix: &str) -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os().filter_map(move |(name, _)| {
+        let name = name.to_str().filter(|name| name.starts_with(prefix))?;
+        Some((name.to_ascii_lowercase(), variable(name)?))
+    })
+}
+
+/// The library's settings in the variables that begin with `prefix`.
+fn settings<S: FromStr>(prefix: &str) -> impl Iterator<Item = (S, String)> {
+    variables(prefix).filter_map(|(name, value)| Some((name.parse().ok()?, value)))
 }

@@ -1,4 +1,4 @@
-//! An error from a store that a retry would not change, with advice for the user.
+//! An error from a store that the library does not retry by itself, with advice for the user.
 //!
 //! Source: the lists of error codes of Amazon S3, Google Cloud Storage and Azure Blob Storage.
 
@@ -22,6 +22,8 @@ const STRANGER: [&str; 9] = [
 ];
 /// The codes for an object in an archive class.
 const ARCHIVED: [&str; 3] = ["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"];
+/// The codes for which S3 asks the client to repeat the request, although their status is 400 or 409.
+const TRANSIENT: [&str; 3] = ["ConditionalRequestConflict", "OperationAborted", "RequestTimeout"];
 
 /// The answer.
 #[derive(Clone, Debug)]
@@ -34,7 +36,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Whether another attempt would get the same status.
+    /// Whether the library gives up after an answer with this status.
     pub fn is_final(status: StatusCode) -> bool {
         let passes = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
         (status.is_client_error() && !passes)
@@ -62,6 +64,11 @@ impl Refusal {
     /// Returns the refusal that `error` stands for.
     pub fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
+    }
+
+    /// Whether another attempt may succeed.
+    pub fn is_transient(&self) -> bool {
+        TRANSIENT.contains(&self.code.as_str())
     }
 
     /// Whether the store lacks a feature that the request uses.
@@ -103,6 +110,9 @@ impl fmt::Display for Refusal {
                 f.write_str("; set AWS_REGION to the bucket's region")
             }
             (_, "RequestTimeTooSkewed") => f.write_str("; set this machine's clock"),
+            (_, "NoSuchUpload") => {
+                f.write_str("; the store has discarded the uploaded parts: run the command again")
+            }
             (_, code) if STRANGER.contains(&code) => f.write_str("; check the credentials"),
             (_, code) if ARCHIVED.contains(&code) => f.write_str(
                 "; the object is archived: restore it in the object store before reading it",

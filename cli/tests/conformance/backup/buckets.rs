@@ -4,6 +4,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::sleep;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub fn trials(suite: &mut Suite) {
         ("a_signal_ends_and_aborts_an_upload", terminated),
         ("object_lock_gets_checksums", locked),
         ("a_lost_answer_is_a_success", lost_answer),
+        ("a_timeout_or_a_conflict_is_retried", transient),
+        ("empty_variables_count_as_unset", empty_variables),
         ("a_name_whose_object_was_pruned_is_skipped", name_of_pruned_object),
         ("profiles_work_or_are_refused_by_name", profiles),
         ("another_region_is_named", region),
@@ -269,6 +272,52 @@ fn lost_answer(bucket: &Bucket) -> Result<()> {
         bucket.desk.ok(&format!("{} -X DELETE", bucket.store.curl(&format!("bucket/{file}"))))?;
     }
     bucket.has_no_parts()
+}
+
+/// The store refuses one request of an upload twice, with a code for which Amazon says to try again.
+fn transient(bucket: &Bucket) -> Result<()> {
+    let is_later_part: fn(&Request) -> bool = |request| request.line.contains("partNumber=2");
+    for (file, status, code, is_refused) in [
+        ("big.db", 400, "RequestTimeout", is_later_part),
+        ("big.db", 409, "ConditionalRequestConflict", Request::creates),
+        ("small.db", 400, "RequestTimeout", Request::creates),
+        ("small.db", 409, "ConditionalRequestConflict", Request::creates),
+    ] {
+        let attempts = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&attempts);
+        let program = bucket.through(move |request| {
+            match is_refused(request) && counted.fetch_add(1, SeqCst) < 2 {
+                true => request.refuse(status, code, ""),
+                false => request.pass(),
+            }
+        })?;
+        let said = bucket.saves(&program, file)?;
+        ensure!(said.is_empty() && attempts.load(SeqCst) == 3, "{code}, {attempts:?}: {said}");
+        bucket.desk.ok(&format!("{} -X DELETE", bucket.store.curl(&format!("bucket/{file}"))))?;
+    }
+    bucket.has_no_parts()
+}
+
+/// A Secret or a template often sets a variable to nothing.
+fn empty_variables(bucket: &Bucket) -> Result<()> {
+    let program = bucket.through(|request| {
+        let signature = request.header("authorization").unwrap_or_default();
+        match signature.contains("/us-east-1/") && !request.has("x-amz-security-token") {
+            true => request.pass(),
+            false => request.refuse(400, "InvalidToken", ""),
+        }
+    })?;
+    for name in [
+        "SESSION_TOKEN",
+        "REGION",
+        "DEFAULT_REGION",
+        "ENDPOINT_URL_S3",
+        "TIMEOUT",
+        "SKIP_SIGNATURE",
+    ] {
+        bucket.desk.ok(&format!("AWS_{name}= {program} save small.db s3://bucket/{name}.db"))?;
+    }
+    Ok(())
 }
 
 fn odd_key(bucket: &Bucket) -> Result<()> {

@@ -8,8 +8,10 @@ use anyhow::{Result, ensure};
 
 use crate::support::{
     api_server::case,
+    meddler,
     peers::Needs,
     proxy,
+    server::free_url,
     store_servers::{SECRET, Store, s3_servers},
     suite::Suite,
     workdir::Desk,
@@ -33,7 +35,14 @@ pub fn trials(suite: &mut Suite) {
     }
     let needs =
         Needs { stores: true, ..Needs::default() }.and_tools(&["azurite", "curl", "openssl"]);
-    suite.for_release().add("stores::a_shelf_in_azurite", needs, in_azure);
+    suite.for_release().add("stores::a_shelf_in_azurite", needs.clone(), in_azure);
+    suite.for_gate().add(
+        "stores::empty_variables_count_as_unset_in_azurite",
+        needs,
+        empty_in_azure,
+    );
+    let needs = Needs { stores: true, ..Needs::default() };
+    suite.add("stores::empty_variables_count_as_unset_for_google", needs, empty_for_google);
     suite.for_gate().add(
         "stores::a_shelf_in_files",
         Needs { stores: true, ..Needs::default() },
@@ -68,6 +77,38 @@ fn in_azure(dir: &Path) -> Result<()> {
         &["set AZURE_STORAGE_ACCOUNT"],
     )
     .map(drop)
+}
+
+fn empty_in_azure(dir: &Path) -> Result<()> {
+    let (_store, desk) = Store::azure(dir, "YSBrZXkgb2YgYSB0ZXN0")?;
+    let empty =
+        "AZURE_STORAGE_ACCOUNT_KEY= AZURE_STORAGE_SAS_TOKEN= AZURE_STORAGE_TOKEN= AZURE_TIMEOUT=";
+    desk.ok(&format!(
+        "etcdsnap bench --make small.db --size 1MiB; {empty} etcdsnap save small.db az://bucket/a.db
+        etcdsnap verify az://bucket/a.db"
+    ))
+    .map(drop)
+}
+
+/// No server for this store is among the peers, so the test only expects that the request arrives.
+fn empty_for_google(dir: &Path) -> Result<()> {
+    let closed = free_url()?;
+    let url = meddler::start(&closed, |request| request.refuse(404, "NoSuchBucket", ""))?;
+    let key = serde_json::json!({
+        "gcs_base_url": url, "disable_oauth": true, "client_email": "", "private_key": "", "private_key_id": ""
+    });
+    let mut desk = Desk::new(dir);
+    desk.variables = vec![
+        ("HOME", dir.display().to_string()),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY", key.to_string()),
+        ("GOOGLE_ALLOW_HTTP", "true".to_owned()),
+        ("GOOGLE_PROXY_URL", closed),
+        ("GOOGLE_PROXY_EXCLUDES", "127.0.0.1".to_owned()),
+    ];
+    let empty =
+        "SERVICE_ACCOUNT= GOOGLE_SERVICE_ACCOUNT= GOOGLE_APPLICATION_CREDENTIALS= GOOGLE_TIMEOUT=";
+    desk.expect(&format!("{empty} etcdsnap status gs://bucket/a.db"), 2, &["NoSuchBucket"])
+        .map(drop)
 }
 
 fn in_server(name: &str, dir: &Path) -> Result<()> {

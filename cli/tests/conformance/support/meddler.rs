@@ -19,7 +19,12 @@ pub struct Request {
 impl Request {
     /// Whether the name of a header begins with `name`, in lower case.
     pub fn has(&self, name: &str) -> bool {
-        self.headers.iter().any(|header| header.to_lowercase().starts_with(name))
+        self.header(name).is_some()
+    }
+
+    /// The line of the header `name`, in lower case.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().map(String::as_str).find(|line| line.to_lowercase().starts_with(name))
     }
 
     /// Whether it makes an object appear.
