@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
     jobs::receive::{Reading, Sender},
@@ -19,7 +19,6 @@ use hyper::{body::Incoming, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::{
     Code, Request, Status, Streaming,
     body::Body,
@@ -31,7 +30,7 @@ use tonic_prost::ProstCodec;
 
 use super::{
     endpoint::{Endpoint, Stream},
-    explain,
+    explain, peer_port,
     settings::Settings,
     trust::Trust,
 };
@@ -43,6 +42,8 @@ const WINDOW: u32 = 8 << 20;
 const PAUSE: Duration = Duration::from_millis(100);
 /// How often a server may close the connection without an answer.
 const GREETINGS: u32 = 3;
+/// How long a server that has refused a client may take to show that it is a peer port.
+const PROBE: Duration = Duration::from_secs(2);
 /// How long a member that answers pings may take for a short answer. Servers give up after 7 seconds by default.
 pub const ANSWER: Duration = Duration::from_secs(15);
 /// The same for the next part of a snapshot. A defragmentation can delay the first one.
@@ -121,14 +122,13 @@ impl Client {
                 settings.dial_timeout
             )
         };
-        let mut greetings = 0;
+        let (tls, mut greetings) = (trust.as_ref().zip(Some(name)), 0);
         // The member may be starting, or a proxy may have dropped the connection.
         loop {
             let error = match timeout_at(deadline, endpoint.dial()).await.map_err(|_| silent())? {
                 Ok(stream) => {
                     greetings += 1;
-                    let greeted =
-                        Self::greet(endpoint, stream, trust.as_ref().zip(Some(name)), settings);
+                    let greeted = Self::greet(endpoint, stream, tls, settings);
                     match timeout_at(deadline, greeted).await.map_err(|_| silent())? {
                         Ok(client) => return Ok(client),
                         Err(error) => refused(endpoint, trust.as_deref(), settings, name, &error),
@@ -139,6 +139,12 @@ impl Client {
             // A problem with a certificate stays.
             let is_explained = trust.is_some() && error.is::<Failure>();
             if is_explained || greetings == GREETINGS || Instant::now() + 2 * PAUSE >= deadline {
+                if error.is::<Failure>()
+                    && let Ok(Some(reason)) =
+                        timeout(PROBE, peer_port::explain(endpoint, tls)).await
+                {
+                    bail!(reason);
+                }
                 return Err(error);
             }
             sleep(PAUSE).await;
@@ -147,14 +153,11 @@ impl Client {
 
     async fn greet(
         endpoint: &Endpoint,
-        mut stream: Box<dyn Stream>,
+        stream: Box<dyn Stream>,
         tls: Option<(&Arc<Trust>, &str)>,
         settings: &Settings,
     ) -> Result<Self> {
-        if let Some((trust, name)) = tls {
-            let name = ServerName::try_from(name.to_owned())?;
-            stream = Box::new(trust.connector("h2")?.connect(name, stream).await?);
-        }
+        let stream = Trust::secure(tls, "h2", stream).await?;
         let (requests, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(settings.keepalive.0)

@@ -7,6 +7,7 @@ use tokio_rustls::rustls::{CertificateError, Error, pki_types::CertificateDer};
 
 use super::{
     certificate::{contains, described, outdated},
+    peer_port::POSSIBLE,
     settings::Settings,
     traits::Traits,
     trust::Trust,
@@ -39,12 +40,12 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
     let wrong_ca = || match (&settings.ca, trust.authorities.first()) {
         (Some(file), Some(ca)) => {
             format!(
-                "was not signed by the CA in {}, so that file contains the wrong CA ({})",
+                "was not signed by the CA in {}, so that file contains the wrong CA ({}); {POSSIBLE}",
                 file.display(),
                 described(ca)
             )
         }
-        _ => "was signed by an unknown CA: pass that CA with --cacert".to_owned(),
+        _ => format!("was signed by an unknown CA: pass that CA with --cacert; {POSSIBLE}"),
     };
     let (issuers, is_trusted) = issuers(trust, presented, &server);
     let of_issuer = |(der, is_root): &(&[u8], bool)| {
@@ -144,10 +145,12 @@ fn of_client(trust: &Trust) -> Option<String> {
     let first = own.cert.first()?;
     let is_accepted = |name: &Vec<u8>| own.cert.iter().any(|one| contains(one, name));
     let reason = outdated(&Certificate::from_der(first)?).unwrap_or_else(|| {
-        match accepted.is_empty() || accepted.iter().any(is_accepted) {
-            true => "may be missing the clientAuth key usage, or may have been issued by another CA with the same name"
-                .to_owned(),
-            false => "was issued by the wrong CA (the server does not trust the issuer)".to_owned(),
+        if !accepted.is_empty() && !accepted.iter().any(is_accepted) {
+            format!("was issued by the wrong CA (the server does not trust the issuer); {POSSIBLE}")
+        } else if own.cert.iter().any(|one| Traits::of(one).is_not_for_clients) {
+            "does not allow the clientAuth key usage: pass a client certificate, such as kubeadm's healthcheck-client.crt".to_owned()
+        } else {
+            format!("may have been issued by another CA with the same name, or may be revoked or not allowed on this port; {POSSIBLE}")
         }
     });
     Some(format!(

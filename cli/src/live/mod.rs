@@ -2,7 +2,7 @@
 //!
 //! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
 //! `client` talks to one member, and `peers` compares it with the others. `trust` decides about certificates, and `explain` says what is wrong with them.
-//! `monitor` answers those who watch the archiver, and `remote` asks the servers of this node.
+//! `peer_port` recognises an endpoint that is not meant for clients. `monitor` answers those who watch the archiver, and `remote` asks the servers of this node.
 
 mod certificate;
 mod client;
@@ -10,6 +10,7 @@ mod endpoint;
 mod explain;
 mod kubeconfig;
 mod monitor;
+mod peer_port;
 mod peers;
 mod rehearse;
 mod remote;

@@ -34,6 +34,8 @@ pub struct Traits {
     pub may_sign: bool,
     /// Whether it has an extended key usage without `serverAuth`.
     pub is_not_for_servers: bool,
+    /// Whether it has an extended key usage that Go does not accept from a client.
+    pub is_not_for_clients: bool,
     pub has_weak_signature: bool,
     /// The name of a critical extension that rustls does not understand.
     pub critical: Option<String>,
@@ -48,6 +50,7 @@ impl Traits {
         let constraints = body.get_extension::<BasicConstraints>().ok().flatten();
         let usage = body.get_extension::<KeyUsage>().ok().flatten();
         let purposes = body.get_extension::<ExtendedKeyUsage>().ok().flatten();
+        let lacks = |purpose| purposes.as_ref().is_some_and(|(_, all)| !all.0.contains(&purpose));
         let mut extensions = body.extensions().into_iter().flatten();
         let critical = extensions.find(|one| one.critical && !UNDERSTOOD.contains(&one.extn_id));
         Self {
@@ -55,8 +58,9 @@ impl Traits {
             may_sign: constraints
                 .map_or(body.version() != Version::V3, |(_, constraints)| constraints.ca)
                 && usage.is_none_or(|(_, usage)| usage.key_cert_sign()),
-            is_not_for_servers: purposes
-                .is_some_and(|(_, all)| !all.0.contains(&rfc5280::ID_KP_SERVER_AUTH)),
+            is_not_for_servers: lacks(rfc5280::ID_KP_SERVER_AUTH),
+            is_not_for_clients: lacks(rfc5280::ID_KP_CLIENT_AUTH)
+                && lacks(rfc5280::ANY_EXTENDED_KEY_USAGE),
             has_weak_signature: WEAK.contains(&certificate.signature_algorithm().oid),
             critical: critical.map(|one| match one.extn_id {
                 rfc5280::ID_CE_CERTIFICATE_POLICIES => "certificatePolicies".to_owned(),

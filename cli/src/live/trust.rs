@@ -19,7 +19,7 @@ use tokio_rustls::{
     },
 };
 
-use super::{certificate, settings::Settings, traits::Traits};
+use super::{certificate, endpoint::Stream, settings::Settings, traits::Traits};
 use crate::tls::{certificates, provider, signing_key};
 
 /// The certificates of one connection.
@@ -66,6 +66,17 @@ impl Trust {
             skips_verification: true,
             algorithms: provider().signature_verification_algorithms,
         })
+    }
+
+    /// Begins TLS on `stream`, unless `tls` is `None`. It has the name that the server's certificate must have.
+    pub async fn secure(
+        tls: Option<(&Arc<Self>, &str)>,
+        protocol: &str,
+        stream: Box<dyn Stream>,
+    ) -> Result<Box<dyn Stream>> {
+        let Some((trust, name)) = tls else { return Ok(stream) };
+        let name = ServerName::try_from(name.to_owned())?;
+        Ok(Box::new(trust.connector(protocol)?.connect(name, stream).await?))
     }
 
     pub fn connector(self: &Arc<Self>, protocol: &str) -> Result<TlsConnector> {

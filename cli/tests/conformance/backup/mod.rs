@@ -13,6 +13,7 @@ pub mod live_flags;
 pub mod one_pass;
 pub mod one_pass_restore;
 pub mod packings;
+pub mod peer_port;
 pub mod plaintext;
 pub mod proven;
 pub mod replacing;
@@ -43,6 +44,7 @@ pub fn trials(suite: &mut Suite) {
     proven::trials(suite);
     live_flags::trials(suite);
     certificates::trials(suite);
+    peer_port::trials(suite);
     buckets::trials(suite);
     plaintext::trials(suite);
     stores::trials(suite);

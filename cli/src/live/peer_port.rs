@@ -1,0 +1,47 @@
+//! Recognises etcd's peer port, which users mistake for the client port next to it.
+//!
+//! Source: etcd `server/etcdserver/api/etcdhttp/peer.go`. Only the peer port lists the members at `/members`.
+
+use std::sync::Arc;
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use tonic::body::Body;
+
+use super::{endpoint::Endpoint, trust::Trust};
+
+/// What to add to an error about certificates. The peer port can have its own, and then it cannot be asked.
+pub const POSSIBLE: &str = "if this endpoint is etcd's peer port, use the client URL instead";
+
+#[derive(Deserialize)]
+struct Member {
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    #[serde(rename = "clientURLs", default)]
+    client_urls: Vec<String>,
+}
+
+/// Returns the error for `endpoint` if it answers as a peer port. `tls` has the name that its certificate must have.
+pub async fn explain(endpoint: &Endpoint, tls: Option<(&Arc<Trust>, &str)>) -> Option<String> {
+    let stream = Trust::secure(tls, "http/1.1", endpoint.dial().await.ok()?).await.ok()?;
+    let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
+    tokio::spawn(connection);
+    let request = Request::get("/members").header("host", "localhost").body(Body::empty()).ok()?;
+    let answer = requests.send_request(request).await.ok()?;
+    if !answer.status().is_success() || !answer.headers().contains_key("x-etcd-cluster-id") {
+        return None;
+    }
+
+    let body = Limited::new(answer.into_body(), 1 << 20).collect().await.ok()?.to_bytes();
+    let members: Vec<Member> = serde_json::from_slice(&body).ok()?;
+    let is_endpoint =
+        |url: &String| Endpoint::parse(url, false).is_ok_and(|it| it.address == endpoint.address);
+    let own = members.iter().find(|member| member.peer_urls.iter().any(is_endpoint));
+    let client_url = match own.and_then(|member| member.client_urls.first()) {
+        Some(url) => format!("which is {}", crate::output::escape(url)),
+        None => "which is in etcd's --advertise-client-urls".to_owned(),
+    };
+    Some(format!("this is etcd's peer port: use the member's client URL instead, {client_url}"))
+}
