@@ -160,6 +160,57 @@ fn a_fall_is_named_without_a_rule_and_across_cluster_ids() {
 }
 
 #[test]
+fn a_name_that_was_dated_later_is_no_drop() {
+    // Without the key, only a revision below a half counts as a drop.
+    for (idle, flags) in [(52, String::new()), (21, format!("--encrypt {RECIPIENT}"))] {
+        let dir = two_clusters();
+        let dir = dir.path();
+        let save = |revision: u64, second: u64, keep: &str| {
+            let time = 1_700_000_000 + second;
+            shown(
+                dir,
+                &format!("save a --rev {revision} shelf/ --created {time} {flags} {keep}"),
+                0,
+            )
+        };
+        let mut told = String::from_iter([idle, idle, idle, 53].map(|it| save(it, 0, "")));
+        assert_eq!(shelf(dir).len(), 4);
+        if flags.is_empty() {
+            told += &shown(dir, "prune shelf --keep-last 1 --dry-run", 0);
+        }
+        told += &save(53, 10, "");
+        told += &save(53, 20, "--keep-last 1");
+        assert!(!told.contains("backwards") && shelf(dir).len() == 1, "{told}");
+    }
+}
+
+#[test]
+fn a_drop_soon_after_a_name_that_was_dated_later_is_reported() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    (0..3).for_each(|_| _ = saved(dir, "n1 shelf/ --created 1700000000"));
+    let told = shown(dir, "save n1 --rev 8 shelf/ --created 1700000010 --keep-last 1", 0);
+    assert!(told.contains("backwards from 9 to 8"), "{told}");
+}
+
+#[test]
+fn twenty_runs_in_one_second_each_get_a_name() {
+    let dir = two_clusters();
+    let dir = dir.path();
+    let at_once = |flags: &str| {
+        let line = format!("save n1 shelf/ {flags}");
+        std::thread::scope(|scope| {
+            (0..20).for_each(|_| _ = scope.spawn(|| shown(dir, &line, 0)));
+        });
+    };
+    at_once("--created 1700000000");
+    assert_eq!(shelf(dir).len(), 20);
+    at_once("--created 1700001000 --keep-last 3");
+    saved(dir, "n1 shelf/ --created 1700002000 --keep-last 3");
+    assert_eq!(shelf(dir).len(), 3);
+}
+
+#[test]
 fn node_files_go_with_their_backup_and_keep_it_beside_one_without() {
     for command in ["prune shelf", "save a --rev 45 shelf/ --created 1700260000"] {
         let dir = two_clusters();

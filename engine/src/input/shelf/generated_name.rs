@@ -1,7 +1,7 @@
 //! The name that a snapshot gets in a backup directory. It says enough to prune a backup that
 //! cannot be decrypted.
 
-use std::{fmt, path::Path};
+use std::{fmt, path::Path, time::Duration};
 
 use serde::Serialize;
 
@@ -54,6 +54,19 @@ pub(crate) struct GeneratedName {
 impl GeneratedName {
     /// What all such names have in common.
     pub const PATTERN: &str = "etcd-TIME-CLUSTER-rREVISION.db.zst";
+
+    /// How much later than its backup a name may be dated, because the earlier names were taken.
+    pub const MAX_REDATING: Duration = Duration::from_secs(120);
+
+    /// Whether a backup from `taken_at` can have got this name because its own was taken.
+    pub fn is_redated_from(&self, taken_at: Time) -> bool {
+        taken_at < self.time && self.time <= taken_at.plus(Self::MAX_REDATING)
+    }
+
+    /// The time in the name of `path` if that was redated, and otherwise `taken_at`.
+    pub fn date_of(path: &Path, taken_at: Time) -> Time {
+        Self::of(path).filter(|name| name.is_redated_from(taken_at)).map_or(taken_at, |it| it.time)
+    }
 
     /// Returns `None` unless the file has exactly such a name.
     pub fn of(path: &Path) -> Option<Self> {

@@ -5,7 +5,10 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use super::policy::{DATED_IN_FUTURE, Policy, calendar_period};
+use super::{
+    GeneratedName,
+    policy::{DATED_IN_FUTURE, Policy, calendar_period},
+};
 use crate::base::collections::StableSort;
 use crate::base::{ids::MemberId, time::Time};
 
@@ -19,6 +22,8 @@ const BACKUP_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 pub(crate) struct RetentionCandidate {
     /// By the clock of its writer.
     pub time_by_writer_clock: Time,
+    /// The time in its manifest, if that was read. It is earlier if the backup's name was taken.
+    pub taken_at: Option<Time>,
     /// By the clock of the storage. A copy changes it, so it only ever keeps more backups.
     pub stored_at: Time,
     pub revision: Option<i64>,
@@ -33,6 +38,20 @@ impl RetentionCandidate {
     fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
         self.reason_to_exempt_from_policy
             .or((self.time_by_writer_clock > now).then_some(DATED_IN_FUTURE))
+    }
+
+    /// Whether this backup, which is listed after `peak`, shows that the revision went backwards.
+    fn shows_drop_from(&self, peak: &Self) -> bool {
+        // Without the manifest, only the order of arrival shows that a name was redated.
+        let may_be_redated = self.stored_at < peak.stored_at
+            && self.time_by_writer_clock
+                <= peak.time_by_writer_clock.plus(GeneratedName::MAX_REDATING);
+        !may_be_redated && has_cluster_revision_dropped(&peak.as_taken(), &self.as_taken())
+    }
+
+    fn as_taken(&self) -> Self {
+        let listed = self.time_by_writer_clock;
+        Self { time_by_writer_clock: self.taken_at.map_or(listed, |it| it.min(listed)), ..*self }
     }
 
     fn is_writer_clock_ahead(&self) -> bool {
@@ -102,7 +121,7 @@ impl<'b> RevisionHistory<'b> {
             // Of two equal states, the one that the rules prefer stays.
             let is_newer_copy_of_peak =
                 next.backup.revision == peak.backup.revision && next.is_newer_by_writer_clock(peak);
-            if has_cluster_revision_dropped(&peak.backup, &next.backup) {
+            if next.backup.shows_drop_from(&peak.backup) {
                 revision_drops.push(RevisionDrop { before: peak, after: next });
                 highest_since_last_drop = Some(next);
             } else if next.backup.revision > peak.backup.revision || is_newer_copy_of_peak {

@@ -198,6 +198,7 @@ impl SimulatedDirectory {
 
         let candidates = Vec::from_iter(self.retained.iter().map(|backup| RetentionCandidate {
             time_by_writer_clock: Time::from_seconds(backup.time_by_host_clock),
+            taken_at: None,
             stored_at: Time::from_seconds(backup.actually_taken_at),
             revision: Some(backup.timeline_and_revision.revision),
             member: None,

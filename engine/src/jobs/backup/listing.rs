@@ -85,6 +85,7 @@ impl Listing {
         own.stable_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
         let candidates = Vec::from_iter(own.iter().map(|(name, file)| RetentionCandidate {
             time_by_writer_clock: name.time,
+            taken_at: None,
             stored_at: file.modified,
             revision: Some(name.revision),
             member: None,

@@ -1,6 +1,14 @@
 //! Gives a snapshot a name of its own in a folder that other runs write to as well.
 
-use std::{error::Error as _, io, iter::successors, time::Duration};
+use std::{
+    error::Error as _,
+    io::{
+        self,
+        ErrorKind::{AlreadyExists, NotFound},
+    },
+    iter::successors,
+    time::Duration,
+};
 
 use super::save::{SaveJob, Saved};
 use crate::{
@@ -13,10 +21,6 @@ use crate::{
     jobs::Input,
     keyspace::schema::{Store, small::alarms},
 };
-
-/// How many names a run tries, and how often it writes the snapshot.
-const NAMES: u64 = 30;
-const WRITES: u32 = 7;
 
 impl SaveJob<'_> {
     pub(super) fn generate_file_name(
@@ -45,44 +49,45 @@ impl SaveJob<'_> {
         })
     }
 
-    /// Lets `write` save the snapshot as `name`. If that is taken, it dates the snapshot a second later: the other file may be
-    /// encrypted to another key, or have the files of another node beside it.
+    /// Lets `write` save the snapshot as `name`. If that is taken, it dates the name a second later: the other file may be
+    /// encrypted to another key, or have the files of another node beside it. The manifest keeps the real time.
     pub(super) fn write_under_unused_name(
         &self,
         mut name: GeneratedName,
         write: impl Fn(&Self, Time) -> Result<Saved, Error>,
     ) -> Result<Saved, Error> {
-        let mut writes = 0;
-        for _ in 1..NAMES {
-            let path = self.destination.output.path.join(name.to_string());
+        let (dir, taken_at) = (&self.destination.output.path, name.time);
+        while name.is_redated_from(taken_at) || name.time == taken_at {
+            let path = dir.join(name.to_string());
             let is_in_store = || {
                 is_url(&path)
                     && matches!(self.options.reading.unpacking.file_metadata(&path), Ok(Some(_)))
             };
-            match self.with_file_name(name) {
-                Ok(order) if order.destination.output.replaced => {}
-                Ok(order) => {
-                    writes += 1;
-                    match write(&order, name.time) {
-                        Err(error) if writes < WRITES && (is_taken(&error) || is_in_store()) => {}
-                        written => return written,
-                    }
-                }
-                Err(error) if is_taken(&error) || is_in_store() => {}
-                Err(error) => return Err(error),
+            let is_in_directory = !is_url(&path) && path.symlink_metadata().is_ok();
+            match (!is_in_directory).then(|| self.with_file_name(name)) {
+                None => {}
+                Some(Ok(order)) if order.destination.output.replaced => {}
+                // Another run took the name, and a third one pruned that file while it was examined.
+                Some(Err(error)) if has_io_cause(&error, NotFound) && dir.is_dir() => {}
+                Some(order) => match order.and_then(|order| write(&order, taken_at)) {
+                    // Another run was faster.
+                    Err(error) if has_io_cause(&error, AlreadyExists) || is_in_store() => {}
+                    written => return written,
+                },
             }
             name.time = name.time.plus(Duration::from_secs(1));
         }
-        write(&self.with_file_name(name)?, name.time)
+        let message = "other backups of this revision have taken all names for the next two minutes, so nothing was written: run the command again later";
+        Err(Error::refusal(message).at(dir))
     }
 }
 
-fn is_taken(error: &Error) -> bool {
+fn has_io_cause(error: &Error, kind: io::ErrorKind) -> bool {
     let cause = match error.archive() {
         Some(archive::Error::Io(error) | archive::Error::Store(error)) => Some(error),
         _ => successors(error.source(), |it| (*it).source()).find_map(|it| it.downcast_ref()),
     };
-    cause.is_some_and(|it| it.kind() == io::ErrorKind::AlreadyExists)
+    cause.is_some_and(|it| it.kind() == kind)
 }
 
 /// Whether `input` has the alarm CORRUPT for `member`. etcd names member 0 if it cannot tell which one is wrong.

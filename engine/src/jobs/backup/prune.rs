@@ -522,11 +522,13 @@ impl<'i> Judged<'i> {
         let is_locked = options.by_file_time && is_encrypted(&head()) && lacks_key();
         // `save` writes no armour, so by default such a file belongs to somebody else.
         let is_unread = is_locked || (!options.by_file_time && is_armoured(&head()));
-        let backup = if is_unread {
+        let mut backup = if is_unread {
             Backup::unread(item)
         } else {
             Backup::by_manifest(item, reading, progress)?
         };
+        // All runs must agree on the order, and some of them only know the names.
+        backup.time = GeneratedName::date_of(path, backup.time);
         Ok(Self {
             item,
             backup,
@@ -562,6 +564,7 @@ impl<'i> Judged<'i> {
         let Backup { path, time, revision, facts, .. } = &self.backup;
         RetentionCandidate {
             time_by_writer_clock: *time,
+            taken_at: facts.as_ref().map(|facts| facts.created.whole()),
             stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),

@@ -128,6 +128,7 @@ impl SaveJob<'_> {
 
         let stored = Time::from(FileStamp::of(file)?.modified);
         Some(RetentionCandidate {
+            taken_at: None,
             // A wrong clock must not hide the drop.
             time_by_writer_clock: facts.as_ref().map_or(stored, |facts| facts.created).min(now),
             stored_at: stored,

@@ -19,7 +19,7 @@ use crate::{
     base::{finding::Finding, progress::Progress},
     error::Error,
     input::member::{self, Committed},
-    input::shelf::Suspect,
+    input::shelf::{GeneratedName, Suspect},
     input::v2store::Summary,
     jobs::{
         Input, Output, Planned, StateRead,
@@ -200,7 +200,12 @@ fn save_under_generated_name(
     } else {
         distrust_mark_in_input_name
     };
-    let file_name = job.generate_file_name(input, created, cluster_id, reason_to_distrust)?;
+    // Copies of backups from the same second must not replace each other.
+    let name_time = match metadata_of_copied_snapshot {
+        Some(_) => GeneratedName::date_of(input_path, created),
+        None => created,
+    };
+    let file_name = job.generate_file_name(input, name_time, cluster_id, reason_to_distrust)?;
 
     let write = |named_job: &SaveJob<'_>, created| {
         named_job.verify_and_write(input, &|| {
