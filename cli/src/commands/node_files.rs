@@ -1,4 +1,4 @@
-//! What `save --node-files` says.
+//! What `save` and `convert` say about the certificate and configuration bundle.
 
 use anyhow::Result;
 use etcdsnap_engine::{FlattenedError, jobs::save::Saved};

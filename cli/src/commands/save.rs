@@ -287,6 +287,8 @@ pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
     options.dry_run = args.dry_run;
 
     let saved = convert::convert(&args.path, &args.out, &options, &context.ui)?;
+    node_files::require_certificate_bundle_saved(&saved)
+        .inspect_err(|_| warn_if_revision_went_backwards(&saved))?;
     render_answer(context, &saved, output::json(&saved)?, summarize_snapshot(&saved))
 }
 

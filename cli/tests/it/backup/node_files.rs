@@ -302,6 +302,41 @@ fn a_missing_or_cut_tar_is_an_error() {
 }
 
 #[test]
+#[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
+fn a_copy_for_a_new_key_gets_the_bundle_for_that_key() {
+    use age::secrecy::ExposeSecret as _;
+    let (site, key) = (Site::new(), age::x25519::Identity::generate());
+    fs::write(site.at("new-key"), key.to_string().expose_secret()).unwrap();
+    site.save("data b.age --created 1000", 0);
+    let rotate = |words: &str, code| {
+        shown(site.dir(), &format!("{words} --identity key --encrypt {}", key.to_public()), code)
+    };
+    has(&rotate("convert b.age shelf/b.age --dry-run", 0), CA);
+    assert_eq!(site.count("shelf"), 0);
+
+    for (words, out) in [("convert b.age shelf/b.age", "shelf"), ("save b.age blank/", "blank")] {
+        let told = rotate(words, 0);
+        let digest = told.lines().find_map(|line| line.strip_prefix("bundle checksum: ")).unwrap();
+        let verified =
+            shown(site.dir(), &format!("verify {out} --node-files --identity new-key"), 0);
+        has(&verified, &format!("12 files, compared with the data; sha256 {digest}"));
+        let listed = said(site.dir(), &format!("list {out} --identity new-key"), 0);
+        assert_eq!(listed["backups"][0]["time"], "1970-01-01T00:16:40.000Z");
+    }
+    site.verify(&format!("shelf/{TAR}"), 1);
+
+    // The private keys are never decrypted to a disk.
+    shown(site.dir(), "convert b.age shelf/plain.db --identity key", 0);
+    assert_eq!(site.count("shelf"), 3);
+    let streamed =
+        run(site.dir(), &format!("convert b.age - --identity key --encrypt {RECIPIENT}"));
+    has(&String::from_utf8_lossy(&streamed.stderr), "written to a stream");
+
+    fs::write(site.at(TAR), "damaged").unwrap();
+    has(&rotate("convert b.age c.age", 2), "c.age was saved without the certificates");
+}
+
+#[test]
 fn an_unsafe_tar_is_refused() {
     use EntryType::{Char, Fifo, Link, Regular, Symlink};
     let site = Site::new();

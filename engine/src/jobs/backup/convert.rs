@@ -33,7 +33,8 @@ pub struct Options {
 }
 
 /// Verifies the snapshot or db file at `path`, which may be compressed or encrypted, and writes the same bytes to `out`. A
-/// new manifest has the modification time of the input as its creation time, so an old backup keeps its age.
+/// new manifest has the modification time of the input as its creation time, so an old backup keeps its age. If both files are
+/// encrypted, the input's certificate and configuration bundle is encrypted for the new recipients too.
 ///
 /// # Errors
 /// If the input is a directory, and as [`save`](save::save).
@@ -66,7 +67,7 @@ pub fn convert(
         }
         order.refuse_upload_of_decrypted(input)?;
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        order.write_keeping_old_backup_if_revision_dropped(input, None, || {
+        let saved = order.write_keeping_old_backup_if_revision_dropped(input, None, || {
             if let Some((written, verification)) =
                 compress_if_plain_snapshot_to_file(&order, input, &origin)?
             {
@@ -75,7 +76,8 @@ pub fn convert(
             let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
             let written = copy(&order, input, verification.file_hasher.as_ref().into(), &origin)?;
             order.finish(input, &written, verification)
-        })
+        })?;
+        Ok(order.with_node_files_of_input(path, input, saved))
     })
 }
 

@@ -103,8 +103,8 @@ pub struct Saved {
     /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
     #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
     pub state: StateRead,
-    /// The node files, if the options ask for them. The snapshot stays if they fail, so look at
-    /// their `problem`.
+    /// The node files, if the options ask for them, or if they were copied with an encrypted input.
+    /// The snapshot stays if they fail, so look at their `problem`.
     #[cfg(feature = "kube")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_files: Option<node_files::Kept>,
@@ -149,11 +149,12 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
         input.require_complete_and_consistent(reading, job.progress)?;
         let input_at_requested_time = input.at_moment(reading, job.progress)?;
 
-        if job.is_output_a_directory {
-            save_under_generated_name(path, &input_at_requested_time, job)
+        let saved = if job.is_output_a_directory {
+            save_under_generated_name(path, &input_at_requested_time, job)?
         } else {
-            save_to_destination(&input_at_requested_time, job)
-        }
+            save_to_destination(&input_at_requested_time, job)?
+        };
+        Ok(job.with_node_files_of_input(path, input, saved))
     })
 }
 

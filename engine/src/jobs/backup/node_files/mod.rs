@@ -17,5 +17,7 @@ pub(super) use encrypted::missing_encryption_keys_note;
 pub use files::NodeFiles;
 pub(in crate::jobs) use fit::Keys;
 pub use pair::Kept;
-pub(super) use pair::{check, has_node_files, keep, require_encrypted_file_if_requested};
+pub(super) use pair::{
+    check, has_node_files, keep, reencrypt, require_encrypted_file_if_requested,
+};
 pub use place::{Change, Placement, Step};

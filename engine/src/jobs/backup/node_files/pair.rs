@@ -20,11 +20,11 @@ use crate::{
     base::progress::Progress,
     error::{Error, ErrorKind, Hint},
     input::archive::{self, Unpacking, is_url},
-    input::{container::ReadAt, shelf::node_files_path_of},
+    input::{container::ReadAt, datadir::Kind, shelf::node_files_path_of},
     jobs::{
         Input, Output,
         backup::{
-            save::{Options, SaveJob},
+            save::{Options, SaveJob, Saved},
             verify::NODE_FILES_CHECK,
         },
         reading::{input::archive_error_at, json},
@@ -34,6 +34,7 @@ use crate::{
 };
 
 const UNENCRYPTED: &str = "the certificates and configuration grant full access to the cluster and must be encrypted: specify a recipient or a passphrase";
+const STREAMED: &str = "the certificate and configuration bundle cannot be stored when the backup is written to a stream: save to a file, a directory or a bucket";
 
 /// The node files that were saved with a snapshot, or would be.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -61,12 +62,13 @@ pub(in crate::jobs) fn require_encrypted_file_if_requested(
 ) -> Result<(), Error> {
     match options.node_files {
         Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
-        Some(_) if output.file.is_none() && !is_url(&output.path) => Err(refused(
-            &output.path,
-            "the certificate and configuration bundle cannot be stored when the backup is written to a stream: save to a file, a directory or a bucket",
-        )),
+        Some(_) if is_stream(output) => Err(refused(&output.path, STREAMED)),
         _ => Ok(()),
     }
+}
+
+fn is_stream(output: &Output) -> bool {
+    output.file.is_none() && !is_url(&output.path)
 }
 
 /// Saves the files of the node at `root` beside the snapshot of `input`, if they fit. Adds warnings to `findings`.
@@ -77,23 +79,58 @@ pub(in crate::jobs) fn keep(
     findings: &mut Vec<Finding>,
 ) -> Kept {
     let path = node_files_path_of(&order.destination.output.path);
-    let mut attempt = || -> Result<Kept, Error> {
+    let mut collect = || {
         let files = NodeFiles::collect(root)?;
         let found = files.findings(Some(input), order.progress)?;
         if let Some(misfit) = found.iter().find(|it| it.severity == Severity::Damage) {
             return Err(refused(&path, &misfit.message));
         }
         findings.extend(found);
+        Ok(files)
+    };
+    store(collect(), &path, order)
+}
+
+/// If `saved` is an encrypted copy of the encrypted backup at `path`, gives it the node files of that backup, for its own
+/// recipients. Otherwise they would be lost with the old key.
+pub(in crate::jobs) fn reencrypt(
+    path: &Path,
+    input: &Input,
+    order: &SaveJob<'_>,
+    saved: &mut Saved,
+) {
+    let Options { packing, reading, .. } = order.options;
+    let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
+    if !is_decrypted || packing.recipients.is_none() || saved.node_files.is_some() {
+        return;
+    }
+    let files = match has_node_files(path, &reading.unpacking) {
+        Ok(false) => return,
+        Ok(true) if is_stream(&saved.output) => {
+            saved.findings.push(Finding::warning(Code::NodeFiles, Place::File, STREAMED));
+            return;
+        }
+        found => {
+            found.and_then(|_| NodeFiles::beside(path, None, &reading.unpacking, order.progress))
+        }
+    };
+    let out = node_files_path_of(&saved.output.path);
+    saved.node_files = Some(store(files.map(|(files, _)| files), &out, order));
+}
+
+/// Writes the tar at `path`, or describes why there is none.
+fn store(files: Result<NodeFiles, Error>, path: &Path, order: &SaveJob<'_>) -> Kept {
+    let stored = files.and_then(|files| {
         Ok(Kept {
-            path: path.clone(),
-            sha256: (!order.options.dry_run).then(|| files.write(&path, order)).transpose()?,
+            path: path.to_owned(),
+            sha256: (!order.options.dry_run).then(|| files.write(path, order)).transpose()?,
             files: files.paths().map(|path| path.display().to_string()).collect(),
             problem: None,
             fault: None,
         })
-    };
-    attempt().unwrap_or_else(|error| Kept {
-        path,
+    });
+    stored.unwrap_or_else(|error| Kept {
+        path: path.to_owned(),
         problem: Some(format!("{error:?}")),
         fault: SystemFault::of(&error),
         ..Kept::default()

@@ -217,6 +217,19 @@ impl<'o> SaveJob<'o> {
         Ok(saved)
     }
 
+    /// Adds the node files that lie beside the encrypted input at `path`, if the output is encrypted too.
+    #[cfg(feature = "kube")]
+    pub fn with_node_files_of_input(&self, path: &Path, input: &Input, mut saved: Saved) -> Saved {
+        node_files::reencrypt(path, input, self, &mut saved);
+        saved
+    }
+
+    /// A build without Kubernetes support does not look for these files.
+    #[cfg(not(feature = "kube"))]
+    pub fn with_node_files_of_input(&self, _: &Path, _: &Input, saved: Saved) -> Saved {
+        saved
+    }
+
     #[cfg(feature = "kube")]
     fn save_node_files_or_warn(&self, input: &Input, saved: &mut Saved) {
         if let Some(node_root) = &self.options.node_files {
