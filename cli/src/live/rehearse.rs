@@ -20,6 +20,7 @@ use etcdsnap_engine::{
     },
     progress::Progress,
     restore,
+    snapshot::Digest,
 };
 use prost::Message;
 use ring::{hmac, rand};
@@ -48,6 +49,8 @@ pub struct Server {
 pub struct TestRestoreOutcome {
     /// What the server had to answer.
     pub expected_hash: HashKv,
+    /// `None` if the backup is not one file.
+    pub file_digest: Option<Digest>,
     /// Or why the server failed.
     pub time_to_first_write: Result<Duration>,
 }
@@ -87,6 +90,7 @@ impl Server {
         let backup = Rehearsal::open(path, reading, progress)?;
         let opening = started.elapsed();
         let (expected, bytes) = (backup.expected(progress)?, backup.db_bytes() + ROOM);
+        let file_digest = backup.file_digest(progress)?;
 
         let started = Instant::now();
         let in_memory = reading.unpacking.has_plaintext().then(|| in_memory(bytes)).flatten();
@@ -113,7 +117,7 @@ impl Server {
         let served = Running { etcd, runtime, endpoint, settings, progress }.examine(expected);
         progress.go_on()?;
         let time_to_first_write = served.map(|()| opening + started.elapsed());
-        Ok(TestRestoreOutcome { expected_hash: expected, time_to_first_write })
+        Ok(TestRestoreOutcome { expected_hash: expected, file_digest, time_to_first_write })
     }
 }
 

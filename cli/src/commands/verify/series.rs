@@ -1,10 +1,10 @@
 //! `--max-age` and `--rehearse`: checks a backup series by its newest intact backup.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use etcdsnap_engine::jobs::{hashkv::HashKv, verify_many::Job};
-use etcdsnap_engine::shelf::Suspect;
+use etcdsnap_engine::{shelf::Suspect, snapshot::Digest, time::Time};
 use serde::Serialize;
 
 #[cfg(feature = "live")]
@@ -37,7 +37,12 @@ pub struct SeriesReport {
 struct TestRestore {
     /// `None` if the server was not started.
     passed: Option<bool>,
+    /// When the test began.
+    time: Time,
+    etcdsnap_version: &'static str,
     etcd_version: String,
+    /// `None` if the test was not run, or the backup is not one file.
+    file_sha256: Option<Digest>,
     #[serde(flatten)]
     expected_hash_if_run: Option<HashKv>,
     /// From the opening of the backup to the first write.
@@ -72,28 +77,34 @@ impl<'c> SeriesChecker<'c> {
     }
 
     fn run_test_restore(&self, server: &Server, series: &Job) -> TestRestore {
-        let etcd_version = server.version.clone();
+        let not_run = TestRestore {
+            passed: None,
+            time: Time::from(SystemTime::now()).whole(),
+            etcdsnap_version: env!("CARGO_PKG_VERSION"),
+            etcd_version: server.version.clone(),
+            file_sha256: None,
+            expected_hash_if_run: None,
+            seconds_to_first_write: None,
+            reason: None,
+        };
 
         match server.test_restore(&series.newest, &series.reading, &self.context.ui) {
-            Ok(TestRestoreOutcome { expected_hash, time_to_first_write }) => TestRestore {
-                passed: Some(time_to_first_write.is_ok()),
-                etcd_version,
-                expected_hash_if_run: Some(expected_hash),
-                seconds_to_first_write: time_to_first_write
-                    .as_ref()
-                    .ok()
-                    .map(Duration::as_secs_f64),
-                reason: time_to_first_write.err().map(|error| format!("{error:#}")),
-            },
+            Ok(TestRestoreOutcome { expected_hash, file_digest, time_to_first_write }) => {
+                TestRestore {
+                    passed: Some(time_to_first_write.is_ok()),
+                    file_sha256: file_digest,
+                    expected_hash_if_run: Some(expected_hash),
+                    seconds_to_first_write: time_to_first_write
+                        .as_ref()
+                        .ok()
+                        .map(Duration::as_secs_f64),
+                    reason: time_to_first_write.err().map(|error| format!("{error:#}")),
+                    ..not_run
+                }
+            }
             Err(setup_error) => {
                 say_error(&setup_error);
-                TestRestore {
-                    passed: None,
-                    etcd_version,
-                    expected_hash_if_run: None,
-                    seconds_to_first_write: None,
-                    reason: Some(format!("{setup_error:#}")),
-                }
+                TestRestore { reason: Some(format!("{setup_error:#}")), ..not_run }
             }
         }
     }
@@ -227,6 +238,7 @@ struct Server {
 #[cfg(not(feature = "live"))]
 struct TestRestoreOutcome {
     expected_hash: HashKv,
+    file_digest: Option<Digest>,
     time_to_first_write: Result<Duration>,
 }
 

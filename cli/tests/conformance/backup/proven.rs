@@ -77,6 +77,7 @@ fn boots(line: Line, dir: &Path) -> Result<()> {
     ensure!(
         rehearsal["passed"] == true
             && rehearsal["hashRevision"] == 4
+            && rehearsal["fileSha256"] == saved["fileSha256"]
             && rehearsal["seconds"].as_f64() > Some(0.0),
         "{verified}"
     );

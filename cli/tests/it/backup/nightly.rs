@@ -64,6 +64,28 @@ fn each_kind_of_output_has_the_digest_that_sha256sum_prints() {
     }
 }
 
+/// `true` stands in for a server that fails. The record of a failed test is evidence too.
+#[test]
+#[cfg(feature = "live")]
+fn a_test_restore_records_its_time_the_version_and_the_file() {
+    use etcdsnap_engine::time::Time;
+    let dir = two_clusters();
+    let dir = dir.path();
+    ["n1 plain.db", "n1 packed.zst"].iter().for_each(|words| _ = saved(dir, words));
+    sh(dir, "gzip -k plain.db; tar cf n1.tar n1");
+    for path in ["plain.db", "packed.zst", "plain.db.gz", "n1.tar", "n1", "a"] {
+        let began = now();
+        let test = &said(dir, &format!("verify {path} --rehearse true"), 1)["rehearsal"];
+        let time = Time::parse(test["time"].as_str().unwrap()).unwrap().seconds();
+        assert!((began..=now()).contains(&time.unsigned_abs()), "{test}");
+        assert_eq!(test["etcdsnapVersion"], env!("CARGO_PKG_VERSION"));
+        match dir.join(path).is_file() {
+            true => sh(dir, &format!("echo {} {path} | sha256sum -c --quiet", test["fileSha256"])),
+            false => assert_eq!(test.get("fileSha256"), Some(&Value::Null), "{path}"),
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow: runs in the release checks"]
 fn thirty_nights_never_lose_the_newest_sound_backup() {

@@ -4,6 +4,7 @@ pub(super) mod ask;
 pub(super) mod change;
 #[cfg(feature = "kube")]
 pub(super) mod coverage;
+pub(super) mod files;
 pub(super) mod history_coverage;
 pub(super) mod index;
 pub(super) mod input;

@@ -7,8 +7,8 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     input::member,
-    jobs::{Input, inspect::hashkv::HashKv, writing::restore_plan},
-    keyspace::mvcc::hash_kv,
+    jobs::{Input, inspect::hashkv::HashKv, reading::files::files, writing::restore_plan},
+    keyspace::{mvcc::hash_kv, snapshot::Digest},
     recovery::restore,
 };
 
@@ -37,6 +37,23 @@ impl Rehearsal {
     /// The length of its db.
     pub fn db_bytes(&self) -> u64 {
         self.input.bytes().len() as u64
+    }
+
+    /// The SHA-256 of the backup as it is stored, which `sha256sum` prints. `None` if the backup is not one file.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn file_digest(&self, progress: &dyn Progress) -> Result<Option<Digest>, Error> {
+        let input = &self.input;
+        let located = input.located();
+        let is_one_file = input.is_packed_member()
+            || (located.db == located.path
+                && input.files().is_none()
+                && !input.is_continuous_archive());
+        if !is_one_file {
+            return Ok(None);
+        }
+        Ok(files(input, progress)?.first().map(|file| file.sha256))
     }
 
     /// What the server must answer. This comes from the backup, so it also checks the restore.

@@ -2,10 +2,7 @@
 
 use std::path::Path;
 
-use super::{
-    files::{FileFact, files},
-    saved,
-};
+use super::saved;
 use crate::{
     base::finding::{self, Finding, Place, Severity},
     base::ids::MemberId,
@@ -18,6 +15,7 @@ use crate::{
         clock::Clock,
         member::{self, Base, DbOnDisk},
     },
+    jobs::reading::files::{FileFact, files},
     jobs::{Input, Words, backup::verify::run_checks_after_db, reading::input::explain_open_error},
     keyspace::mvcc::{
         KeySpace,

@@ -6,7 +6,6 @@
 
 mod answer;
 mod facts;
-mod files;
 #[cfg(feature = "html")]
 pub mod html;
 #[cfg(feature = "kube")]
@@ -14,9 +13,9 @@ mod kube;
 mod look;
 mod saved;
 
+pub use super::reading::files::FileFact;
 pub use answer::{Part, Report, Summary};
 pub use facts::{AuthFacts, DbFacts, Facts, FilePages};
-pub use files::FileFact;
 #[cfg(feature = "kube")]
 pub use kube::{Deleted, History, KubeFacts};
 pub use look::report;

@@ -30,7 +30,10 @@ pub struct FileFact {
 }
 
 /// Hashes the files of `input` in parallel.
-pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileFact>, Error> {
+pub(in crate::jobs) fn files(
+    input: &Opened,
+    progress: &dyn Progress,
+) -> Result<Vec<FileFact>, Error> {
     let db = if input.is_packed_member() { &input.located().path } else { &input.located().db };
     // The hash of an archive covers the member's files in it.
     let member = input.files().filter(|_| !input.is_packed_member());
