@@ -120,7 +120,7 @@ pub fn finish(
     Ok(Answer::success(match context.global.format {
         Format::Json => output::json(&saved)?,
         _ => format!(
-            "Snapshot saved at {}\nrevision: {revision}\nsize: {} ({bytes} bytes)\nsha256: {digest}\n",
+            "Snapshot saved at {}\nrevision: {revision}\nsize: {} ({bytes} bytes)\netcd's embedded SHA-256 checksum: {digest}\n",
             escape(&output.path.display().to_string()),
             output::bytes(*bytes)
         ),

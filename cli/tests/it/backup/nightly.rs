@@ -392,3 +392,14 @@ fn eight_shards_verify_each_backup_of_a_thousand_clusters_once() {
         shown(dir, &format!("verify {words}"), 2);
     }
 }
+
+#[test]
+fn restore_does_not_print_another_sha256_than_save() {
+    let dir = two_clusters();
+    let embedded = said(dir.path(), "save n1 plain.db", 0)["sha256"].as_str().unwrap().to_owned();
+    let told = shown(dir.path(), "restore plain.db --data-dir new", 0);
+    assert!(
+        told.contains("etcd's embedded SHA-256 checksum") && !told.contains(&embedded),
+        "{told}"
+    );
+}

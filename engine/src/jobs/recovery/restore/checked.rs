@@ -163,8 +163,9 @@ impl InputChecks {
             matches!(check, InputCheck::Sha256 | InputCheck::ChunkChecksums | InputCheck::Structure)
         };
         let has_no_wal_or_deltas = self.performed.iter().all(is_about_snapshot_file);
-        if has_no_wal_or_deltas && let Some(sha256) = self.sha256 {
-            return format!("sha256 {sha256} and structure: every byte is as it was when saved");
+        // Its value differs from the SHA-256 of the whole file, which `save` prints.
+        if has_no_wal_or_deltas && self.sha256.is_some() {
+            return "etcd's embedded SHA-256 checksum and the structure: every byte is as it was when saved".to_owned();
         }
 
         let descriptions = self.performed.iter().map(|check| self.describe_check(*check));
