@@ -3,6 +3,7 @@
 pub mod all_members;
 pub mod bumped;
 pub mod defaults;
+pub mod env_files;
 pub mod filtered;
 pub mod manifests;
 pub mod places;
@@ -33,5 +34,6 @@ pub fn trials(suite: &mut Suite) {
     sparse::trials(suite);
     starts::trials(suite);
     services::trials(suite);
+    env_files::trials(suite);
     rescues::trials(suite);
 }

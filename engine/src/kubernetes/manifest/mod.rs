@@ -17,5 +17,5 @@ pub use copy::{Change, Edited};
 pub use error::Error;
 pub use pod::Manifest;
 pub(crate) use pod::image;
-pub(crate) use service::{Copied, Kind, Machine, Service};
+pub(crate) use service::{Copied, EnvFile, Kind, Machine, Service};
 pub use volumes::Directory;

@@ -13,7 +13,7 @@ use crate::{
     base::staging::{IoError, is_mount_point},
     error::Error,
     jobs::reading::text::read_config_file,
-    kubernetes::manifest::{self, Kind, Machine, Service},
+    kubernetes::manifest::{self, EnvFile, Kind, Machine, Service},
     recovery::{diagnose::cluster::KubernetesDistribution, restore::dir_owner_if_run_as_root},
 };
 
@@ -172,11 +172,15 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
     let mut files = paths.iter().filter(|path| !path.is_dir()).peekable();
     let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
     let (mut texts, mut len_bytes) = (Vec::new(), 0);
-    for file in files {
+    while let Some(file) = files.next() {
         let text = read_config_file(file, Wanted::Named)
             .map_err(|error| io::Error::other(error.cause().to_string()))?;
         len_bytes += text.len();
         Service::limit("the files that match", len_bytes).map_err(io::Error::other)?;
+        // systemd reads each file on its own, so a quote must not continue in the next one.
+        if files.peek().is_some() && EnvFile::parse(&text).is_ok_and(|it| it.unclosed.is_some()) {
+            return Err(io::Error::other(format!("close the open quote in {}", file.display())));
+        }
         texts.push(text);
     }
     Ok((first, texts.join("\n\n")))

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::{Error, Kind, Service, syntax::quoted, variable};
+use super::{EnvFile, Error, Kind, Service, syntax::quoted, variable};
 use crate::{
     base::collections::StableSort,
     kubernetes::manifest::{Change, copy::written},
@@ -90,13 +90,20 @@ impl Service {
         }
         // From the end, so that each place is still right. Of two additions at one place, the later goes in first.
         edits.stable_sort_by_key(|(_, place, _)| place.start);
-        let copies = self.files.iter().enumerate().filter_map(|(number, file)| {
-            let mut own = edits.iter().rev().filter(|edit| edit.0 == number).peekable();
-            let mut text = (number == 0 || own.peek().is_some()).then(|| file.text.clone())?;
-            own.for_each(|(_, place, new)| text.replace_range(place.clone(), new));
-            Some(Copied { of: file.path.clone(), suffix: suffix(number, file.kind), text })
-        });
-        Ok((copies.collect(), changes))
+        let mut copies = Vec::new();
+        for (number, file) in self.files.iter().enumerate() {
+            let own = Vec::from_iter(edits.iter().rev().filter(|edit| edit.0 == number));
+            if number > 0 && own.is_empty() {
+                continue;
+            }
+            let mut text = file.text.clone();
+            own.iter().for_each(|(_, place, new)| text.replace_range(place.clone(), new));
+            if file.kind == Kind::Env {
+                require_applied(&own, &text, &file.path)?;
+            }
+            copies.push(Copied { of: file.path.clone(), suffix: suffix(number, file.kind), text });
+        }
+        Ok((copies, changes))
     }
 
     fn text(&self, file: usize) -> &str {
@@ -125,6 +132,23 @@ impl Service {
             }
         }
     }
+}
+
+/// Refuses the `copy` of the env file at `path` unless each edit has its effect. An odd line can swallow or override one.
+fn require_applied(edits: &[&Edit], copy: &str, path: &Path) -> Result<(), Error> {
+    let copy = EnvFile::parse(copy).unwrap_or_default();
+    for (file, _, new) in edits {
+        let wanted = EnvFile::parse(new).unwrap_or_default().assignments;
+        if let Some(lost) = wanted.iter().find(|it| !copy.applies(it, *file == 0)) {
+            let problem = format!(
+                "systemd would ignore a new value of {} in a copy of {}: close any open quote, remove any backslash at the end of the file, and set the variable only once",
+                lost.name,
+                path.display()
+            );
+            return Err(Error::Service { problem });
+        }
+    }
+    Ok(())
 }
 
 /// Sets a flag in a configuration and in its text, which otherwise stays as it is.

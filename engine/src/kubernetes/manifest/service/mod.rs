@@ -5,6 +5,7 @@
 //! it ignores both.
 
 mod change;
+mod env_file;
 mod syntax;
 mod unit;
 
@@ -17,8 +18,8 @@ use std::{
 
 use serde_json::Value;
 
-pub(crate) use self::change::Copied;
-use self::unit::Unit;
+pub(crate) use self::{change::Copied, env_file::EnvFile};
+use self::{env_file::Assignment, unit::Unit};
 use super::Error;
 use crate::kubernetes::yaml;
 
@@ -140,7 +141,7 @@ impl Service {
         };
         match kind {
             Kind::Unit => service.read_unit(&first, machine)?,
-            Kind::Env => service.read_variables(0, path, &first.text),
+            Kind::Env => service.read_variables(0, path, &first.text)?,
             Kind::Config => service.config = Some((0, yaml::read(&first.text)?)),
         }
         if let Some(named) = service.passed("--config-file").filter(|path| !path.is_empty()) {
@@ -236,10 +237,14 @@ impl Service {
     }
 
     /// systemd reads the env files of a unit. One that is given alone may be for a shell.
-    fn read_variables(&mut self, file: usize, path: &Path, text: &str) {
-        for (name, value, place) in syntax::assignments(text) {
-            let before = text.get(..place.start).and_then(|before| before.rsplit('\n').next());
-            if before.is_some_and(|before| before.trim() == "export") {
+    fn read_variables(&mut self, file: usize, path: &Path, text: &str) -> Result<(), Error> {
+        let EnvFile { assignments, unclosed } = EnvFile::parse(text)
+            .map_err(|why| Error::Service { problem: format!("in {}, {why}", path.display()) })?;
+        self.doubts.extend(unclosed.map(|name| {
+            format!("the quote after {name} in {} is never closed, so systemd takes the rest of the file as its value", path.display())
+        }));
+        for Assignment { name, value, place, is_exported } in assignments {
+            if is_exported {
                 let taken = if file == 0 {
                     "are interpreted as shell syntax, but"
                 } else {
@@ -261,6 +266,7 @@ impl Service {
             }
             self.variables.insert(name, Variable { value, file, place });
         }
+        Ok(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The words of a systemd unit, and the assignments of an env file. Source: `systemd.syntax(7)`, `systemd.exec(5)`.
+//! The lines and words of a systemd unit. Source: `systemd.syntax(7)`.
 
 use std::ops::Range;
 
@@ -56,42 +56,10 @@ pub(super) fn words(text: &str, within: Range<usize>) -> Vec<(String, Range<usiz
     words
 }
 
-/// The name, the value and the place of each assignment in an env file. A shell's `export` may stand before it.
-pub(super) fn assignments(text: &str) -> impl Iterator<Item = (String, String, Range<usize>)> {
-    lines(text).into_iter().filter_map(|line| {
-        let whole = text.get(line.clone())?;
-        let own = whole.strip_prefix("export ").unwrap_or(whole).trim_start();
-        let (name, value) = own.split_once('=')?;
-        let joined = value.replace("\\\r\n", "").replace("\\\n", "");
-        Some((name.trim().to_owned(), assigned_value(&joined), line.end - own.len()..line.end))
-    })
-}
-
 /// Whether `assignment` ends in what a shell would take for a comment.
 pub(super) fn has_trailing_comment(assignment: &str) -> bool {
     let mut later_words = words(assignment, 0..assignment.len()).into_iter().skip(1);
     later_words.any(|(_, place)| assignment[place].starts_with('#'))
-}
-
-/// systemd joins the quoted parts at the beginning of a value. In the rest of the line, quotes,
-/// spaces and `#` are ordinary characters.
-fn assigned_value(text: &str) -> String {
-    let mut value = String::new();
-    let mut letters = text.trim().chars().peekable();
-    while let Some(quote) = letters.next_if(|letter| matches!(letter, '"' | '\'')) {
-        while let Some(letter) = letters.next().filter(|letter| *letter != quote) {
-            let may_escape = quote == '"' && letter == '\\';
-            let escaped =
-                letters.next_if(|next| may_escape && matches!(next, '"' | '\\' | '`' | '$'));
-            value.push(escaped.unwrap_or(letter));
-        }
-        while letters.next_if(char::is_ascii_whitespace).is_some() {}
-    }
-
-    while let Some(letter) = letters.next() {
-        value.extend(if letter == '\\' { letters.next() } else { Some(letter) });
-    }
-    value
 }
 
 /// Puts `text` in double quotes, unless it needs none.

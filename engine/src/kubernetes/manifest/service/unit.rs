@@ -98,7 +98,7 @@ impl Service {
         for (named, place) in env_files {
             match named_file(&file.path, Path::new(named.trim_start_matches('-')), machine) {
                 Ok((path, text)) => {
-                    self.read_variables(self.files.len(), &path, &text);
+                    self.read_variables(self.files.len(), &path, &text)?;
                     self.files.push(File { kind: Kind::Env, path, text, named_at: Some(place) });
                     let len_bytes = self.files.iter().map(|file| file.text.len()).sum();
                     Self::limit("the unit and its env files", len_bytes)?;
