@@ -54,6 +54,19 @@ groups:
         annotations:
           summary: The etcd backup {{ $labels.backup }} has new files that it does not prune. Its log lists them, and says why.
 
+      # Deletions raise the revision, so pruning does not notice them. Other nodes keep reporting their older runs, which do not count.
+      - alert: EtcdBackupKeysFell
+        expr: |
+          max by (cluster, backup) (etcdsnap_save_keys and topk by (cluster, backup) (1, etcdsnap_save_last_success_timestamp_seconds))
+          < (
+            max_over_time(
+              max by (cluster, backup) (etcdsnap_save_keys and topk by (cluster, backup) (1, etcdsnap_save_last_success_timestamp_seconds))[2d:10m]
+            ) >= 20
+          ) / 2
+        labels: {severity: warning}
+        annotations:
+          summary: The etcd backup {{ $labels.backup }} has lost more than half of its keys in two days. If that is a mistake, copy an earlier backup before it is pruned.
+
       # Each node has its own backup directory, so a later run on another node does not end this alert.
       - alert: EtcdBackupDamaged
         expr: etcdsnap_verify_damaged_backups > 0
@@ -69,11 +82,18 @@ groups:
         annotations:
           summary: The last check of the etcd backup {{ $labels.backup }} found it old, unreadable or unable to boot.
 
+      # It also fires if the metrics of `verify` have vanished, or if a backup that is two days old never had any.
       - alert: EtcdBackupCheckOld
-        expr: time() - max by (cluster, backup) (etcdsnap_verify_last_run_timestamp_seconds) > 50 * 3600
+        expr: |
+          max by (cluster, backup) (
+            last_over_time(etcdsnap_verify_last_run_timestamp_seconds[7d])
+            or last_over_time(etcdsnap_save_last_success_timestamp_seconds[5d] offset 50h)
+          )
+          unless on (cluster, backup)
+          (time() - last_over_time(etcdsnap_verify_last_run_timestamp_seconds[50h]) <= 50 * 3600) > -3600
         labels: {severity: warning}
         annotations:
-          summary: Nothing has verified the etcd backup {{ $labels.backup }} for two days.
+          summary: No run of `etcdsnap verify` has reported on the etcd backup {{ $labels.backup }} for two days.
 
       # A dead archiver leaves a file with a small lag, so the rule goes by the newest point in time.
       - alert: EtcdArchiveLagging

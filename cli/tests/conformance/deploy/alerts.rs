@@ -153,9 +153,24 @@ fn nights(days: impl IntoIterator<Item = usize>) -> impl Iterator<Item = usize> 
     days.into_iter().map(|day| day * DAY + 4)
 }
 
-fn of_saving(Written { never_saved, saved, failed, .. }: &Written) -> Vec<Value> {
-    let until = |day| Week::default().writes("a", saved, nights(0..day));
+fn of_saving(Written { never_saved, saved, failed, sound, .. }: &Written) -> Vec<Value> {
     let of_other = |file: &str| file.replace('{', "{cluster=\"other\",");
+    let checked = || {
+        Week::default().writes("v", sound, nights(0..7)).writes("v", &of_other(sound), nights(0..7))
+    };
+    let until = |day| checked().writes("a", saved, nights(0..day));
+    let with_keys = |count: u32| {
+        let series = "etcdsnap_save_keys{backup=\"cp1\"}";
+        let others = saved.lines().filter(|line| !line.starts_with(series));
+        format!("{}\n{series} {count}", Vec::from_iter(others).join("\n"))
+    };
+    let keys = |before, after, node| {
+        checked().writes("a", &with_keys(before), nights(0..3)).writes(
+            node,
+            &with_keys(after),
+            nights(3..7),
+        )
+    };
     let counting = |name: &str| {
         let series = format!("_{name}{{backup=\"cp1\"}} ");
         let raised = saved.replace(&format!("{series}0"), &format!("{series}1"));
@@ -176,6 +191,11 @@ fn of_saving(Written { never_saved, saved, failed, .. }: &Written) -> Vec<Value>
             .writes("a", failed, nights(3..7))
             .test("fails since", &["BackupFailed", "BackupOld"]),
         counting("revision_falls").test("an empty start", &["BackupRevisionFell"]),
+        keys(400, 3, "a").test("keys were deleted", &["BackupKeysFell"]),
+        keys(400, 3, "b").test("another node sees that keys were deleted", &["BackupKeysFell"]),
+        keys(400, 250, "a").test("events have expired", &[]),
+        keys(3, 400, "b").test("another node sees more keys", &[]),
+        keys(6, 2, "a").test("a few locks were released", &[]),
         counting("uncounted_backups").test("a marked backup", &["BackupUncounted"]),
         until(3).test("no longer starts", &["BackupOld"]),
         until(3)
@@ -214,12 +234,18 @@ fn of_checks_and_archives(written: &Written) -> Vec<Value> {
         checked().writes("a", damaged, nights([6])).test("damage", &["BackupDamaged"]),
         saving().writes("a", no_shelf, nights(0..7)).test("no shelf", &["BackupCheckFailed"]),
         saving().writes("a", sound, nights(0..2)).test("checks have ended", &["BackupCheckOld"]),
-        archived().test("a dead archiver", &["ArchiveLagging"]),
+        saving().test("never checked", &["BackupCheckOld"]),
         saving()
+            .writes("v", sound, nights(0..2))
+            .loses("v", 2 * DAY)
+            .test("the metrics of the checks have vanished", &["BackupCheckOld"]),
+        saving().writes("v", sound, nights([1, 3, 5])).test("checks every other day", &[]),
+        archived().test("a dead archiver", &["ArchiveLagging"]),
+        checked()
             .writes("c", archiving, 0..DAY)
             .loses("c", DAY)
             .test("a lost archiver", &["ArchiveLagging"]),
-        saving().writes("b", standing_by, 0..WEEK).test("nobody writes", &["ArchiveLagging"]),
+        checked().writes("b", standing_by, 0..WEEK).test("nobody writes", &["ArchiveLagging"]),
         counting("mismatches").test("a mismatch", &["ArchiveMismatch"]),
         counting("gaps").test("a gap", &["ArchiveGap"]),
         counting("clock_steps").test("a step of the clock", &["ArchiveClockStepped"]),
