@@ -22,7 +22,7 @@ use crate::{
 /// The beginnings of the commands that are not run, because the test itself runs inside cargo.
 const NOT_RUN: [&str; 2] = ["cargo ", "export PATH="];
 /// The page whose tables consist of commands.
-const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
+pub const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
 /// The pages whose commands only run in the nodes of `testdata/lab`.
 const DRILLED: [&str; 3] =
     ["cli/docs/crashed-node.md", "cli/docs/lost-machine.md", "cli/docs/node.md"];
@@ -117,6 +117,8 @@ fn examples(page: &str) -> Result<Vec<Example>> {
                         .output += &body;
                     continue;
                 }
+                // `drop_in.rs` runs this block.
+                "bash" if page == OTHER_TOOLS => continue,
                 // A drill records the transcript.
                 "console" if page == "README.md" => continue,
                 // The engine's test `examples` runs this program.

@@ -4,6 +4,7 @@ pub mod benched;
 pub mod book;
 pub mod completion;
 pub mod documented;
+pub mod drop_in;
 pub mod pages;
 pub mod reader;
 pub mod security;
@@ -17,4 +18,5 @@ pub fn trials(suite: &mut Suite) {
     completion::trials(suite);
     security::trials(suite);
     documented::trials(suite);
+    drop_in::trials(suite);
 }
