@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_benches::compare::{Block, Changes, Options, Report, Subject, Synthetic};
 use etcdsnap_engine::jobs::Input;
+use etcdsnap_engine::jobs::writing::OutputKind;
 
 use super::{
     Context,
@@ -93,7 +94,7 @@ fn make(
     target: &Path,
     dry_run: bool,
 ) -> Result<exit::Answer> {
-    let to = file_target(context, &[], target)?;
+    let to = file_target(context, &[], target, OutputKind::Synthetic)?;
     let bytes = match dry_run {
         true => synthetic.check_space(to.require_file()?)?,
         false => synthetic.write(target, &context.ui)?,

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::{
     Error,
     finding::counted,
+    jobs::writing::OutputKind,
     jobs::{
         Planned, Words,
         doctor::Task,
@@ -49,7 +50,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let keys = args.encryption_config.as_deref();
     let sources: Vec<&Path> =
         paths.iter().map(PathBuf::as_path).chain(reading.wal_dir.as_deref()).chain(keys).collect();
-    let target = target(context, &sources, &args.out)?;
+    let target = target(context, &sources, &args.out, OutputKind::Report)?;
     let stream = if args.dry_run { None } else { target.open(&|| context.ui.interrupted())? };
     let options = input::options(context, reading)?;
     let report =

@@ -165,7 +165,7 @@ impl SaveCommand<'_> {
 
         // An error skips the usual warnings, but this one must not get lost.
         node_files::require_certificate_bundle_saved(saved)
-            .inspect_err(|_| warn_if_revision_went_backwards(saved))?;
+            .inspect_err(|_| context.warn_if_backup_kept(&saved.output))?;
 
         let json = match self.apply_retention_policy(options, saved)? {
             Some(pruned) => {
@@ -243,7 +243,7 @@ fn report_backup_of_unhealthy_member(saved: &Saved, member_problem: Suspect) -> 
     )));
 
     // The shipped unit repeats only a run that could not do its work, and an election soon ends.
-    if member_problem == Suspect::Corrupt { Exit::Damage } else { Exit::Failure }
+    if member_problem.is_damage() { Exit::Damage } else { Exit::Failure }
 }
 
 fn print_pruning_warnings(context: &Context, saved: &Saved, pruned: &Pruned) {
@@ -288,7 +288,7 @@ pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
 
     let saved = convert::convert(&args.path, &args.out, &options, &context.ui)?;
     node_files::require_certificate_bundle_saved(&saved)
-        .inspect_err(|_| warn_if_revision_went_backwards(&saved))?;
+        .inspect_err(|_| context.warn_if_backup_kept(&saved.output))?;
     render_answer(context, &saved, output::json(&saved)?, summarize_snapshot(&saved))
 }
 
@@ -346,20 +346,6 @@ fn print_save_warnings(context: &Context, saved: &Saved) {
     }
 
     context.warn_if_file_replaced(&saved.output);
-    warn_if_revision_went_backwards(saved);
-}
-
-/// Nightly jobs pass `--quiet`, so that does not hide this warning.
-fn warn_if_revision_went_backwards(saved: &Saved) {
-    let Some(previous_backup) = &saved.kept_backup else { return };
-
-    let verb = if saved.output.dry_run { "would be" } else { "is" };
-    say(&escape(&format!(
-        "warning: the revision went backwards from {} to {}: the cluster was emptied or restored, or this is a different cluster or an earlier state. The previous backup {verb} kept as {} until you remove it",
-        previous_backup.revision,
-        saved.revision,
-        previous_backup.path.display()
-    )));
 }
 
 /// The verdict equals etcdctl's line.

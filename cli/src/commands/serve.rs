@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     jobs::{
         serve::{Options, Saved, save, serve},
-        writing::{apart, require_own, sources},
+        writing::{OutputKind, apart, require_replaceable, sources},
     },
     progress::{Progress as _, Silent},
 };
@@ -84,7 +84,7 @@ pub fn start(
     context.ui.catch_hangup()?;
     let log = clients.access_log.as_deref().map(|log| {
         apart(&sources(path, &options.reading), log)?;
-        require_own(log, AccessLog::BEGINNING)?;
+        require_replaceable(log, OutputKind::AccessLog)?;
         let opened = AccessLog::open(log)
             .with_context(|| format!("{}: open the access log", log.display()))?;
         ensure!(

@@ -4,20 +4,33 @@ use std::path::Path;
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    jobs::{Output, writing},
+    jobs::{
+        Output,
+        writing::{self, OutputKind},
+    },
     staging::Target,
 };
 
 use super::Context;
 
 /// Resolves and checks the output path `out`. `sources` are the paths of the input.
-pub fn target(context: &Context, sources: &[&Path], out: &Path) -> Result<Target> {
-    Ok(writing::target(sources, out, &context.ui)?)
+pub fn target(
+    context: &Context,
+    sources: &[&Path],
+    out: &Path,
+    kind: OutputKind,
+) -> Result<Target> {
+    Ok(writing::target(sources, out, kind, &context.ui)?)
 }
 
 /// Like [`target`], for a command that reads its output back.
-pub fn file_target(context: &Context, sources: &[&Path], out: &Path) -> Result<Target> {
-    Ok(writing::file_target(sources, out, &context.ui)?)
+pub fn file_target(
+    context: &Context,
+    sources: &[&Path],
+    out: &Path,
+    kind: OutputKind,
+) -> Result<Target> {
+    Ok(writing::file_target(sources, out, kind, &context.ui)?)
 }
 
 /// Reports which existing file was replaced, or would be replaced.

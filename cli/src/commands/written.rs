@@ -2,14 +2,15 @@
 
 use etcdsnap_engine::{
     finding::{Finding, counted},
+    jobs::writing::KeepReason,
     jobs::{Output, StateRead},
     member::Committed,
     v2store,
 };
 
 use super::Context;
-use crate::output;
 pub use crate::output::DRY_RUN;
+use crate::{exit::say, output};
 
 impl Context {
     /// Prints notes about the input: `findings` that do not prevent a server from using it, and whether its WAL was
@@ -38,6 +39,23 @@ impl Context {
         } else {
             format!("{what}: {given}, which is a link to {}", file.display())
         });
+        self.warn_if_backup_kept(output);
+    }
+
+    /// Nightly jobs pass `--quiet`, so that hides only the note about a revision that the user chose.
+    pub fn warn_if_backup_kept(&self, output: &Output) {
+        let Some(kept) = &output.kept_backup else { return };
+        let verb = if output.dry_run { "would be" } else { "is" };
+        let text = format!(
+            "{}. The previous backup {verb} kept as {} until you remove it",
+            kept.explanation,
+            kept.path.display()
+        );
+        if kept.reason == KeepReason::EarlierRevision {
+            self.warn(&format!("note: {text}"));
+        } else {
+            say(&output::escape(&format!("warning: {text}")));
+        }
     }
 }
 

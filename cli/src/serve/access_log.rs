@@ -100,9 +100,6 @@ pub trait Logged {
 }
 
 impl AccessLog {
-    /// How every line begins.
-    pub const BEGINNING: &str = "{\"time\":";
-
     /// Opens the log at `path`, or creates it.
     pub fn open(path: &Path) -> io::Result<Self> {
         OpenOptions::new().append(true).create(true).mode(0o600).open(path).map(Self)

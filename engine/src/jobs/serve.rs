@@ -10,8 +10,8 @@ use super::{
     reading::input::{archive_error_at, explain_open_error},
     require_enough_memory,
     writing::{
-        file_or_object, file_target, new_object, require_plain_name, require_staging, sources,
-        unless_denied,
+        OutputKind, Replacement, Standing, file_or_object, file_target, new_object,
+        require_plain_name, require_staging, sources, unless_denied,
     },
 };
 use crate::{
@@ -128,7 +128,7 @@ fn check_output(
     match new_object(out, &reading.unpacking)? {
         // Only a list tells a missing bucket from a missing object.
         Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(archive_error_at(out)),
-        None => file_target(&sources(path, reading), out, progress).map(drop),
+        None => file_target(&sources(path, reading), out, OutputKind::Backup, progress).map(drop),
     }
 }
 
@@ -146,11 +146,18 @@ pub fn save(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     let write = |out: &Path| {
-        let target = file_target(&sources(path, &options.reading), out, progress)?;
+        let target =
+            file_target(&sources(path, &options.reading), out, OutputKind::Backup, progress)?;
         let output = Output::new(&target, false);
         let (revision, staged) =
             served.save(out, progress).map_err(|error| Error::new(error).at(out))?;
-        let saved = staged.publish(progress)?;
+        let standing =
+            served.store().ok().and_then(|store| Standing::of_db(*store.db(), None).ok());
+        let standing = standing.map(|before_writes| Standing { revision, ..before_writes });
+        let (saved, kept_backup) =
+            Replacement::new(standing, &options.reading)
+                .write(&output, progress, || Ok(staged.publish(progress)?))?;
+        let output = Output { kept_backup, ..output };
         Ok(Saved { output, bytes: saved.bytes, digest: saved.digest, revision })
     };
     let unpacking = &options.reading.unpacking;

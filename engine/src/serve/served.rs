@@ -155,7 +155,7 @@ impl Served {
     }
 
     /// The database of the file.
-    pub(super) fn store(&self) -> Result<Store<'_>, bolt::Error> {
+    pub(crate) fn store(&self) -> Result<Store<'_>, bolt::Error> {
         Ok(Store::new(self.opened.database()?))
     }
 

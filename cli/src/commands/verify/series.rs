@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use etcdsnap_engine::jobs::{hashkv::HashKv, verify_many::Job};
-use etcdsnap_engine::{shelf::Suspect, snapshot::Digest, time::Time};
+use etcdsnap_engine::{snapshot::Digest, time::Time};
 use serde::Serialize;
 
 #[cfg(feature = "live")]
@@ -203,8 +203,7 @@ fn describe_age_of_newest_backup(series: &Job) -> String {
 
     let newest = series.newest.display();
     let Some(exact_time) = series.time else {
-        let member_problem_in_file_name = Suspect::of(&series.newest);
-        return match member_problem_in_file_name {
+        return match series.suspect {
             Some(problem) => format!(
                 "{newest} is {}, and its backup series contains no intact backup from a healthy member",
                 problem.as_str()

@@ -184,7 +184,7 @@ fn learner(dir: &Path) -> Result<()> {
     let learner = Member::spawn(second)?;
     let save = format!("etcdsnap save a.db --dial-timeout 60s --endpoints {}", learner.client_url);
     desk.expect(&save, 0, &["is a learner"])?;
-    desk.ok("etcdsnap bench --make a.db --size 1MiB; cp a.db later.db")?;
+    desk.ok("etcdsnap bench --make later.db --size 1MiB; cp later.db a.db")?;
     desk.expect(&save, 2, &["later revision"])?;
     desk.ok(&format!("cmp a.db later.db; etcdsnap save a.db --endpoints {}", leader.client_url))
         .map(drop)

@@ -16,7 +16,9 @@ pub mod packings;
 pub mod peer_port;
 pub mod plaintext;
 pub mod proven;
+pub mod repaired;
 pub mod replacing;
+pub mod replacing_pairs;
 pub mod retention;
 pub mod saving;
 pub mod shelf;
@@ -40,6 +42,8 @@ pub fn trials(suite: &mut Suite) {
     shelf::trials(suite);
     retention::trials(suite);
     replacing::trials(suite);
+    replacing_pairs::trials(suite);
+    repaired::trials(suite);
     live::trials(suite);
     proven::trials(suite);
     live_flags::trials(suite);

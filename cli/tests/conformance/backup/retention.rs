@@ -125,7 +125,7 @@ fn corrupt(dir: &Path) -> Result<()> {
     desk.ok(&format!("mkdir other; {}", save(&fleet, 0, night, "other/")))?;
     alarm(gateway.call("maintenance/status", &json!({}))?["header"]["member_id"].clone())?;
     desk.expect(&save(&fleet, 0, night, "shelf/ --keep-last 1"), 1, &["-r9.corrupt.db.zst"])?;
-    desk.ok(&save(&fleet, 0, night, "file.db"))?;
+    desk.expect(&save(&fleet, 0, night, "file.db"), 1, &["CORRUPT alarm"])?;
     fleet.kill(0)?;
     desk.expect("etcdsnap save n1 shelf/ --keep-last 1", 1, &["-r9.corrupt.db.zst"])?;
     ensure!(revisions(dir)? == [5]);

@@ -30,7 +30,8 @@ enum Fault {
 type Test = fn(&Path, Line) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let tests: [(&str, Line, Test); 5] = [
+    let tests: [(&str, Line, Test); 6] = [
+        ("its_backup_is_marked_and_prunes_nothing", Line::V35, nightly),
         ("a_running_member_that_skipped_entries_is_replaced", Line::V34, skipped),
         ("snapshots_lead_to_a_leader_with_a_higher_revision", Line::V37, repeated),
         ("two_of_five_voters_are_no_quorum", Line::V35, five),
@@ -74,6 +75,40 @@ fn skipped(dir: &Path, line: Line) -> Result<()> {
     ward.follow(ALL_DIRS)?;
     ward.sh("test -s m0-i*.db && test -d ../m0.damaged")?;
     agree(&ward)
+}
+
+fn nightly(dir: &Path, line: Line) -> Result<()> {
+    let ward = diverged(dir, line, 3, Fault::Skips)?;
+    update(&ward, "late", 40)?;
+    let save = |number: usize, words: &str, code: i32| {
+        let url = &ward.nodes[number].client_url;
+        let ran =
+            ward.output(&format!("etcdsnap save --dial-timeout 20s --endpoints {url} {words}"))?;
+        ensure!(ran.code == Some(code), "{ran}");
+        Ok(ran.stderr_text())
+    };
+    let is_stale = |input: &str| {
+        Ok::<_, anyhow::Error>(
+            ward.output(&format!("etcdsnap verify {input} --max-age 26h"))?.code == Some(1),
+        )
+    };
+
+    ward.sh("mkdir shelf named")?;
+    save(1, "named/last.db", 0)?;
+    let url = &ward.nodes[1].client_url;
+    ward.sh(&format!(
+        "cp named/last.db good.db; SOURCE_DATE_EPOCH=$(date -d '2 days ago' +%s) etcdsnap save --endpoints {url} shelf/"
+    ))?;
+
+    ensure!(save(0, "shelf/ --keep-last 1", 1)?.contains("a quorum contradicts"));
+    ward.sh("test $(ls shelf | wc -l) = 2 && test -s shelf/*.diverged.db.zst")?;
+    ensure!(is_stale("shelf")?);
+    ward.sh("etcdsnap prune shelf --keep-last 1; test $(ls shelf | wc -l) = 2")?;
+
+    ensure!(save(0, "named/last.db", 1)?.contains("is kept as"));
+    ward.sh("cmp good.db named/last.kept-r*.db")?;
+    ensure!(is_stale("named/last.db")?);
+    Ok(())
 }
 
 fn repeated(dir: &Path, line: Line) -> Result<()> {
@@ -270,7 +305,8 @@ fn save(ward: &Ward, number: usize) -> Result<String> {
     let ran =
         ward.output(&format!("etcdsnap save --dial-timeout 20s --endpoints {url} m{number}.db"))?;
     let warnings = ran.stderr_text();
-    ensure!(ran.code == Some(0) && !warnings.contains("sender-behind"), "{ran}");
+    let code = i32::from(warnings.contains("has diverged from a quorum"));
+    ensure!(ran.code == Some(code) && !warnings.contains("sender-behind"), "{ran}");
     Ok(warnings)
 }
 

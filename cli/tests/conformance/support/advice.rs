@@ -213,7 +213,10 @@ impl Desk {
         let names_loss = ran.stdout.starts_with(b"RECOVERED WITH LOSS");
         let lacks_end_of_wal = ran.stdout.starts_with(b"RECOVERED WITH POSSIBLE DATA LOSS")
             && ["[wal-behind]", "[torn-wal]"].iter().any(|code| ran.stdout_text().contains(code));
-        ensure!(ran.code == Some(i32::from(names_loss || lacks_end_of_wal)), "{ran}");
+        // Advice may ask for the snapshot of a corrupt or diverged member, as evidence.
+        let is_suspect = ran.stderr_text().contains("does not count as a backup and nothing");
+        let expected = names_loss || lacks_end_of_wal || is_suspect;
+        ensure!(ran.code == Some(i32::from(expected)), "{ran}");
         Ok(())
     }
 

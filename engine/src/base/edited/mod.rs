@@ -16,6 +16,23 @@ pub fn describe(bytes: &[u8]) -> Option<String> {
     kind::Kind::of(bytes).map(|kind| kind.to_string())
 }
 
+/// Whether the text that begins with `bytes` contains a private key, or the keys that encrypt the values of an API server.
+pub(crate) fn has_private_key(bytes: &[u8]) -> bool {
+    const BEGINNINGS: [&str; 4] =
+        ["AGE-SECRET-KEY-", "AGE-PLUGIN-", "PuTTY-User-Key-File-", "client-key-data:"];
+    let is_key = |line: &str| {
+        BEGINNINGS.iter().any(|beginning| line.starts_with(beginning))
+            || (line.contains("-----BEGIN ") && line.contains("PRIVATE KEY"))
+    };
+    let is_encryption_configuration = || matches!(kind::Kind::of(bytes), Some(kind::Kind::Object(kind, _)) if kind.starts_with("EncryptionConfig"));
+
+    // A db or a report may quote a key among its values.
+    let text = lossy_text(bytes);
+    let is_other_format = text.contains('\0') || text.starts_with("<!DOCTYPE html>");
+    !is_other_format
+        && (lines(&text).any(|(_, line)| is_key(line)) || is_encryption_configuration())
+}
+
 /// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark. A bare CR becomes LF.
 pub(crate) fn decode_utf8_or_utf16(bytes: &[u8]) -> Option<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {

@@ -241,7 +241,7 @@ catalogue! {
         "The freelist (the list of free pages in the db) contains a page beyond the end of the db, or one of the first two pages. No keys are lost yet, but etcd could overwrite data.",
         "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
     /// Two consecutive records of a key are inconsistent.
-    Generation("generation", History, [Damage],
+    Generation("generation", History, [Damage, Warning],
         "The version of a key increases by one with each change, but this record breaks that sequence. A record of this key is therefore missing or was modified. The record shown in the finding can be read, but older values of the key may be lost.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging lists every key that may be incorrect.", [Diagnose, History, Salvage]),
     /// An input contains writes that are not in the data chosen for recovery.
@@ -441,7 +441,7 @@ catalogue! {
         "Revisions start at 1, but this record has a lower revision. The record was modified and may be incorrect.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// Revisions are missing between two records.
-    RevisionGap("revision-gap", History, [Damage],
+    RevisionGap("revision-gap", History, [Damage, Warning],
         "Every write is assigned the next revision number, but some numbers are missing here. The records of those revisions are lost from this file, and it is unknown which keys they changed.",
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging searches the whole file for the missing records.", [Diagnose, Verify, Salvage]),
     /// The restored revision is lower than the old one.
@@ -780,6 +780,10 @@ catalogue! {
     PartialSalvage("partial-salvage", Member, [Damage, Warning],
         "The db is intact, but it was written from damaged files and records which revisions it lacks. Keys may be missing, values may be outdated, and deleted keys may still be present. The record ends when etcd starts on this data.",
         "Run recover on this data together with any backups and other data dirs, which may contain the missing records. If you have no other copy, restore it and check your keys.", [DiagnoseAll, Recover]),
+    /// Elements were removed from a page.
+    ElementsRemoved("elements-removed", Pages, [Warning],
+        "The page counts fewer elements than were written to it, as after `bbolt surgery clear-page-elements`. The snapshot's checksum is correct, so it contains everything that its member served. The removed records are missing, and any gaps in the history are reported as warnings too.",
+        "Keep the last backup from before the repair, and compare it with this one to find the missing keys. If nobody repaired the db, the member is damaged, so run doctor on all members.", [DiagnoseAll]),
     /// The file is a redacted copy.
     Redacted("redacted", Member, [Damage, Warning, Note],
         "The values in this file were replaced so that it can be shared. You can read and serve it, but it does not count as a backup.",

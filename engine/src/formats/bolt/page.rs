@@ -97,6 +97,18 @@ pub enum Node<'a> {
     Leaf(Leaf<'a>),
 }
 
+impl Node<'_> {
+    /// If the count is too low and nothing else is wrong: the first element, which now seems misplaced, and the number
+    /// of elements that are no longer counted.
+    pub(super) fn removed_elements(&self) -> Option<(Unpacked, u64)> {
+        let (elements, kind) = match self {
+            Node::Branch(branch) => (branch.elements, Kind::Branch),
+            Node::Leaf(leaf) => (leaf.elements, Kind::Leaf),
+        };
+        elements.unpacked(kind).zip(elements.removed(kind))
+    }
+}
+
 impl<'a> Page<'a> {
     pub(super) fn new(id: PageId, header: PageHeader, bytes: &'a [u8]) -> Self {
         Self { id, header, bytes }
@@ -212,7 +224,22 @@ impl<'a> Elements<'a> {
     /// The first element whose data does not follow that of the previous element directly. The data of the first
     /// element must follow the element table. Source: bbolt `node.write`, the same in every version.
     fn unpacked(&self, kind: Kind) -> Option<Unpacked> {
-        let mut expected = self.data as u64;
+        self.unpacked_from(self.data as u64, kind)
+    }
+
+    /// How many elements the table has lost at its end, if the page is regular apart from that. Source: bbolt
+    /// `surgeon.ClearPageElements`, which only lowers the count.
+    fn removed(&self, kind: Kind) -> Option<u64> {
+        let (last_start, last_size) = self.span(self.count.checked_sub(1)?, kind)?;
+        let (start, _) = self.span(0, kind)?;
+        let unused = start.checked_sub(self.data as u64)?;
+        let is_regular = unused.is_multiple_of(layout::ELEMENT as u64)
+            && self.unpacked_from(start, kind).is_none()
+            && last_start + last_size <= self.raw.len() as u64;
+        (unused > 0 && is_regular).then_some(unused / layout::ELEMENT as u64)
+    }
+
+    fn unpacked_from(&self, mut expected: u64, kind: Kind) -> Option<Unpacked> {
         for index in 0..self.count {
             let (start, size) = self.span(index, kind)?;
             if start != expected {

@@ -1,6 +1,7 @@
 //! Encrypts and decrypts files with age.
 
 use std::{
+    collections::HashSet,
     fmt,
     fs::File,
     io::{self, Read, Write},
@@ -12,10 +13,12 @@ use age::{
     Encryptor, IdentityFile, scrypt,
     secrecy::{ExposeSecret as _, SecretString},
 };
+use age_core::format::{FileKey, Stanza};
 
 use super::{
     Error,
     decrypted::{Decrypted, header},
+    stream::LABEL_STANZA,
     unpacking::BadBlock,
     work_factor,
 };
@@ -186,16 +189,50 @@ impl Recipients {
         out: &mut (dyn Write + Send),
         write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
     ) -> io::Result<T> {
+        self.encrypt_with_label(None, out, write)
+    }
+
+    /// Like [`Recipients::encrypt`], and puts `label` into the header, where [`public_label`](super::public_label) reads it
+    /// without a key. The label must be printable ASCII without spaces. age allows none beside a passphrase.
+    pub(crate) fn encrypt_with_label<T>(
+        &self,
+        label: Option<String>,
+        out: &mut (dyn Write + Send),
+        write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
+    ) -> io::Result<T> {
         let has_passphrase = self.0.keys.iter().any(|(public_key, _)| public_key.is_empty());
         if has_passphrase {
             work_factor::require_memory(work_factor::USUAL)?;
         }
-        let keys = self.0.keys.iter().map(|(_, key)| &**key as &dyn age::Recipient);
-        let encryptor = Encryptor::with_recipients(keys);
+        let mut label = label.filter(|_| !has_passphrase);
+        let keys = self.0.keys.iter().map(|(_, key)| Labelled { key, label: label.take() });
+        let keys = Vec::from_iter(keys);
+        let encryptor = Encryptor::with_recipients(keys.iter().map(|it| it as &dyn age::Recipient));
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
         let written = write(&mut out)?;
         out.finish()?;
         Ok(written)
+    }
+}
+
+/// Adds a stanza that age ignores. It cannot be a recipient of its own, because post-quantum keys do not mix with others.
+struct Labelled<'k> {
+    key: &'k Recipient,
+    label: Option<String>,
+}
+
+impl age::Recipient for Labelled<'_> {
+    fn wrap_file_key(
+        &self,
+        file_key: &FileKey,
+    ) -> Result<(Vec<Stanza>, HashSet<String>), age::EncryptError> {
+        let (mut stanzas, constraints) = self.key.wrap_file_key(file_key)?;
+        stanzas.extend(self.label.clone().map(|label| Stanza {
+            tag: LABEL_STANZA.to_owned(),
+            args: vec![label],
+            body: Vec::new(),
+        }));
+        Ok((stanzas, constraints))
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) use series::PackedMultiFileBackup;
 pub use spool::Spool;
 pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;
-pub(crate) use stream::{Cursor, is_armoured, is_encrypted};
+pub(crate) use stream::{Cursor, is_armoured, is_encrypted, public_label};
 pub(crate) use tree::PackedTree;
 pub(crate) use unapplied::{UnappliedSource, UnappliedSourceKind};
 pub use unpacking::{Unpacking, is_file};

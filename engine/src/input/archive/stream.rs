@@ -21,6 +21,17 @@ pub(crate) fn is_encrypted(head: &[u8]) -> bool {
     head.starts_with(b"age-encryption.org/") || is_armoured(head)
 }
 
+/// The type of the stanza in an age header that holds a label.
+pub(super) const LABEL_STANZA: &str = "etcdsnap";
+
+/// The label of the encrypted file that begins with `head`. Nothing authenticates it until the file is decrypted.
+pub(crate) fn public_label(head: &[u8]) -> Option<&[u8]> {
+    let lines = head.strip_prefix(b"age-encryption.org/v1\n")?.split(|byte| *byte == b'\n');
+    lines.take_while(|line| !line.starts_with(b"---")).find_map(|line| {
+        line.strip_prefix(b"-> ")?.strip_prefix(LABEL_STANZA.as_bytes())?.strip_prefix(b" ")
+    })
+}
+
 /// Whether age wrote the file as text.
 pub(crate) fn is_armoured(head: &[u8]) -> bool {
     head.starts_with(b"-----BEGIN AGE ENCRYPTED FILE-----")

@@ -42,6 +42,15 @@ impl Recipients {
         match *self {}
     }
 
+    pub(crate) fn encrypt_with_label<T>(
+        &self,
+        _: Option<String>,
+        _: &mut (dyn Write + Send),
+        _: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
+    ) -> io::Result<T> {
+        match *self {}
+    }
+
     pub(crate) fn encrypt<T>(
         &self,
         _: &mut (dyn Write + Send),

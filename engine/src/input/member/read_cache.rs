@@ -20,6 +20,8 @@ pub(crate) struct ReadCache {
     key_queries: AtomicUsize,
     /// Set once the SHA-256 checksum of a snapshot has been checked.
     pub checksum_damage: OnceLock<Option<Finding>>,
+    /// Whether elements were removed from a page. Set once the pages have been checked.
+    pub is_repaired: OnceLock<bool>,
     pub complete_index: OnceLock<Arc<Versions>>,
     /// The module `clock` builds on this one, so its type cannot be named here.
     pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,

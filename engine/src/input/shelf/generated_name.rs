@@ -3,13 +3,14 @@
 
 use std::{fmt, path::Path, time::Duration};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::marks;
 use crate::base::{ids::ClusterId, time::Time};
 
 /// Why an intact backup may not have the state of its cluster. Its name says so, as in
 /// `…-r21.no-leader.db.zst`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Suspect {
@@ -17,12 +18,20 @@ pub enum Suspect {
     NoLeader,
     /// Its member had the alarm CORRUPT, so its data may be wrong.
     Corrupt,
+    /// A quorum of members contradicted its member, so its data is wrong.
+    Diverged,
 }
 
 impl Suspect {
-    /// Reads the mark in the name of a backup.
+    /// Reads the mark in the name of a backup, or else in the attributes of its file.
     pub fn of(path: &Path) -> Option<Self> {
-        GeneratedName::of(path)?.suspect
+        let in_name = GeneratedName::of(path).and_then(|name| name.suspect);
+        in_name.or_else(|| marks(path).into_iter().next())
+    }
+
+    /// Whether the data may be wrong, and not only out of date.
+    pub fn is_damage(self) -> bool {
+        self != Self::NoLeader
     }
 
     /// A phrase about the backup.
@@ -30,6 +39,7 @@ impl Suspect {
         match self {
             Self::NoLeader => "from a member without a leader",
             Self::Corrupt => "from a member with a CORRUPT alarm",
+            Self::Diverged => "from a member that a quorum contradicts",
         }
     }
 
@@ -37,6 +47,7 @@ impl Suspect {
         match self {
             Self::NoLeader => "no-leader.",
             Self::Corrupt => "corrupt.",
+            Self::Diverged => "diverged.",
         }
     }
 }
@@ -48,8 +59,12 @@ pub(crate) struct GeneratedName {
     pub cluster: ClusterId,
     pub revision: i64,
     pub suspect: Option<Suspect>,
+    /// Whether elements were removed from one of its pages.
+    pub is_repaired: bool,
     pub is_encrypted: bool,
 }
+
+const REPAIRED_TAG: &str = "repaired.";
 
 impl GeneratedName {
     /// What all such names have in common.
@@ -79,9 +94,10 @@ impl GeneratedName {
             time: parse_compact_timestamp(timestamp)?,
             cluster: ClusterId(u64::from_str_radix(cluster_id, 16).ok()?),
             revision: revision.parse().ok()?,
-            suspect: [Suspect::NoLeader, Suspect::Corrupt]
+            suspect: [Suspect::NoLeader, Suspect::Corrupt, Suspect::Diverged]
                 .into_iter()
                 .find(|suspect| suffix.starts_with(suspect.file_name_tag())),
+            is_repaired: suffix.contains(REPAIRED_TAG),
             is_encrypted: suffix.ends_with(".age"),
         };
         let round_trips = name.to_string() == file_name;
@@ -105,9 +121,10 @@ impl fmt::Display for GeneratedName {
         let time = whole_seconds.to_string().replace(['-', ':'], "");
         let encryption_suffix = if self.is_encrypted { ".age" } else { "" };
         let unhealthy_member_tag = self.suspect.map_or("", Suspect::file_name_tag);
+        let repair_tag = if self.is_repaired { REPAIRED_TAG } else { "" };
         write!(
             f,
-            "etcd-{time}-{:016x}-r{}.{unhealthy_member_tag}db.zst{encryption_suffix}",
+            "etcd-{time}-{:016x}-r{}.{unhealthy_member_tag}{repair_tag}db.zst{encryption_suffix}",
             self.cluster.0, self.revision
         )
     }

@@ -8,6 +8,7 @@ mod dates;
 mod generated_name;
 mod job;
 mod kept;
+mod marks;
 mod names;
 mod node_files;
 mod path_pattern;
@@ -27,6 +28,7 @@ pub use generated_name::Suspect;
 pub use job::Shard;
 pub(crate) use job::backup_job_pattern;
 pub(crate) use kept::{path_before_backup_was_renamed_aside, path_for_displaced_backup};
+pub(crate) use marks::{marks, set_marks};
 pub(crate) use names::{
     NameHint, has_non_backup_extension, is_named_like_backup_not_status_marker,
     is_named_like_credentials, is_unfinished,

@@ -16,8 +16,8 @@ use crate::{
     jobs::{
         Input, Output, Planned, Removed, StateRead,
         writing::{
-            file_or_object, findings, refuse_dry_stream, scratch, sources, target, verified,
-            write_while_verifying,
+            OutputKind, Replacement, file_or_object, findings, refuse_dry_stream, scratch, sources,
+            target, verified, write_while_verifying,
         },
     },
     keyspace::mvcc::{Cut, KeySpace},
@@ -102,7 +102,7 @@ fn compact_here(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
-    let target = target(&sources(path, &options.reading), out, progress)?;
+    let target = target(&sources(path, &options.reading), out, OutputKind::Backup, progress)?;
     refuse_dry_stream(&target, options.dry_run)?;
     // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
@@ -130,7 +130,9 @@ fn compact_input(
     }
     let on = target.file().map(Filesystem::of);
     let source_bytes = input.db()?.size_bytes();
-    let (written, verification) = write(input, target, stream, options, progress)?;
+    let output = Output::new(target, options.dry_run);
+    let ((written, verification), kept_backup) = Replacement::of(input, None, &options.reading)
+        .write(&output, progress, || write(input, target, stream, options, progress))?;
     let files = vec![(out.to_path_buf(), written.bytes)];
     let planned = Planned::new(files, Space::of(on.iter().map(|on| (on, written.bytes))));
     let revisions = input.revisions()?;
@@ -139,7 +141,7 @@ fn compact_input(
         input.settle()?;
     }
     Ok(Compacted {
-        output: Output::new(target, options.dry_run),
+        output: Output { kept_backup, ..output },
         kind: if input.is_snapshot() { Kind::Snapshot } else { Kind::Db },
         bytes: written.bytes,
         digest: written.digest,
@@ -164,7 +166,10 @@ fn write(
 ) -> Result<(snapshot::Compacted, Verification), Error> {
     let db = input.db()?;
     let scratch = if options.dry_run { None } else { scratch(target.file()) };
-    let verify = || verified(input, &input.image(), scratch.as_ref(), progress);
+    let verify = || {
+        let verification = verified(input, &input.image(), scratch.as_ref(), progress)?;
+        require_no_gap_in_history(&verification, options).map(|()| verification)
+    };
     // Compacting the history reads records right away, and what went into a stream cannot be taken back, so the input
     // must be verified first. Otherwise the file is written while the input is being verified.
     let first = options.revision.is_some() || options.dry_run || stream.is_some();
@@ -199,6 +204,15 @@ fn write(
             Ok((input.publish(staged?, progress)?, verification))
         }
     }
+}
+
+fn require_no_gap_in_history(verification: &Verification, options: &Options) -> Result<(), Error> {
+    if options.revision.is_some() || !verification.has_gap_from_repair() {
+        return Ok(());
+    }
+    Err(Error::refusal(
+        "nothing was written: a repair has removed records from the history, so compact the history to the latest revision too",
+    ))
 }
 
 /// Prepares a rewrite of `db` that keeps all records, or that compacts the history to revision `to`.

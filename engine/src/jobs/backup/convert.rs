@@ -14,7 +14,7 @@ use crate::{
         Input,
         writing::{Packing, manifest_facts::SnapshotProvenance, scratch, sources, verified},
     },
-    keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
+    keyspace::snapshot::{self, Digest, Trailer, Verification},
 };
 
 /// How many bytes are written at a time.
@@ -67,7 +67,7 @@ pub fn convert(
         }
         order.refuse_upload_of_decrypted(input)?;
         let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
-        let saved = order.write_keeping_old_backup_if_revision_dropped(input, None, || {
+        let saved = order.replace(order.replacement(input, None), || {
             if let Some((written, verification)) =
                 compress_if_plain_snapshot_to_file(&order, input, &origin)?
             {
@@ -99,7 +99,7 @@ pub(super) fn compress_if_plain_snapshot_to_file(
         return Ok(None);
     };
     let verify = |image| verified(input, &image, scratch(None).as_ref(), order.progress);
-    let done = verify(Image::without_trailer(image.database())).and_then(|verification| {
+    let done = verify(image.skipping_checksum()).and_then(|verification| {
         Ok(Some((
             copy(order, input, KnownSha256::UncheckedTrailer(trailer), origin)?,
             verification,

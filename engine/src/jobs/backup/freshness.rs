@@ -16,7 +16,7 @@ use crate::{
         member,
         shelf::{FullOrDeltaSnapshotName, GeneratedName, Suspect},
     },
-    jobs::{ask_without_decompressing, reading::json},
+    jobs::{Input, ask_without_decompressing, reading::json, writing::Standing},
 };
 
 /// How far the clock of the writer may be ahead.
@@ -38,6 +38,9 @@ pub struct Job {
     pub reading: member::Options,
     /// Whether any of its backups was found sound.
     pub has_sound: bool,
+    /// Why that backup may not have the state of its cluster.
+    #[serde(skip)]
+    pub suspect: Option<Suspect>,
     /// When that backup was taken, or `None` if nothing shows it. The state of a [`Suspect`] backup has no known time.
     pub time: Option<Time>,
     /// What shows that: `manifest`, `archive`, `name`, or `file`, whose time a copy can change.
@@ -67,8 +70,9 @@ impl Jobs {
         now: Time,
     ) {
         let sound = verified.filter(|it| it.sound && !it.has(Code::Redacted));
+        let suspect = Suspect::of(path).or_else(|| suspect_by_alarm(sound?, reading));
         let (time, time_from) =
-            sound.filter(|_| Suspect::of(path).is_none()).and_then(|it| taken(it, reading)).unzip();
+            sound.filter(|_| suspect.is_none()).and_then(|it| taken(it, reading)).unzip();
         let past = time.filter(|time| *time <= now.plus(SKEW));
         let age_seconds = past.map(|time| now.since(time.min(now)).as_secs());
         let job = Job {
@@ -76,6 +80,7 @@ impl Jobs {
             newest: path.to_owned(),
             reading: reading.clone(),
             has_sound: sound.is_some(),
+            suspect,
             time,
             time_from,
             age_seconds,
@@ -89,6 +94,15 @@ impl Jobs {
     pub fn into_vec(self) -> Vec<Job> {
         self.0.into_values().collect()
     }
+}
+
+/// Finds a CORRUPT alarm in a backup without a mark, such as one that etcdctl has saved.
+fn suspect_by_alarm(verified: &Verified, reading: &member::Options) -> Option<Suspect> {
+    if !verified.has(Code::Alarm) {
+        return None;
+    }
+    let input = Input::open(&verified.path, reading, &Silent).ok()?;
+    Standing::of(&input, input.raft_identity(reading).map(|it| it.member)).ok()?.suspect()
 }
 
 /// When a sound backup was taken, and what shows that.

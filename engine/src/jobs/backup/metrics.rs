@@ -11,7 +11,7 @@ use crate::{
     base::collections::StableSort,
     base::{progress::Progress, staging::Target, time::Time},
     error::{Cause, Error},
-    jobs::writing::{file_target, require_own, write_small},
+    jobs::writing::{OutputKind, file_target, write_small},
 };
 
 /// The exporter usually runs as another user.
@@ -61,8 +61,7 @@ impl Metrics {
         out: &Path,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let target = file_target(sources, file, progress)?;
-        require_own(file, "# HELP")?;
+        let target = file_target(sources, file, OutputKind::Metrics, progress)?;
         let place = |target: &Target| {
             let file = target.file()?;
             Some(crate::base::staging::parent(file).canonicalize().ok()?.join(file.file_name()?))

@@ -16,7 +16,6 @@ mod naming;
 pub mod node_files;
 pub mod prune;
 pub mod receive;
-mod replaced;
 pub mod save;
 pub mod verify;
 pub mod verify_many;

@@ -12,14 +12,12 @@ use std::{
 
 use super::save::{SaveJob, Saved};
 use crate::{
-    base::ids::{ClusterId, MemberId},
+    base::ids::ClusterId,
     base::time::Time,
     error::Error,
-    formats::pb::etcdserverpb::AlarmType,
     input::archive::{self, is_url},
     input::shelf::{GeneratedName, Suspect},
     jobs::Input,
-    keyspace::schema::{Store, small::alarms},
 };
 
 impl SaveJob<'_> {
@@ -36,6 +34,7 @@ impl SaveJob<'_> {
             cluster,
             revision: input.revisions()?.current,
             suspect,
+            is_repaired: input.is_repaired(self.progress),
             is_encrypted,
         })
     }
@@ -88,14 +87,4 @@ fn has_io_cause(error: &Error, kind: io::ErrorKind) -> bool {
         _ => successors(error.source(), |it| (*it).source()).find_map(|it| it.downcast_ref()),
     };
     cause.is_some_and(|it| it.kind() == kind)
-}
-
-/// Whether `input` has the alarm CORRUPT for `member`. etcd names member 0 if it cannot tell which one is wrong.
-pub(super) fn has_corrupt_alarm(input: &Input, member: Option<MemberId>) -> bool {
-    // The verification reports a damaged db.
-    let listed = input.db().ok().and_then(|db| alarms(&Store::new(db)).ok());
-    listed.into_iter().flat_map(|it| it.records).any(|one| {
-        one.alarm == AlarmType::Corrupt as i32
-            && (one.member_id == 0 || Some(MemberId(one.member_id)) == member)
-    })
 }

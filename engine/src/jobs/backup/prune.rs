@@ -92,8 +92,7 @@ pub struct Pruned {
 
 impl Pruned {
     /// Returns the kept backups that count towards no retention rule, so that somebody must look at them. They are
-    /// damaged, unreadable, of unknown revision, dated in the future, or from a member that had no leader or a CORRUPT
-    /// alarm.
+    /// damaged, unreadable, of unknown revision, dated in the future, or [`Suspect`].
     pub fn uncounted(&self) -> impl Iterator<Item = &Decided> {
         let latest_plausible_time = Time::from(SystemTime::now()).plus(CONCURRENT_BACKUP_WINDOW);
         self.backups.iter().filter(move |Decided { backup, removed, .. }| {
@@ -454,9 +453,33 @@ fn apply_retention_policy(
             one.keep_uncounted();
         }
     }
+    keep_last_before_repair(&mut backups, &options.reading, progress)?;
     keep_backups_of_other_origins(&mut backups, &options.reading, progress)?;
     let unverified = backups.first().filter(|_| has_locked && !has_verified_backup);
     pruned.unverified.extend(unverified.map(|one| one.backup.path.clone()));
+    Ok(())
+}
+
+/// Cancels the removal of the last backup before a repair, which may be the only one with the removed records. Only a
+/// generated name or a verification shows a repair, so the backups before a repaired one are verified until one is not.
+fn keep_last_before_repair(
+    newest_first: &mut [&mut Judged<'_>],
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let mut is_next_repaired = false;
+    for one in newest_first.iter_mut().filter(|one| Suspect::of(&one.backup.path).is_none()) {
+        if is_next_repaired && !one.is_repaired() {
+            if !one.is_locked && !one.check(true, reading, progress)? {
+                one.keep_uncounted();
+                continue;
+            }
+            if one.removed && !one.is_repaired() {
+                (one.removed, one.reasons) = (false, vec!["last before a repair"]);
+            }
+        }
+        is_next_repaired = one.is_repaired();
+    }
     Ok(())
 }
 
@@ -506,6 +529,8 @@ struct Judged<'i> {
     /// Whether it was just written and verified.
     is_new: bool,
     is_checked: bool,
+    /// Whether its verification found a page from which elements were removed.
+    has_repaired_page: bool,
 }
 
 impl<'i> Judged<'i> {
@@ -537,6 +562,7 @@ impl<'i> Judged<'i> {
             is_locked,
             is_new: false,
             is_checked: false,
+            has_repaired_page: false,
         })
     }
 
@@ -553,13 +579,19 @@ impl<'i> Judged<'i> {
             is_locked: true,
             is_new: false,
             is_checked: false,
+            has_repaired_page: false,
         }
+    }
+
+    fn is_repaired(&self) -> bool {
+        self.has_repaired_page
+            || GeneratedName::of(&self.backup.path).is_some_and(|name| name.is_repaired)
     }
 
     /// Returns what the retention policy needs to know about this backup.
     ///
     /// `listing` has the files of its folder, and shows whether its bundle of certificates and configuration ("node files") is
-    /// there. It is `excluded` from the rules if its name says that its member had no leader or a CORRUPT alarm.
+    /// there. It is `excluded` from the rules if it is marked as [`Suspect`].
     fn candidate(&self, listing: &Listing) -> RetentionCandidate {
         let Backup { path, time, revision, facts, .. } = &self.backup;
         RetentionCandidate {
@@ -571,7 +603,7 @@ impl<'i> Judged<'i> {
             reason_to_exempt_from_policy: Suspect::of(path)
                 .map(Suspect::as_str)
                 .or(path_before_backup_was_renamed_aside(path)
-                    .map(|_| "replaced by a lower revision")),
+                    .map(|_| "replaced by a backup that may be worse")),
             has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             was_just_saved: self.is_new,
         }
@@ -590,8 +622,10 @@ impl<'i> Judged<'i> {
         let is_intact = if completely {
             let options =
                 verify::Options { reading: self.item.reading(reading), against_log: false };
-            verify::verify(&backup.path, &options, progress)
-                .map(|verified| verified.answer.sound && !verified.answer.has(Code::Redacted))
+            verify::verify(&backup.path, &options, progress).map(|verified| {
+                self.has_repaired_page = verified.answer.has(Code::ElementsRemoved);
+                verified.answer.sound && !verified.answer.has(Code::Redacted)
+            })
         } else {
             let sound =
                 ask_without_decompressing(&backup.path, reading, progress, |container, _, _| {

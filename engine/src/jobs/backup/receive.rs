@@ -9,7 +9,6 @@ use serde::Serialize;
 pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy,
-    naming::has_corrupt_alarm,
     save::{Options, SaveJob, Saved, WrittenSnapshot},
 };
 use crate::{
@@ -20,22 +19,20 @@ use crate::{
     base::source::{Source, begin_writeback},
     base::staging::{IoError, Stage},
     base::time::Time,
-    error::{Cause, Error, ErrorKind},
+    error::{Cause, Error},
     input::archive::Spool,
     input::container::KnownSha256,
     input::shelf::Suspect,
     jobs::{
         Input,
-        inspect::status::status,
         reading::input::archive_error_at,
         writing::{
-            Output, Planned, manifest_facts::SnapshotProvenance, scratch, verified,
-            write_while_verifying,
+            LowerRevision, Output, Planned, Standing, manifest_facts::SnapshotProvenance, scratch,
+            verified, write_while_verifying,
         },
     },
-    keyspace::mvcc::KeySpace,
     keyspace::schema::{Store, members},
-    keyspace::snapshot::{self, Image, TRAILER},
+    keyspace::snapshot::{self, TRAILER},
 };
 
 /// The file is written in pieces of this size, and the disk gets each at once. One long sync at the end would delay the log of a
@@ -83,11 +80,10 @@ impl Sender {
         self.errors.iter().any(|one| one.contains(&own) && one.contains("CORRUPT"))
     }
 
-    fn suspect(&self, snapshot: &Input) -> Option<Suspect> {
-        match self.is_corrupt() || has_corrupt_alarm(snapshot, Some(self.member_id)) {
-            true => Some(Suspect::Corrupt),
-            false => self.leader.is_none().then_some(Suspect::NoLeader),
-        }
+    /// Why its data may be wrong, by what it and its peers report.
+    fn reported_damage(&self, peers: &PeerFacts) -> Option<Suspect> {
+        let is_outvoted = peers.disagreement.as_ref().is_some_and(Disagreement::is_outvoted);
+        self.is_corrupt().then_some(Suspect::Corrupt).or(is_outvoted.then_some(Suspect::Diverged))
     }
 
     /// Why its snapshot at `revision` may lack acknowledged writes.
@@ -258,7 +254,8 @@ pub struct Transfer<'t> {
 }
 
 impl Transfer<'_> {
-    /// Notes that other members have diverged from the sender. The snapshot is then saved with a warning.
+    /// Notes that other members have diverged from the sender. The snapshot is then saved with a warning, and is
+    /// [`Suspect`] if they are a quorum.
     pub fn set_disagreement(&mut self, disagreement: Disagreement) {
         self.peers.disagreement = Some(disagreement);
     }
@@ -327,14 +324,20 @@ impl Transfer<'_> {
         };
         let input = Input::from_source(label, source);
         let (trailer, sha256) = hasher.append_own_digest();
-        refuse_worse(order, &sender, &peers, &input)?;
-        let structure = Image::without_trailer(input.image().database());
+        let mut replacement = order.replacement(&input, Some(sender.member_id));
+        if let Some(standing) = &mut replacement.standing {
+            standing.add_suspect(sender.reported_damage(&peers));
+            replacement.lower_revision = lower_revision_of(&sender, &peers, standing.revision);
+        }
+        let suspect = replacement.standing.as_ref().and_then(Standing::suspect);
+        let structure = input.image().skipping_checksum();
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
         let origin = |time| {
             Ok(SnapshotProvenance {
                 cluster_id: Some(sender.cluster_id),
                 member_id: Some(sender.member_id),
                 etcd_version: Some(sender.etcd_version.clone()),
+                suspect,
                 ..SnapshotProvenance::of(&input, &options.reading, Some(time), progress)?
             })
         };
@@ -365,7 +368,7 @@ impl Transfer<'_> {
                     &input,
                     time,
                     sender.cluster_id,
-                    sender.suspect(&input),
+                    suspect.or(sender.leader.is_none().then_some(Suspect::NoLeader)),
                 )?;
                 order.write_under_unused_name(name, write)
             }
@@ -373,11 +376,7 @@ impl Transfer<'_> {
         };
         let mut saved = match order.is_output_a_directory {
             true => publish()?,
-            false => order.write_keeping_old_backup_if_revision_dropped(
-                &input,
-                Some(sender.member_id),
-                publish,
-            )?,
+            false => Saved { suspect, ..order.replace(replacement, publish)? },
         };
         saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));
         saved.findings.extend(sender.doubts(saved.revision, &peers));
@@ -388,44 +387,21 @@ impl Transfer<'_> {
     }
 }
 
-/// Refuses to replace a backup with an earlier state from a member that may be behind or wrong. The leader's revision may
-/// well be lower, after a restore.
-fn refuse_worse(
-    order: &SaveJob<'_>,
-    sender: &Sender,
-    peers: &PeerFacts,
-    input: &Input,
-) -> Result<(), Error> {
-    let Output { path, replaced, .. } = &order.destination.output;
-    // The verification reports a damaged snapshot.
-    let space = input.db().ok().and_then(|db| KeySpace::open(&Store::new(db)).ok());
-    let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {
-        return Ok(());
-    };
+/// What it means if the snapshot of `sender` at `revision` is older than the backup that it replaces. The leader's
+/// revision may well be lower, after a restore.
+fn lower_revision_of(sender: &Sender, peers: &PeerFacts, revision: i64) -> LowerRevision {
     let (doubt, better) = match peers.disagreement.as_ref().filter(|found| !found.has_quorum()) {
-        Some(found) => (Some(found.finding()), "another member"),
+        Some(found) => (Some(found.finding().message), "another member"),
         None if peers.is_behind_proxy && sender.leader_revision.is_none() => {
-            let message = "the proxy may have chosen a member that is behind";
-            (Some(Finding::warning(Code::SenderBehind, Place::File, message)), "the leader")
+            (Some("the proxy may have chosen a member that is behind".to_owned()), "the leader")
         }
-        None => (sender.doubts(revision, peers).pop(), "the leader"),
+        None => (sender.doubts(revision, peers).pop().map(|it| it.message), "the leader"),
     };
-    let Some(doubt) = doubt else { return Ok(()) };
-    let why =
-        match status(path, &order.options.reading, order.progress).map(|old| old.answer.status) {
-            Ok(Some(old)) if old.revision.max(old.compact_revision) > revision => {
-                "has a later revision"
-            }
-            Err(error) if error.kind() == ErrorKind::Cannot => {
-                "cannot be read and may have a later revision"
-            }
-            _ => return Ok(()),
-        };
-    let message = format!(
-        "the existing file {why} than {revision}, and {}: take the snapshot from {better}, or choose another name",
-        doubt.message
-    );
-    Err(Error::new(Cause::Option(message.into())).at(path).while_doing("nothing was written"))
+    doubt.map_or(LowerRevision::MayBeLag, |doubt| {
+        LowerRevision::Refused(format!(
+            "{doubt}: take the snapshot from {better}, or choose another name"
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -11,10 +11,9 @@ pub(crate) use self::{
     job::{ReadProvenance, SaveJob},
     writer::WrittenSnapshot,
 };
-use super::naming::has_corrupt_alarm;
 #[cfg(feature = "kube")]
 use super::node_files;
-pub use super::replaced::KeptBackup;
+pub use crate::jobs::writing::KeptBackup;
 use crate::{
     base::{finding::Finding, progress::Progress},
     error::Error,
@@ -24,8 +23,8 @@ use crate::{
     jobs::{
         Input, Output, Planned, StateRead,
         writing::{
-            Packed, Packing, SharedWriter, SnapshotDestination, manifest_facts::SnapshotProvenance,
-            sources,
+            LowerRevision, Packed, Packing, SharedWriter, SnapshotDestination, Standing,
+            manifest_facts::SnapshotProvenance, sources,
         },
     },
     keyspace::snapshot::Digest,
@@ -74,14 +73,10 @@ pub struct Saved {
     pub file_digest: Option<Digest>,
     /// The store's latest revision.
     pub revision: i64,
-    /// Why this backup in a folder counts for no rule of pruning. The caller should fail its run.
-    /// `None` for a file that the caller named.
+    /// Why this snapshot does not count as a backup. The caller should fail its run. A missing
+    /// leader is only a reason if the snapshot got its name in a folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspect: Option<Suspect>,
-    /// The file that had the output's name, if it was kept because the revision has dropped. The
-    /// caller should warn of this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub kept_backup: Option<KeptBackup>,
     /// Number of live keys.
     pub keys: u64,
     /// Whether a WAL was applied.
@@ -160,14 +155,17 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
 
 fn save_to_destination(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
-    let member_id = input.raft_identity(&options.reading).map(|identity| identity.member);
     let creation_time = options.packing.created;
     let read_provenance =
         || SnapshotProvenance::of(input, &options.reading, creation_time, progress);
 
-    job.write_keeping_old_backup_if_revision_dropped(input, member_id, || {
-        job.verify_and_write(input, &read_provenance)
-    })
+    let mut replacement = job.replacement(input, None);
+    if replacement.lower_revision == LowerRevision::Unexpected {
+        replacement.lower_revision = LowerRevision::MayBeLag;
+    }
+    let suspect = replacement.standing.as_ref().and_then(Standing::suspect);
+    let saved = job.replace(replacement, || job.verify_and_write(input, &read_provenance))?;
+    Ok(Saved { suspect, ..saved })
 }
 
 fn save_under_generated_name(
@@ -195,12 +193,8 @@ fn save_under_generated_name(
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));
 
-    let distrust_mark_in_input_name = Suspect::of(input_path);
-    let reason_to_distrust = if has_corrupt_alarm(input, member_id) {
-        Some(Suspect::Corrupt)
-    } else {
-        distrust_mark_in_input_name
-    };
+    let standing = Standing::of(input, member_id).ok();
+    let reason_to_distrust = standing.and_then(|it| it.suspect()).or(Suspect::of(input_path));
     // Copies of backups from the same second must not replace each other.
     let name_time = match metadata_of_copied_snapshot {
         Some(_) => GeneratedName::date_of(input_path, created),
@@ -215,7 +209,8 @@ fn save_under_generated_name(
     };
     let must_keep_creation_time = metadata_of_copied_snapshot.is_some();
     if must_keep_creation_time {
-        write(&job.with_file_name(file_name)?, created)
+        let named_job = job.with_file_name(file_name)?;
+        named_job.replace(named_job.replacement(input, member_id), || write(&named_job, created))
     } else {
         job.write_under_unused_name(file_name, write)
     }

@@ -30,7 +30,7 @@ use crate::{
     jobs::{
         Answered,
         reading::input::archive_error_at,
-        writing::{file_target, write_small},
+        writing::{OutputKind, file_target, write_small},
     },
     keyspace::snapshot::Check,
 };
@@ -189,7 +189,7 @@ impl<'s> StateFile<'s> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let input_paths: Vec<&Path> = input_paths.iter().map(PathBuf::as_path).collect();
-        let target = file_target(&input_paths, path, progress)?;
+        let target = file_target(&input_paths, path, OutputKind::State, progress)?;
         let checkpoints = State::read(path)?;
         Ok(Self { target, checkpoints, input_paths, unpacking })
     }

@@ -16,7 +16,7 @@ use crate::{
     input::member::{self, Committed},
     jobs::{
         Input, Output, Planned,
-        writing::{file_or_object, file_target, sources},
+        writing::{OutputKind, file_or_object, file_target, sources},
     },
     keyspace::snapshot::Digest,
 };
@@ -97,7 +97,8 @@ pub fn redact(
         ..member::Options::new(options.access)
     };
     let write = |out: &Path| {
-        let target = file_target(&sources(path, &reading), out, progress)?;
+        let target =
+            file_target(&sources(path, &reading), out, OutputKind::RedactedCopy, progress)?;
         Input::open_and_run_without_retry(path, &reading, progress, |input| {
             redact_input(input, out, &target, options, progress)
         })

@@ -8,7 +8,6 @@ use crate::{
     base::finding::{self, Finding, Severity},
     base::progress::Progress,
     error::Error,
-    formats::bolt,
     input::member::Options,
     jobs::{Answered, ask, reading::json},
 };
@@ -49,7 +48,7 @@ pub fn check(
         ..reading.without_salvage().without_hash_check()
     };
     ask(path, &reading, progress, |input| {
-        let findings = bolt::check::check(&input.db()?, progress)?;
+        let findings = input.check_pages(&input.db()?, progress)?;
         let sound = findings.iter().all(|finding| finding.severity != Severity::Damage);
         Ok(Pages { path: path.to_path_buf(), sound, findings })
     })

@@ -10,9 +10,9 @@ pub(crate) use self::errors::{
 };
 use super::memory::{require_enough_memory, with_out_of_memory_as_root_cause};
 use crate::{
-    base::finding::{Finding, Purpose, Severity},
+    base::finding::{Code, Finding, Purpose, Severity},
     base::ids::{ClusterId, MemberId},
-    base::progress::Progress,
+    base::progress::{CancellationOnly, Progress},
     base::source::Source,
     base::staging::Staged,
     error::{Cause, Error, Hint},
@@ -28,6 +28,7 @@ use crate::{
     input::v2store::Summary,
     keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
+    keyspace::snapshot::accept_repairs,
     recovery::diagnose::{cluster::Again, find_logical_damage, truncated_wal_warning},
 };
 
@@ -305,8 +306,39 @@ impl Input {
     ) -> Result<Vec<Finding>, Error> {
         match self.known_pages() {
             Some(cached_findings) => Ok(cached_findings.to_vec()),
-            None => Ok(bolt::check::check(db, progress)?),
+            None => self.check_pages(db, progress),
         }
+    }
+
+    /// Like [`Input::page_findings`], but always runs the check.
+    pub(crate) fn check_pages(
+        &self,
+        db: &Db<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Vec<Finding>, Error> {
+        let mut findings = bolt::check::check(db, progress)?;
+        accept_repairs(&self.image(), db, &mut findings);
+        Ok(findings)
+    }
+
+    /// Whether this is a snapshot with a page from which elements were removed. This checks all
+    /// pages, unless a verification has done so.
+    pub(crate) fn is_repaired(&self, progress: &dyn Progress) -> bool {
+        let known = &self.as_originally_opened().read_cache.is_repaired;
+        if known.get().is_none()
+            && self.is_snapshot()
+            && let Ok(findings) =
+                self.db().and_then(|db| self.check_pages(&db, &CancellationOnly(progress)))
+        {
+            self.note_repairs(&findings);
+        }
+        known.get() == Some(&true)
+    }
+
+    /// Remembers what the `findings` of a page check say for [`Input::is_repaired`].
+    pub(crate) fn note_repairs(&self, findings: &[Finding]) {
+        let is_repaired = findings.iter().any(|finding| finding.code == Code::ElementsRemoved);
+        self.as_originally_opened().read_cache.is_repaired.get_or_init(|| is_repaired);
     }
 
     /// Refuses an input that lacks entries because its WAL or a delta is damaged, unless the caller

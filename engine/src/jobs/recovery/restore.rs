@@ -320,7 +320,8 @@ pub(crate) fn restore_opened_input(
     options.replaced.refuse_reuse(plan, staged.outcome())?;
 
     // This reads the input, so it runs before its last check and before anything gets its name.
-    let warnings = startup_advisor.warnings(plan, staged.outcome())?;
+    let mut warnings = startup_advisor.warnings(plan, staged.outcome())?;
+    warnings.extend(verification.repair_findings().cloned());
 
     input.require_unchanged_since_opening()?;
     let outcome = staged.publish(progress)?;

@@ -1,10 +1,6 @@
 //! Keeps outputs away from the input, which may be evidence and must stay unchanged.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-    path::Path,
-};
+use std::path::Path;
 
 use crate::error::{Cause, Error};
 
@@ -41,25 +37,4 @@ fn apart_from(source: &Path, target: &Path) -> Result<(), Error> {
 /// named.
 fn member_of(path: &Path) -> Option<&Path> {
     path.parent()?.parent().filter(|_| path.ends_with("member/snap/db"))
-}
-
-/// Refuses an existing file that is not empty and does not begin with `beginning`. It is neither the log nor the
-/// metrics of an earlier run, such as a backup or a hard link to the input.
-///
-/// # Errors
-/// If `file` is such a file, or cannot be read.
-pub fn require_own(file: &Path, beginning: &str) -> Result<(), Error> {
-    let mut head = Vec::new();
-    let read = match file.metadata() {
-        Ok(found) if found.is_file() => File::open(file)
-            .and_then(|open| open.take(beginning.len() as u64).read_to_end(&mut head)),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(0),
-    };
-    read.map_err(crate::base::staging::IoError::at("read", file))?;
-    if !beginning.as_bytes().starts_with(&head) {
-        let message = "the file exists and contains unrelated data: choose another name";
-        return Err(Error::new(Cause::Option(message.into())).at(file));
-    }
-    Ok(())
 }

@@ -16,7 +16,7 @@ use crate::{
     formats::bolt::Db,
     input::clock::Clock,
     input::container::{Container, Entry, Facts},
-    input::{in_place::IntegrityLevel, member},
+    input::{in_place::IntegrityLevel, member, shelf::Suspect},
     jobs::{Input, reading::input::archive_error_at, writing::scratch_for},
     keyspace::mvcc::{KeySpace, ValueEncoding, abridged, is_readable_by_clients, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
@@ -31,6 +31,8 @@ pub(crate) struct SnapshotProvenance {
     pub member_id: Option<MemberId>,
     pub etcd_version: Option<String>,
     pub last_write: Option<Time>,
+    /// What the member or its peers said against the data. A manifest does not store this.
+    pub suspect: Option<Suspect>,
 }
 
 impl SnapshotProvenance {
@@ -53,12 +55,13 @@ impl SnapshotProvenance {
             member_id: raft.map(|raft| raft.member),
             etcd_version: None,
             last_write: written.not_before.map(|bound| bound.time),
+            suspect: None,
         })
     }
 
     fn stated(facts: &Facts) -> Self {
         let Facts { created, cluster_id, member_id, etcd_version, last_write, .. } = facts.clone();
-        Self { created, cluster_id, member_id, etcd_version, last_write }
+        Self { created, cluster_id, member_id, etcd_version, last_write, suspect: None }
     }
 }
 

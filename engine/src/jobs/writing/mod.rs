@@ -1,7 +1,8 @@
 //! Code that all writing jobs share.
 //!
 //! Start at [`target`](fn@target), which finds the output location and refuses unsafe ones; [`restore_plan`] does the
-//! same for data dirs. [`verified`] verifies the input, and [`write_while_verifying`] does so while it writes the
+//! same for data dirs. The module `replacing` decides whether an existing file may be replaced.
+//! [`verified`] verifies the input, and [`write_while_verifying`] does so while it writes the
 //! output. [`Planned`] lists the files to create and the space that they need. [`unnamed`] creates temporary files for
 //! data that does not fit into memory.
 
@@ -12,6 +13,7 @@ mod output;
 mod packing;
 mod planned;
 mod removed;
+mod replacing;
 mod restoring;
 mod scratch;
 mod source;
@@ -19,7 +21,7 @@ mod target;
 mod uploading;
 mod while_verifying;
 
-pub use apart::{apart, require_own};
+pub use apart::apart;
 pub(crate) use outlet::SharedWriter;
 pub(super) use outlet::SnapshotDestination;
 pub use output::Output;
@@ -27,6 +29,8 @@ pub(super) use packing::require_plain_name;
 pub use packing::{Packed, Packing};
 pub use planned::Planned;
 pub use removed::Removed;
+pub(super) use replacing::{Flaw, LowerRevision, Replacement, Standing};
+pub use replacing::{KeepReason, KeptBackup, OutputKind, require_replaceable};
 pub use restoring::{restore_error, restore_plan};
 pub(super) use scratch::{nearest_existing_ancestor, scratch_for};
 pub use scratch::{scratch, unnamed};

@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::{Output, Planned, new_object, refuse_dry_stream, target};
+use super::{Output, OutputKind, Planned, new_object, refuse_dry_stream, target};
 use crate::{
     base::large_file::ReadBack,
     base::progress::Progress,
@@ -91,7 +91,7 @@ impl<'o> SnapshotDestination<'o> {
             let output = Output { dry_run, path: out.to_path_buf(), ..Output::default() };
             return Ok(Self { place: Place::Object(stores), output, read_back });
         }
-        let target = target(sources, out, progress)?;
+        let target = target(sources, out, OutputKind::Backup, progress)?;
         refuse_dry_stream(&target, dry_run)?;
         let output = Output::new(&target, dry_run);
         let stream = if dry_run { None } else { target.open(&|| progress.interrupted())? };

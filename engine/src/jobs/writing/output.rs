@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::KeptBackup;
 use crate::{base::staging::Target, jobs::reading::json};
 
 /// The output file of a job, whether or not it was written.
@@ -18,6 +19,9 @@ pub struct Output {
     pub path: PathBuf,
     /// Whether an existing file was replaced, or would be replaced.
     pub replaced: bool,
+    /// The backup that had this name, if it was kept under another one. The caller should tell its user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_backup: Option<KeptBackup>,
     /// The file at `path` after following symbolic links; `None` for a stream.
     #[serde(skip)]
     pub file: Option<PathBuf>,
@@ -33,6 +37,7 @@ impl Output {
             dry_run,
             path: target.given().to_path_buf(),
             replaced: target.replaces(),
+            kept_backup: None,
             file: target.file().map(Into::into),
             to_standard_output: target.is_standard_output(),
         }

@@ -4,7 +4,7 @@ use std::{io::Write, path::Path, time::SystemTime};
 
 use serde::Serialize;
 
-use super::SnapshotDestination;
+use super::{Flaw, SnapshotDestination, Standing};
 use crate::{
     base::{progress::Progress, sha256::Sha256Hasher, time::Time},
     error::{Cause, Error},
@@ -93,14 +93,23 @@ impl Packing {
     ) -> Result<Stored, Error> {
         /// Room for the manifest and the header of an encrypted file, however small the snapshot is.
         const FRAMING: u64 = 1 << 20;
+        let suspect = origin.suspect;
         let (facts, keys) = describe(&input.db()?, origin, progress)?;
         let compress = |out: &mut (dyn Write + Send)| {
             container::write_hashed(contents, &facts, &keys, level, out, progress)
         };
+        let label = || {
+            let mut standing =
+                Standing { created: facts.created, ..Standing::of(input, facts.member_id)? };
+            standing.add_suspect(suspect);
+            standing.add_if(input.is_repaired(progress), Flaw::Repaired);
+            Ok::<_, Error>(standing.to_label())
+        };
+        let label = self.recipients.is_some().then(label).transpose()?;
         let written = outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
             out.hashed = Some(Sha256Hasher::default());
             let written = match &self.recipients {
-                Some(recipients) => recipients.encrypt(&mut *out, compress),
+                Some(recipients) => recipients.encrypt_with_label(label, &mut *out, compress),
                 None => compress(out),
             };
             Ok((

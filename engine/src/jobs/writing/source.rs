@@ -49,6 +49,7 @@ pub(crate) fn verified_with(
     input.settle()?;
     verification.findings.retain(is_no_note);
     if verification.is_usable() {
+        input.note_repairs(&verification.findings);
         return Ok(verification);
     }
     Err(damaged(input, verification.findings))

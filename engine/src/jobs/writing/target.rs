@@ -6,20 +6,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::apart;
+use super::{OutputKind, apart, require_replaceable};
 use crate::{
     base::os,
     base::progress::Progress,
     base::staging::{IoError, Stage, Target, check_parent, followed, remains},
     error::{Cause, Error},
-    input::{archive::is_url, datadir::data_dir_of},
+    input::archive::is_url,
 };
 
-/// Resolves and checks the output path `out`. `sources` are the paths of the input.
+/// Resolves and checks the path `out` of an output of this `kind`. `sources` are the paths of the input.
 ///
 /// # Errors
 /// If `out` lies inside a source, is something that must not be overwritten, or cannot be written.
-pub fn target(sources: &[&Path], out: &Path, progress: &dyn Progress) -> Result<Target, Error> {
+pub fn target(
+    sources: &[&Path],
+    out: &Path,
+    kind: OutputKind,
+    progress: &dyn Progress,
+) -> Result<Target, Error> {
     refuse_url(out)?;
     if out != Path::new("-") {
         apart(sources, out)?;
@@ -27,10 +32,7 @@ pub fn target(sources: &[&Path], out: &Path, progress: &dyn Progress) -> Result<
     let target = Target::find(out)?;
     if let Some(file) = target.file() {
         apart(sources, file)?;
-        if target.replaces() && is_of_member(file) {
-            let message = "this file belongs to a member, so etcdsnap will not overwrite it: choose another name";
-            return Err(Error::new(Cause::Option(message.into())).at(out));
-        }
+        require_replaceable(out, kind)?;
         report_remains(file, progress);
     }
     target.check_writable()?;
@@ -56,9 +58,10 @@ pub fn refuse_dry_stream(target: &Target, dry_run: bool) -> Result<(), Error> {
 pub fn file_target(
     sources: &[&Path],
     out: &Path,
+    kind: OutputKind,
     progress: &dyn Progress,
 ) -> Result<Target, Error> {
-    let target = target(sources, out, progress)?;
+    let target = target(sources, out, kind, progress)?;
     target.require_file()?;
     Ok(target)
 }
@@ -123,11 +126,4 @@ fn refuse_url(out: &Path) -> Result<(), Error> {
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(())
-}
-
-/// Whether an existing file is in the `snap` or `wal` directory of a member.
-fn is_of_member(file: &Path) -> bool {
-    let is_own = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
-    file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_own))
-        && data_dir_of(file).is_some()
 }

@@ -41,6 +41,8 @@ pub struct Image<'a> {
     trailer: Trailer,
     behind: u64,
     digest_part: Option<usize>,
+    /// The digest of the file, if a verification is not to check it.
+    skipped_digest: Option<Digest>,
     /// The part of the database that is already hashed.
     pub(super) hashed: Option<&'a Sha256Hasher>,
     /// What a compressed snapshot says about its SHA-256.
@@ -78,10 +80,28 @@ impl<'a> Image<'a> {
             trailer: Trailer::Absent,
             behind: 0,
             digest_part: None,
+            skipped_digest: None,
             hashed: None,
             hints: Sha256IntermediateStates::NONE,
             original: None,
         }
+    }
+
+    /// The database alone, for a caller that checks the digest itself or was told not to.
+    pub(crate) fn skipping_checksum(self) -> Self {
+        Self { skipped_digest: self.stored_digest(), ..Self::without_trailer(self.database) }
+    }
+
+    fn stored_digest(&self) -> Option<Digest> {
+        match self.trailer {
+            Trailer::Present(digest) => Some(digest),
+            Trailer::Absent | Trailer::Odd { .. } => self.skipped_digest,
+        }
+    }
+
+    /// Whether the file has a digest, and that is right. This hashes the whole database.
+    pub(super) fn has_right_checksum(&self) -> bool {
+        self.stored_digest().is_some_and(|stored| stored == self.digest())
     }
 
     /// A `database` that stands for the snapshot `original`.
@@ -132,6 +152,7 @@ impl<'a> Image<'a> {
             trailer: Trailer::Present(digest),
             behind: behind.len() as u64,
             digest_part: None,
+            skipped_digest: None,
             hashed: None,
             hints: Sha256IntermediateStates::NONE,
             original: None,

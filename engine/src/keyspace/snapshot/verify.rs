@@ -8,7 +8,7 @@ use std::{
 use super::{
     causes,
     checks::{CheckStatus, Verification},
-    marks,
+    marks, repairs,
     trailer::{self, Image, Trailer},
 };
 use crate::{
@@ -78,7 +78,7 @@ pub(crate) fn verify_with_read_passes(
         Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
         Trailer::Absent | Trailer::Odd { .. } => Ok(None),
     };
-    let structure = || structure(&db, &meta, &others, storage, progress);
+    let structure = || structure(image, &db, &meta, &others, storage, progress);
     // The scan may wait for the digest. That is safe because `join` begins its first task at once. A digest on all threads comes
     // first instead, because its thread could pick up the scan, and then wait for itself.
     let (digests, structure) = match image.hints.is_empty() {
@@ -266,6 +266,7 @@ pub(crate) fn pages_detail(meta: &Meta) -> String {
 
 /// All checks except the digest. `meta` describes the pages.
 fn structure(
+    image: &Image<'_>,
     db: &Db<'_>,
     meta: &Meta,
     others: &Others,
@@ -285,7 +286,9 @@ fn structure(
         verification.append(records);
         return Ok(verification);
     }
-    verification.add("pages", detail, check::check(db, progress)?);
+    let mut findings = check::check(db, progress)?;
+    repairs::accept_repairs(image, db, &mut findings);
+    verification.add("pages", detail, findings);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
         verification.skip_record_checks("pages or elements overlap");
         return Ok(verification);
@@ -308,11 +311,13 @@ fn of_records(
     part(verification, "records", &in_tree, || records(&store))?;
     if depth == Depth::All {
         let leases = causes::in_leases(&verification.findings).cloned();
+        let earlier = verification.findings.clone();
         let mut live_keys = None;
         part(verification, "keyspace", &in_tree, || {
             let (detail, mut findings) =
                 key_space(&store, scan, storage, progress, &mut live_keys)?;
             causes::link_history(&mut findings, leases.as_ref());
+            repairs::accept_removed_records(&earlier, &mut findings);
             Ok((detail, findings))
         })?;
         verification.live_keys = live_keys;

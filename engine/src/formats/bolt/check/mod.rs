@@ -20,7 +20,7 @@ use super::{
     page_set::PageSet,
 };
 use crate::{
-    base::finding::{self, Code, Finding, Place},
+    base::finding::{self, Code, Finding, Place, counted},
     base::progress::{Interrupted, Progress},
 };
 
@@ -41,6 +41,23 @@ pub fn check(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Inter
     }
     finding::sort(&mut findings);
     Ok(findings)
+}
+
+/// If `finding` only says that a page counts fewer elements than it has, returns the warning that they were removed.
+/// `bbolt surgery clear-page-elements` leaves such a page, but so does damage to the count. Only the caller can know which.
+pub(crate) fn as_repair(db: &Db<'_>, finding: &Finding) -> Option<Finding> {
+    let (Code::Unpacked, &Place::Element { page, .. }) = (finding.code, &finding.place) else {
+        return None;
+    };
+    let (first, removed) = db.page(PageId(page)).ok()?.node().ok()?.removed_elements()?;
+    // A finding about an inline bucket on this page can have the same place.
+    (finding.message == first.to_string()).then(|| {
+        let removed = counted(removed, "element was", "elements were");
+        let message = format!(
+            "page {page}: {removed} removed from the end of the page, as `bbolt surgery clear-page-elements` does. The member no longer had that data. If nobody repaired its db, the page is damaged"
+        );
+        Finding::warning(Code::ElementsRemoved, Place::Page(page), message)
+    })
 }
 
 /// Returns all pages that are not free, or `None` if a page is irregular.

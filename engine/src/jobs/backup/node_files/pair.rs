@@ -28,7 +28,7 @@ use crate::{
             verify::NODE_FILES_CHECK,
         },
         reading::{input::archive_error_at, json},
-        writing::{file_target, new_object, write_small},
+        writing::{OutputKind, file_target, new_object, write_small},
     },
     keyspace::snapshot::{Digest, Verification},
 };
@@ -243,7 +243,11 @@ impl NodeFiles {
                     .and_then(|()| upload.finish())
                     .map_err(archive_error_at(path))?;
             }
-            None => write_small(&file_target(&[], path, order.progress)?, &stored, 0o600)?,
+            None => write_small(
+                &file_target(&[], path, OutputKind::CertificateBundle, order.progress)?,
+                &stored,
+                0o600,
+            )?,
         }
         Ok(Digest::of(&stored))
     }

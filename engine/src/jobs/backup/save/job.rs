@@ -7,7 +7,7 @@ use super::{Options, Saved, WrittenSnapshot, has_trailing_slash, writer::Snapsho
 use crate::jobs::backup::node_files;
 use crate::{
     base::{
-        ids::ClusterId,
+        ids::{ClusterId, MemberId},
         large_file::ReadBack,
         progress::Progress,
         staging::{Filesystem, IoError},
@@ -20,11 +20,8 @@ use crate::{
     },
     jobs::{
         Input, StateRead,
-        backup::{
-            convert::compress_if_plain_snapshot_to_file, empty::empty_store_warning,
-            replaced::refuse_replacing_kept_backup,
-        },
-        writing::{SnapshotDestination, findings, manifest_facts::SnapshotProvenance},
+        backup::{convert::compress_if_plain_snapshot_to_file, empty::empty_store_warning},
+        writing::{Replacement, SnapshotDestination, findings, manifest_facts::SnapshotProvenance},
     },
     keyspace::snapshot::Verification,
 };
@@ -72,8 +69,6 @@ impl<'o> SaveJob<'o> {
         options: &'o Options,
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
-        refuse_replacing_kept_backup(&destination.output)?;
-
         let must_keep_plaintext_off_disk = options.packing.recipients.is_some();
         if must_keep_plaintext_off_disk {
             options.reading.unpacking.temp_file_policy.keep_in_memory();
@@ -127,6 +122,33 @@ impl<'o> SaveJob<'o> {
         Ok(job)
     }
 
+    /// Describes the snapshot of `input` for [`Self::replace`]. `member` has sent it.
+    pub fn replacement<'r>(
+        &'r self,
+        input: &'r Input,
+        member: Option<MemberId>,
+    ) -> Replacement<'r> {
+        let mut replacement = Replacement::of(input, member, &self.options.reading);
+        replacement.recipients = self.options.packing.recipients.as_ref();
+        #[cfg(feature = "kube")]
+        {
+            replacement.has_bundle = self.options.node_files.is_some();
+        }
+        replacement
+    }
+
+    /// Calls `write`, and keeps the backup that has the output's name if that is better.
+    pub fn replace(
+        &self,
+        replacement: Replacement<'_>,
+        write: impl FnOnce() -> Result<Saved, Error>,
+    ) -> Result<Saved, Error> {
+        let (mut saved, kept) =
+            replacement.write(&self.destination.output, self.progress, write)?;
+        saved.output.kept_backup = kept;
+        Ok(saved)
+    }
+
     pub fn verify_and_write(
         &self,
         input: &Input,
@@ -134,6 +156,11 @@ impl<'o> SaveJob<'o> {
     ) -> Result<Saved, Error> {
         self.refuse_upload_of_decrypted(input)?;
         let Self { destination, options, progress, .. } = self;
+
+        // Only the repaired page explains why records are missing, so it must stay as it is.
+        let uncompacted = (options.compact && input.is_repaired(*progress))
+            .then(|| Options { compact: false, ..Options::clone(options) });
+        let options = uncompacted.as_ref().unwrap_or(options);
         let writer =
             SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
 
@@ -197,7 +224,6 @@ impl<'o> SaveJob<'o> {
             file_digest: written.file_digest,
             revision,
             suspect: self.reason_to_distrust_backup,
-            kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: input_description.is_wal_applied(),
             entries_replayed: input_description.entries_applied().unwrap_or_default(),
@@ -246,6 +272,7 @@ fn example_backup_name(options: &Options) -> GeneratedName {
         cluster: ClusterId(0),
         revision: 0,
         suspect: None,
+        is_repaired: false,
         is_encrypted: options.packing.recipients.is_some(),
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     jobs::{
         Output, Planned,
         reading::input::archive_error_at,
-        writing::{file_target, restore_plan, unnamed},
+        writing::{OutputKind, file_target, restore_plan, unnamed},
     },
     recovery::restore,
 };
@@ -61,7 +61,7 @@ impl<'d> Place<'d> {
     ) -> Result<Self, Error> {
         Ok(match destination {
             Destination::Db { path, owner } => {
-                Place::File(file_target(sources, path, progress)?, *owner)
+                Place::File(file_target(sources, path, OutputKind::Backup, progress)?, *owner)
             }
             Destination::DataDirs(options) => {
                 Place::DataDirs(restore_plan(sources, options, progress)?.into(), options)

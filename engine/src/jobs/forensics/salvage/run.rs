@@ -26,7 +26,7 @@ use crate::{
         Input, Planned,
         reading::salvage::{MemberWal, PlannedSalvage, SalvageContext, WalRepair},
         recovery::restore::{ClusterStartupAdvisor, KnownInputFacts, separate_wal_dir_warning},
-        writing::{file_or_object, restore_error},
+        writing::{Flaw, Replacement, Standing, file_or_object, restore_error},
     },
     keyspace::schema::Store,
     recovery::restore::{self, Prepared},
@@ -172,11 +172,22 @@ impl Salvaging<'_> {
                 .extend(checked.findings.iter().map(|one| Finding { severity, ..one.clone() }));
         }
         fail_if_memory_ran_out()?;
-        let output = place.output(destination, options.dry_run);
+        let mut output = place.output(destination, options.dry_run);
         let planned = place.planned(destination, judged.bytes);
         let (log, committed) = (saved.log.clone(), saved.committed);
         let made = match place {
-            Place::File(..) => self.publish(file, saved, planned)?,
+            Place::File(..) => {
+                let db = Db::from_bytes(saved.source.bytes(), limits)?;
+                let mut standing =
+                    Standing::of_db(db, input.raft_identity(&reading).map(|it| it.member))?;
+                // A salvage does not keep this mark.
+                standing.add_if(input.is_redacted(), Flaw::Redacted);
+                let (made, kept) =
+                    Replacement::new(Some(standing), &reading)
+                        .write(&output, progress, || self.publish(file, saved, planned))?;
+                output.kept_backup = kept;
+                made
+            }
             Place::DataDirs(plan, options) => self.restore(plan, options, &saved, planned)?,
         };
         Ok(Salvaged::new(output, judged, log, committed, made))

@@ -58,7 +58,7 @@ impl Input {
     ) -> Result<Verification, Error> {
         let mut image = self.image();
         if reading.skip_hash_check && matches!(image.trailer(), Trailer::Present(_)) {
-            image = Image::without_trailer(image.database());
+            image = image.skipping_checksum();
         }
         let verification =
             verify(&image, Limits::default(), progress).map_err(|error| self.explain(error))?;

@@ -129,7 +129,7 @@ impl BackupFolder {
         salvaged: &mut Vec<PathBuf>,
         progress: &dyn Progress,
     ) -> Option<String> {
-        if Suspect::of(path) == Some(Suspect::Corrupt) {
+        if Suspect::of(path).is_some_and(Suspect::is_damage) {
             return None;
         }
         let options = verify::Options { reading: self.options.clone(), against_log: false };

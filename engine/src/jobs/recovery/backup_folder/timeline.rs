@@ -62,9 +62,9 @@ impl Timeline<'_> {
         wanted.max_by_key(|position| !self.is_from_corrupt_member(*position))
     }
 
-    /// Whether the name of the backup at `position` says that its member had the alarm CORRUPT. Such a backup is the last resort.
+    /// Whether the backup at `position` is marked as from a corrupt or diverged member. Such a backup is the last resort.
     fn is_from_corrupt_member(&self, position: usize) -> bool {
-        Suspect::of(&self.backups[position].path) == Some(Suspect::Corrupt)
+        Suspect::of(&self.backups[position].path).is_some_and(Suspect::is_damage)
     }
 
     /// Says why the backup at `position` was not taken for the recovery, given that the one at `taken` was. The check for lost

@@ -43,6 +43,7 @@ use crate::{
         replay::restored,
     },
     jobs::require_enough_memory,
+    jobs::writing::LowerRevision,
     jobs::{
         Input, Words,
         backup::save::{self, SaveJob, Saved},
@@ -351,25 +352,27 @@ impl Found {
         let state = &state.at_moment(&options.reading, progress)?;
         let origin =
             || SnapshotProvenance::of(state, &self.reading, options.packing.created, progress);
+        let mut replacement =
+            order.replacement(state, state.raft_identity(&self.reading).map(|it| it.member));
+        if self.reading.moment.is_some() {
+            replacement.lower_revision = LowerRevision::Chosen;
+        }
         if bump == 0 {
             let mut saved = order
-                .verify_and_write(state, &origin)
+                .replace(replacement, || order.verify_and_write(state, &origin))
                 .map_err(|error| state.replace_with_root_cause(error))?;
             saved.state.rebuilt.clone_from(&self.rebuilt);
             return Ok(saved);
         }
         // Clients have seen the newest revision, also if an earlier one is written.
         let revision = crate::recovery::restore::add_revision_bump(recovery.revision, bump)?;
+        replacement.bumped_revision = Some(revision);
         let mut saved = raised(state, revision)
             .and_then(|raised| {
-                order.verify_and_write(&raised, &|| {
-                    SnapshotProvenance::of(
-                        &raised,
-                        &options.reading,
-                        options.packing.created,
-                        progress,
-                    )
-                })
+                let created = options.packing.created;
+                let origin =
+                    || SnapshotProvenance::of(&raised, &options.reading, created, progress);
+                order.replace(replacement, || order.verify_and_write(&raised, &origin))
             })
             .map_err(|error| state.replace_with_root_cause(error))?;
         saved.state.rebuilt.clone_from(&self.rebuilt);

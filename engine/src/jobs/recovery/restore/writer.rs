@@ -76,7 +76,7 @@ impl<'r> DataDirWriter<'r> {
     pub fn verify_input_and_start_writing(&self) -> Result<RestoreInProgress<'r>, Error> {
         let copies_db_file = !self.plan.rewrites_db()
             && !self.options.dry_run
-            && self.temp_file_reusable_as_output_db().is_none();
+            && self.temp_file_reusable_as_output_db(self.plan).is_none();
 
         if copies_db_file {
             self.copy_while_verifying()
@@ -125,6 +125,10 @@ impl<'r> DataDirWriter<'r> {
             Ok((verification, self.plan_with_final_ids()?))
         };
         let (files, (verification, plan)) = write_while_verifying(self.progress, copy, verify)?;
+        if needs_rewrite_after_repair(&verification) {
+            drop((files, draft));
+            return self.verify_structure_then_write();
+        }
         let files_unless_dry_run = Some(files?);
 
         // The copy has none of the ids yet. They are in the patch and in the raft files.
@@ -158,11 +162,8 @@ impl<'r> DataDirWriter<'r> {
             }
         };
 
-        let first_pass_image = if verifies_checksum_while_writing {
-            Image::without_trailer(image.database())
-        } else {
-            image
-        };
+        let first_pass_image =
+            if verifies_checksum_while_writing { image.skipping_checksum() } else { image };
         let obsolete_record_collector = self.obsolete_record_collector_for_scan();
         let verification = self
             .verify(&first_pass_image, obsolete_record_collector.as_ref())
@@ -173,7 +174,11 @@ impl<'r> DataDirWriter<'r> {
         });
         let new_db_contents = self
             .plan_with_final_ids()
-            .and_then(|plan| self.prepare_contents(plan, records_to_keep))
+            .and_then(|mut plan| {
+                plan.contents.compact |=
+                    plan.is_copy() && needs_rewrite_after_repair(&verification);
+                self.prepare_contents(plan, records_to_keep)
+            })
             .map_err(prefer_full_verification_error)?;
         let used_pages_for_new_freelist = verification.used_pages.clone();
         new_db_contents.set_used_pages(used_pages_for_new_freelist);
@@ -265,27 +270,29 @@ impl<'r> DataDirWriter<'r> {
         plan: Plan,
         records_to_keep: Option<Cut<'r>>,
     ) -> Result<Prepared<'r>, Error> {
+        let reusable_file = self.temp_file_reusable_as_output_db(&plan);
         match Prepared::with_record_selection(
             plan,
             &self.input.db()?,
             records_to_keep,
             self.progress,
         ) {
-            Ok(new_db_contents) => Ok(new_db_contents
-                .reusing_file_as_db_of_first_member(self.temp_file_reusable_as_output_db())),
+            Ok(new_db_contents) => {
+                Ok(new_db_contents.reusing_file_as_db_of_first_member(reusable_file))
+            }
             Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
 
     /// The file that reading the input has left, if it can become the first db.
-    fn temp_file_reusable_as_output_db(&self) -> Option<&'r File> {
+    fn temp_file_reusable_as_output_db(&self, plan: &Plan) -> Option<&'r File> {
         match self.input.still_compressed_db() {
             Some(compressed_snapshot) => {
                 let partly_written_output =
                     compressed_snapshot.leaf_pages_written_during_scan.as_ref()?;
                 Some(&partly_written_output.file)
             }
-            None if self.plan.rewrites_db() => None,
+            None if plan.rewrites_db() => None,
             None => self.input.unpacked()?.linkable_temp_file.as_ref(),
         }
     }
@@ -294,6 +301,12 @@ impl<'r> DataDirWriter<'r> {
     fn image_to_verify(&self) -> Image<'_> {
         let hashes_from_unpacking = self.input.unpacked().map(|unpacked| &unpacked.hashed_prefix);
         let image = self.input.image().with_hashed_prefix(hashes_from_unpacking);
-        if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
+        if self.options.skip_hash_check { image.skipping_checksum() } else { image }
     }
+}
+
+/// A data dir has no checksum, so a copy of a repaired page would count as damage there. The page stays only if it must
+/// explain a gap in later snapshots.
+fn needs_rewrite_after_repair(verification: &Verification) -> bool {
+    verification.repair_findings().next().is_some() && !verification.has_gap_from_repair()
 }

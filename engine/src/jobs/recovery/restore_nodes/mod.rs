@@ -41,7 +41,7 @@ use crate::{
     input::{datadir::raft_identity, member},
     jobs::{
         reading::json,
-        writing::{apart, file_target, report_remains, sources},
+        writing::{OutputKind, apart, file_target, report_remains, sources},
     },
     keyspace::schema::servers::Server,
     kubernetes::manifest::{Change, Copied},
@@ -389,7 +389,7 @@ pub(crate) fn restore_with(
             apart(&read, &path)?;
             // If the parent directory does not exist, the restore creates it.
             if parent(&path).exists() {
-                file_target(&read, &path, progress)?;
+                file_target(&read, &path, OutputKind::Configuration, progress)?;
             }
         }
     } else {

@@ -1,0 +1,294 @@
+//! Compares a new backup with the one whose name it takes.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::{
+    Flaw, Standing,
+    keep::OldBackup,
+    kinds::{Content, ExistingFile},
+};
+use crate::{
+    base::{
+        ids::MemberId,
+        os::SystemFault,
+        progress::{CancellationOnly, Progress},
+    },
+    error::Error,
+    input::{
+        archive::Recipients,
+        member,
+        shelf::{RetentionCandidate, has_cluster_revision_dropped, node_files_path_of},
+    },
+    jobs::{Input, Output, reading::json},
+};
+
+/// The backup that had the output's name before, and is better than the new one in some way.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct KeptBackup {
+    /// Its new path. Its certificate bundle, if it has one, is named after this path.
+    #[serde(serialize_with = "json::path")]
+    pub path: PathBuf,
+    /// Its revision, or `None` if that cannot be read.
+    pub revision: Option<i64>,
+    /// Why it was kept.
+    pub reason: KeepReason,
+    /// The same as a sentence for users.
+    #[serde(skip)]
+    pub explanation: String,
+}
+
+/// Why a backup was kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum KeepReason {
+    /// The new backup has a lower revision, which nobody asked for.
+    RevisionDropped,
+    /// The caller asked for a lower revision. This needs no warning.
+    EarlierRevision,
+    /// Its revision cannot be read.
+    UnknownRevision,
+    /// The new backup contains a CORRUPT alarm that is or may be about its own member.
+    Corrupt,
+    /// A quorum contradicts the member of the new backup.
+    Diverged,
+    /// The new backup is a salvage that lacks data.
+    PartialSalvage,
+    /// Elements were removed from a page of the new backup.
+    Repaired,
+    /// It has a certificate and configuration bundle, and the new backup has none.
+    CertificateBundle,
+}
+
+/// What it means if a new backup has a lower revision than the old one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LowerRevision {
+    Unexpected,
+    /// The caller chose the revision.
+    Chosen,
+    /// Members lag behind each other, which explains a small drop within a short time.
+    MayBeLag,
+    /// The member may be behind or wrong, so another one should be asked. The text says why, and which one.
+    Refused(String),
+}
+
+/// A backup that is about to be written.
+pub(crate) struct Replacement<'r> {
+    /// `None` if its data is too damaged to tell. The job's verification then reports that.
+    pub standing: Option<Standing>,
+    pub lower_revision: LowerRevision,
+    /// The revision of the file, if it is raised above that of the data.
+    pub bumped_revision: Option<i64>,
+    /// Whether the job writes a certificate and configuration bundle beside it.
+    pub has_bundle: bool,
+    /// Their passphrase may open the old file.
+    pub recipients: Option<&'r Recipients>,
+    input: Option<&'r Input>,
+    reading: &'r member::Options,
+}
+
+impl<'r> Replacement<'r> {
+    /// `reading` has the keys that may open the old file.
+    pub fn new(standing: Option<Standing>, reading: &'r member::Options) -> Self {
+        let is_chosen = reading.moment.is_some() || reading.to.is_some();
+        Self {
+            standing,
+            lower_revision: if is_chosen {
+                LowerRevision::Chosen
+            } else {
+                LowerRevision::Unexpected
+            },
+            bumped_revision: None,
+            has_bundle: false,
+            recipients: None,
+            input: None,
+            reading,
+        }
+    }
+
+    /// A backup of `input`, which was opened with `reading`. `member` has sent it, if it has no ids of its own.
+    pub fn of(input: &'r Input, member: Option<MemberId>, reading: &'r member::Options) -> Self {
+        let member = member.or_else(|| Some(input.raft_identity(reading)?.member));
+        Self { input: Some(input), ..Self::new(Standing::of(input, member).ok(), reading) }
+    }
+
+    /// Calls `write`, which writes this backup to `output`. If the old backup must be kept, it gets a second name first,
+    /// so no crash can leave either name without a backup.
+    pub fn write<T>(
+        mut self,
+        output: &Output,
+        progress: &dyn Progress,
+        write: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<(T, Option<KeptBackup>), Error> {
+        let Some(file) = output.file.as_deref() else { return Ok((write()?, None)) };
+        let bundle = node_files_path_of(&output.path);
+        let old = OldBackup::at(file, &bundle);
+        let mut decide = || self.decide(file, &old, progress);
+        let kept = match decide() {
+            // Another run has just saved to this name.
+            Err(error) if error.is_due_to_changed_files() => decide()?,
+            kept => kept?,
+        };
+        if output.dry_run {
+            return Ok((write()?, kept));
+        }
+
+        let written = match &kept {
+            Some(kept) => old.keep_as(&kept.path, write)?,
+            None => write()?,
+        };
+        // The job's verification has checked the pages by now.
+        self.look_for_repair(progress);
+        self.standing.iter().for_each(|standing| standing.mark(file));
+        Ok((written, kept))
+    }
+
+    fn look_for_repair(&mut self, progress: &dyn Progress) {
+        if let Some((standing, input)) = self.standing.as_mut().zip(self.input) {
+            standing.add_if(input.is_repaired(progress), Flaw::Repaired);
+        }
+    }
+
+    /// Returns how the existing `file` is kept, or `None` if it is simply replaced.
+    fn decide(
+        &mut self,
+        file: &Path,
+        backup: &OldBackup<'_>,
+        progress: &dyn Progress,
+    ) -> Result<Option<KeptBackup>, Error> {
+        let existing = ExistingFile::read(file)?.filter(|it| it.content == Content::Backup);
+        let Some(existing) = existing else { return Ok(None) };
+        self.look_for_repair(progress);
+        let Some(new) = &self.standing else { return Ok(None) };
+
+        let old = self.read_old((file, &existing.head), !new.flaws.is_empty(), progress)?;
+        let refusal = |why: String| Error::refusal(why).at(file).while_doing("nothing was written");
+        if new.has(Flaw::Redacted) && !old.as_ref().is_some_and(|old| old.has(Flaw::Redacted)) {
+            let why = "a redacted copy must not replace a backup or a db: choose another name";
+            return Err(refusal(why.to_owned()));
+        }
+
+        let worse_data = match &old {
+            Some(old) => self.why_worse(new, old).map_err(refusal)?,
+            None => Some((
+                KeepReason::UnknownRevision,
+                "the revision of the existing file cannot be read, so it may be a better backup"
+                    .to_owned(),
+            )),
+        };
+        let lost_bundle = (backup.has_bundle() && !self.has_bundle).then(|| {
+            let why = "the new backup has no certificate and configuration bundle";
+            (KeepReason::CertificateBundle, why.to_owned())
+        });
+
+        let revision = old.map(|old| old.revision);
+        Ok(worse_data.or(lost_bundle).map(|(reason, explanation)| KeptBackup {
+            path: backup.unused_kept_path(revision),
+            revision,
+            reason,
+            explanation,
+        }))
+    }
+
+    /// Returns `None` if the file is damaged, or its key is missing.
+    fn read_old(
+        &self,
+        file: (&Path, &[u8]),
+        with_all_flaws: bool,
+        progress: &dyn Progress,
+    ) -> Result<Option<Standing>, Error> {
+        let mut reading = member::Options::new(self.reading.access);
+        reading.unpacking.identities =
+            self.reading.unpacking.identities.without_prompt(self.recipients);
+
+        let old = Standing::read(file, with_all_flaws, &reading, &CancellationOnly(progress));
+        progress.go_on()?;
+        match old {
+            Err(error) if SystemFault::of(&error).is_some_and(may_pass) => {
+                Err(error.with_message_prefix("the existing backup was not replaced"))
+            }
+            old => Ok(old.ok()),
+        }
+    }
+
+    /// Returns why `old` must be kept, or as an error, why it must keep its name too.
+    fn why_worse(
+        &self,
+        new: &Standing,
+        old: &Standing,
+    ) -> Result<Option<(KeepReason, String)>, String> {
+        if old.has(Flaw::Redacted) {
+            return Ok(None);
+        }
+        if let Some((reason, why)) =
+            new.flaws.iter().filter(|flaw| !old.has(**flaw)).find_map(|flaw| describe(*flaw))
+        {
+            return Ok(Some((reason, why.to_owned())));
+        }
+
+        let (from, to) = (old.revision, new.revision);
+        if to >= from || self.bumped_revision == Some(from) {
+            return Ok(None);
+        }
+        Ok(match &self.lower_revision {
+            LowerRevision::Refused(why) => {
+                return Err(format!("the existing file has a later revision than {to}, and {why}"));
+            }
+            LowerRevision::Chosen => Some((
+                KeepReason::EarlierRevision,
+                format!("revision {to} is earlier than revision {from} of the existing file"),
+            )),
+            LowerRevision::MayBeLag if is_explained_by_lag(old, new) => None,
+            LowerRevision::MayBeLag | LowerRevision::Unexpected => Some((
+                KeepReason::RevisionDropped,
+                format!(
+                    "the revision went backwards from {from} to {to}: the cluster was emptied or restored, or this is a different cluster or an earlier state"
+                ),
+            )),
+        })
+    }
+}
+
+/// Whether the next run may be able to read the file. Without room to unpack it, no later run could save a backup.
+fn may_pass(fault: SystemFault) -> bool {
+    !matches!(fault, SystemFault::NoSpace | SystemFault::PlaintextTooLarge)
+}
+
+fn describe(flaw: Flaw) -> Option<(KeepReason, &'static str)> {
+    Some(match flaw {
+        Flaw::Redacted => return None,
+        Flaw::Corrupt => {
+            (KeepReason::Corrupt, "the new backup is from a member with a CORRUPT alarm")
+        }
+        Flaw::CorruptAlarm => (
+            KeepReason::Corrupt,
+            "the new backup contains a CORRUPT alarm, and may be from the affected member",
+        ),
+        Flaw::Diverged => {
+            (KeepReason::Diverged, "the new backup is from a member that a quorum contradicts")
+        }
+        Flaw::PartialSalvage => {
+            (KeepReason::PartialSalvage, "the new file was salvaged, and may lack data")
+        }
+        Flaw::Repaired => (KeepReason::Repaired, "a repair has removed data from the new backup"),
+    })
+}
+
+fn is_explained_by_lag(old: &Standing, new: &Standing) -> bool {
+    let candidate = |backup: &Standing| RetentionCandidate {
+        // A wrong clock must not hide the drop.
+        time_by_writer_clock: backup.created.min(new.created),
+        taken_at: None,
+        stored_at: backup.created,
+        revision: Some(backup.revision),
+        member: backup.member,
+        reason_to_exempt_from_policy: None,
+        has_node_files: false,
+        was_just_saved: false,
+    };
+    let is_emptied = new.revision <= 1;
+    !is_emptied && !has_cluster_revision_dropped(&candidate(old), &candidate(new))
+}

@@ -1,0 +1,110 @@
+//! Gives a backup a second name before another one takes its place.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use crate::{
+    base::{
+        os::MetadataExt as _,
+        staging::{IoError, Stage, parent, sync_directory},
+    },
+    error::Error,
+    input::shelf::{node_files_path_of, path_for_displaced_backup},
+};
+
+/// The file at the name of an output, and the certificate and configuration bundle beside it.
+pub(super) struct OldBackup<'o> {
+    file: &'o Path,
+    bundle: &'o Path,
+}
+
+impl<'o> OldBackup<'o> {
+    pub fn at(file: &'o Path, bundle: &'o Path) -> Self {
+        Self { file, bundle }
+    }
+
+    pub fn has_bundle(&self) -> bool {
+        self.bundle.is_file()
+    }
+
+    pub fn unused_kept_path(&self, revision: Option<i64>) -> PathBuf {
+        let mut attempt = 1;
+        loop {
+            let path = path_for_displaced_backup(self.file, revision, attempt);
+            if [&path, &node_files_path_of(&path)].iter().all(|it| it.symlink_metadata().is_err()) {
+                return path;
+            }
+            attempt += 1;
+        }
+    }
+
+    /// Names both files after `kept`, and then calls `replace`.
+    pub fn keep_as<T>(
+        &self,
+        kept: &Path,
+        replace: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (file_before, bundle_before) = (FileStamp::of(self.file), FileStamp::of(self.bundle));
+        keep_with_bundle(self.file, self.bundle, kept).map_err(|error| {
+            error.while_doing("the existing backup cannot be kept, so nothing was written")
+        })?;
+
+        let replaced = replace();
+        if replaced.is_err() && FileStamp::of(self.file) == file_before {
+            // Nothing was replaced. A second name that stays does no harm.
+            let _stay = [kept, &node_files_path_of(kept)].map(fs::remove_file);
+            return replaced;
+        }
+
+        // Only the names tie a bundle to its backup, so the old one would count as part of the new backup.
+        if bundle_before.is_some() && FileStamp::of(self.bundle) == bundle_before {
+            fs::remove_file(self.bundle).map_err(IoError::at("remove", self.bundle))?;
+            sync_directory(parent(self.bundle))?;
+        }
+        replaced
+    }
+}
+
+/// Changes when a file is replaced.
+#[derive(PartialEq, Eq)]
+struct FileStamp {
+    inode: u64,
+    modified: SystemTime,
+}
+
+impl FileStamp {
+    fn of(file: &Path) -> Option<Self> {
+        let metadata = file.metadata().ok()?;
+        Some(Self { inode: metadata.ino(), modified: metadata.modified().ok()? })
+    }
+}
+
+fn keep_with_bundle(file: &Path, bundle: &Path, kept: &Path) -> Result<(), Error> {
+    link_or_copy(file, kept)?;
+    if let Ok(bundle) = bundle.canonicalize() {
+        link_or_copy(&bundle, &node_files_path_of(kept))?;
+    }
+    Ok(sync_directory(parent(kept))?)
+}
+
+/// Never replaces `target`. Some file systems have no hard links.
+fn link_or_copy(source: &Path, target: &Path) -> Result<(), Error> {
+    if fs::hard_link(source, target).is_ok() {
+        return Ok(());
+    }
+
+    let stage = Stage::file(target)?;
+    copy_with_time(source, stage.handle()).map_err(IoError::at("copy", source))?;
+    Ok(stage.commit_new()?)
+}
+
+fn copy_with_time(source: &Path, mut copy: &File) -> io::Result<()> {
+    let mut original = File::open(source)?;
+    io::copy(&mut original, &mut copy)?;
+    copy.set_modified(original.metadata()?.modified()?)?;
+    copy.sync_all()
+}

@@ -1,0 +1,204 @@
+//! Refuses an output that would replace a file of another kind.
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use crate::{
+    base::{edited, os::SystemFault, progress::Silent, staging::IoError},
+    error::Error,
+    input::{
+        archive::{FORMAT_DETECTION_BYTES, Holds, Unpacking},
+        datadir::data_dir_of,
+        member,
+        shelf::{is_node_files_path, path_before_backup_was_renamed_aside},
+    },
+    jobs::{Input, reading::input::archive_error_at},
+    keyspace::schema::{MetaRecords, Store, members},
+};
+
+/// What a job writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OutputKind {
+    /// A snapshot or a db with real data, which may be compressed or encrypted.
+    Backup,
+    /// A redacted copy of a db.
+    RedactedCopy,
+    /// A snapshot with generated data.
+    Synthetic,
+    /// The certificates and configuration beside a backup.
+    CertificateBundle,
+    /// An HTML report.
+    Report,
+    /// A copy of a manifest or of another configuration file.
+    Configuration,
+    /// The state of a verification.
+    State,
+    /// Metrics for Prometheus.
+    Metrics,
+    /// A log of requests, to which lines are appended.
+    AccessLog,
+}
+
+impl OutputKind {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Backup => "a snapshot",
+            Self::RedactedCopy => "a redacted copy",
+            Self::Synthetic => "a synthetic snapshot",
+            Self::CertificateBundle => "a certificate and configuration bundle",
+            Self::Report => "a report",
+            Self::Configuration => "a configuration file",
+            Self::State => "a state file",
+            Self::Metrics => "a metrics file",
+            Self::AccessLog => "an access log",
+        }
+    }
+
+    /// How an earlier output begins, if the job continues that file instead of only replacing it.
+    fn required_beginning(self) -> &'static [u8] {
+        match self {
+            Self::State => b"{",
+            Self::Metrics => b"# HELP",
+            Self::AccessLog => b"{\"time\":",
+            _ => b"",
+        }
+    }
+}
+
+/// What an existing file holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    PrivateKey,
+    CertificateBundle,
+    /// Anything that is or may contain a backup or a db, even a damaged or encrypted one.
+    Backup,
+    RedactedCopy,
+    Binary,
+    Text,
+}
+
+/// A regular file that is not empty.
+pub(super) struct ExistingFile {
+    pub content: Content,
+    pub head: Vec<u8>,
+}
+
+impl ExistingFile {
+    /// Returns `None` if there is nothing to lose at `path`.
+    pub fn read(path: &Path) -> Result<Option<Self>, Error> {
+        let unreadable = |error: Error| {
+            error.with_message_prefix(
+                "the existing file may be a backup or a private key, so it was not replaced",
+            )
+        };
+        let head = read_head(path).map_err(IoError::at("read", path));
+        let head = head.map_err(|error| unreadable(error.into()))?;
+        if head.is_empty() {
+            return Ok(None);
+        }
+        let content = content_of(path, &head).map_err(unreadable)?;
+        Ok(Some(Self { content, head }))
+    }
+}
+
+/// Returns no bytes for anything but a regular file. Another run may remove the file at any time.
+fn read_head(path: &Path) -> io::Result<Vec<u8>> {
+    let read = || {
+        let (found, mut head) = (path.metadata()?, Vec::new());
+        if found.is_file() && found.len() > 0 {
+            File::open(path)?.take(FORMAT_DETECTION_BYTES).read_to_end(&mut head)?;
+        }
+        io::Result::Ok(head)
+    };
+    match read() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        head => head,
+    }
+}
+
+fn content_of(path: &Path, head: &[u8]) -> Result<Content, Error> {
+    if edited::has_private_key(head) {
+        return Ok(Content::PrivateKey);
+    }
+    if is_node_files_path(path) {
+        return Ok(Content::CertificateBundle);
+    }
+    Ok(match Unpacking::default().holds(path, &Silent).map_err(archive_error_at(path)) {
+        Ok(Holds::Unknown | Holds::Blank) if head.contains(&0) => Content::Binary,
+        Ok(Holds::Unknown | Holds::Blank) => Content::Text,
+        Ok(Holds::Redacted) => Content::RedactedCopy,
+        Err(error) if SystemFault::of(&error).is_some() => return Err(error),
+        Ok(_) | Err(_) => Content::Backup,
+    })
+}
+
+/// Checks that an output of this `kind` may take the place of the file at `path`, if there is one.
+///
+/// # Errors
+/// If the file is a private key, belongs to a member, is a backup that was kept, is of another kind that must not be
+/// lost, or cannot be read.
+pub fn require_replaceable(path: &Path, kind: OutputKind) -> Result<(), Error> {
+    let refuse = |why: &str| Err(Error::refusal(format!("{why}: choose another name")).at(path));
+    if !path.is_file() {
+        return Ok(());
+    }
+    if is_of_member(path) {
+        return refuse("this file belongs to a member, so etcdsnap will not overwrite it");
+    }
+    if path.canonicalize().is_ok_and(|file| path_before_backup_was_renamed_aside(&file).is_some()) {
+        return refuse("this backup was kept when another one took its name");
+    }
+    let Some(ExistingFile { content, head }) = ExistingFile::read(path)? else { return Ok(()) };
+
+    let is_database =
+        matches!(kind, OutputKind::Backup | OutputKind::RedactedCopy | OutputKind::Synthetic);
+    let (is_replaceable, what) = match content {
+        Content::PrivateKey => {
+            return refuse("the file contains a private key, which no output may replace");
+        }
+        Content::CertificateBundle => {
+            (kind == OutputKind::CertificateBundle, "a certificate and configuration bundle")
+        }
+        Content::Backup => (
+            kind == OutputKind::Backup || (kind == OutputKind::Synthetic && is_synthetic(path)),
+            "a backup, a db or an archive",
+        ),
+        Content::RedactedCopy => {
+            (matches!(kind, OutputKind::Backup | OutputKind::RedactedCopy), "a redacted db")
+        }
+        Content::Binary => (is_database, "binary data"),
+        Content::Text => {
+            let beginning = kind.required_beginning();
+            (head.starts_with(beginning) || beginning.starts_with(&head), "other text")
+        }
+    };
+    if is_replaceable {
+        return Ok(());
+    }
+    refuse(&format!(
+        "the file contains unrelated data ({what}), which {} must not replace",
+        kind.as_str()
+    ))
+}
+
+/// Whether an existing file is in the `snap` or `wal` directory of a member.
+fn is_of_member(file: &Path) -> bool {
+    let is_own = |dir: &Path| dir.ends_with("snap") || dir.ends_with("wal");
+    file.canonicalize().is_ok_and(|file| file.parent().is_some_and(is_own))
+        && data_dir_of(file).is_some()
+}
+
+/// Whether `path` is a snapshot that no server wrote: it has neither a consistent index nor members.
+fn is_synthetic(path: &Path) -> bool {
+    let read = || {
+        let input = Input::open(path, &member::Options::default(), &Silent).ok()?;
+        let store = Store::new(input.db().ok()?);
+        let has_index = MetaRecords::read(&store).ok()?.0.consistent_index.is_some();
+        Some(input.is_snapshot() && !has_index && members::members(&store).ok()?.records.is_empty())
+    };
+    read() == Some(true)
+}
