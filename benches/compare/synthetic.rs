@@ -1,6 +1,9 @@
 //! Creates snapshots for measurements without a real one.
 
-use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt as _, path::Path};
+use std::{
+    io::{self, Seek as _},
+    path::Path,
+};
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
@@ -65,13 +68,17 @@ impl Synthetic {
         let workload = Workload::of_size(self.size_bytes, self.keys, self.value_bytes, self.seed);
         let stage = Stage::file(target)?;
         let at = || format!("write {}", stage.path().display());
-        let file = OpenOptions::new().read(true).write(true).mode(0o600).open(stage.path());
-        let (mut file, summary) =
-            workload.write(file.with_context(at)?, progress).with_context(at)?;
-        let bytes =
-            snapshot::append_digest(&mut file, summary.size_bytes, progress).with_context(at)?;
-        file.sync_all().with_context(at)?;
-        drop(file);
+        // The metas at the start of the file are written last.
+        let spool =
+            stage.is_append_only()?.then(tempfile::tempfile).transpose().with_context(at)?;
+        let file = spool.as_ref().unwrap_or(stage.handle());
+        let (_, summary) = workload.write(file, progress).with_context(at)?;
+        let bytes = snapshot::append_digest(file, summary.size_bytes, progress).with_context(at)?;
+        if let Some(mut file) = spool {
+            file.rewind()
+                .and_then(|()| io::copy(&mut file, &mut stage.handle()))
+                .with_context(at)?;
+        }
         stage.commit()?;
         Ok(bytes)
     }

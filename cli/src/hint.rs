@@ -93,6 +93,10 @@ pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
         SystemFault::OutOfMemory => MEMORY,
         SystemFault::PlaintextTooLarge => PLAINTEXT,
         SystemFault::FileChanged => "stop the process that is writing to the file",
+        SystemFault::CannotMap => "pass --no-mmap to read the file instead",
+        SystemFault::AppendOnly => {
+            "write to a local disk, or mount with a write cache (for rclone, --vfs-cache-mode writes)"
+        }
         _ => return None,
     })
 }

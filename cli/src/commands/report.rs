@@ -92,7 +92,7 @@ fn write(context: &Context, target: &Target, page: &[u8]) -> Result<()> {
     context.ui.step(Step::Write, stage.path());
     stage.handle().write_all(page).map_err(IoError::at("write", stage.path()))?;
     context.ui.step(Step::Sync, stage.path());
-    stage.handle().sync_all().map_err(IoError::at("sync", stage.path()))?;
+    let stage = stage.finish()?;
     context.ui.step(Step::Rename, target.given());
     Ok(stage.commit()?)
 }

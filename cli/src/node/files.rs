@@ -193,8 +193,7 @@ fn copy(file: &Path, target: &Path, owner: Option<Owner>) -> Result<()> {
         io::copy(&mut old, &mut new)?;
         let old = old.metadata()?;
         fchown(new, Some(old.uid()), Some(old.gid()))?;
-        new.set_permissions(old.permissions())?;
-        Ok(new.sync_all()?)
+        Ok(new.set_permissions(old.permissions())?)
     };
     write(stage.handle()).with_context(doing("copy", file))?;
     Ok(stage.commit()?)
@@ -213,7 +212,7 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let mut file = stage.handle();
     let written =
         file.write_all(bytes).and_then(|()| file.set_permissions(Permissions::from_mode(mode)));
-    written.and_then(|()| file.sync_all()).with_context(doing("write", path))?;
+    written.with_context(doing("write", path))?;
     Ok(stage.commit()?)
 }
 

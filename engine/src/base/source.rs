@@ -367,7 +367,15 @@ pub(crate) fn prefetch_beyond<T>(value: &T, offset: usize) {
 fn memory_limit_for(len_bytes: u64) -> u64 {
     const SMALL_FILE_BYTES: u64 = 1 << 20;
     let of_cgroup = if len_bytes > SMALL_FILE_BYTES { os::free_in_cgroup() } else { None };
-    os::memory_bytes().min(of_cgroup.unwrap_or(u64::MAX))
+    let for_buffer = of_cgroup.map(|free| free.saturating_sub(working_memory_for(len_bytes)));
+    os::memory_bytes().min(for_buffer.unwrap_or(u64::MAX))
+}
+
+/// What a job needs besides a loaded file of `len_bytes`: the buffers of its output, and its tables. The kernel kills
+/// a process that exceeds the limit of its cgroup, so this has to be left free.
+fn working_memory_for(len_bytes: u64) -> u64 {
+    const OUTPUT_BUFFER_BYTES: u64 = 32 << 20;
+    len_bytes.min(OUTPUT_BUFFER_BYTES) + len_bytes / 64
 }
 
 /// Copies each of `writes` to its offset. All of them must be within `bytes`.

@@ -18,7 +18,12 @@ impl SystemFault {
     /// Returns the problem of the machine that caused `error`, if any. The error may be one of the engine, an I/O error, or any
     /// error that has one of these among its sources.
     pub fn of(error: &AnyError) -> Option<Self> {
-        causes(error).find_map(own_fault)
+        // An error around a refused map would be judged by the error number alone.
+        let mut of_sources = causes(error).filter_map(AnyError::downcast_ref::<source::Error>);
+        match of_sources.find(|cause| matches!(cause, source::Error::Map { .. })) {
+            Some(refused_map) => refused_map.system_fault(),
+            None => causes(error).find_map(own_fault),
+        }
     }
 }
 

@@ -188,7 +188,8 @@ fn written(rewrite: &Rewrite<'_>) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new.db");
     let file = std::fs::File::create(&path).unwrap();
-    let new = rewrite.write_file(&file, &path, ReadBack::All, None, &Silent).unwrap();
+    let (new, writer) = rewrite.write_file(&file, ReadBack::All, None, &Silent).unwrap();
+    writer.finish().unwrap().read_back(&std::fs::File::open(&path).unwrap()).unwrap();
     assert_eq!(rewrite.measure(&Silent).unwrap(), new, "what was measured is what was written");
     let bytes = std::fs::read(&path).unwrap();
     assert_eq!(bytes.len() as u64, new.size_bytes);

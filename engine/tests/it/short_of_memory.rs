@@ -61,14 +61,28 @@ fn an_older_backup_is_not_recovered_because_the_newest_exceeds_the_data_limit() 
     in_own_process("ulimit -d 200000;", assert_each_job_reports_its_own_shortage);
 }
 
-/// The test sees the files of a cgroup in a mount namespace of its own, and changes no real one.
 #[test]
 #[ignore = "needs root"]
 fn a_file_beyond_the_limit_of_the_cgroup_is_not_loaded() {
-    let launcher = r#"unshare --mount --propagation private sh -ec '
+    in_own_process(WITH_CGROUP_LIMIT, assert_each_job_reports_its_own_shortage);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_file_that_leaves_the_job_no_memory_in_the_cgroup_is_not_loaded() {
+    in_own_process(WITH_CGROUP_LIMIT, || {
+        use etcdsnap_engine::source::{Error, Source};
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(185_000_000).unwrap();
+        assert!(matches!(Source::read(&file).map(drop), Err(Error::TooLarge { .. })));
+        file.as_file().set_len(150_000_000).unwrap();
+        Source::read(&file).unwrap();
+    });
+}
+
+/// Starts a process that sees the files of a cgroup in a mount namespace of its own, and changes no real one.
+const WITH_CGROUP_LIMIT: &str = r#"unshare --mount --propagation private sh -ec '
         mount -t tmpfs tmpfs /sys/fs/cgroup
         mkdir /sys/fs/cgroup/memory
         echo 200000000 | tee /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes
         exec "$@"' -"#;
-    in_own_process(launcher, assert_each_job_reports_its_own_shortage);
-}

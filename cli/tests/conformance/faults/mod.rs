@@ -11,6 +11,7 @@ pub mod power_loss;
 pub mod read_faults;
 pub mod reading_commands;
 pub mod real_disks;
+pub mod shares;
 pub mod writing_commands;
 
 use crate::support::suite::Suite;
@@ -21,5 +22,6 @@ pub fn trials(suite: &mut Suite) {
     power_loss::trials(suite);
     read_faults::trials(suite);
     real_disks::trials(suite);
+    shares::trials(suite);
     costs::trials(suite);
 }

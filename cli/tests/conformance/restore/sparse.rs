@@ -1,5 +1,6 @@
-//! Restores a store that is mostly free pages after a compaction. Guards against a hole in a page that is in use, and
-//! against bytes that depend on whether the verification was faster than the copy.
+//! Restores a store that is mostly free pages after a compaction. Guards against skipping a page that is in use,
+//! against free pages without disk blocks, which etcd cannot reuse on a full disk, and against bytes
+//! that depend on whether the verification was faster than the copy.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -18,7 +19,7 @@ use crate::support::{
 
 pub fn trials(suite: &mut Suite) {
     let needs = Needs::lines(&[Line::V37]).and_bbolt();
-    suite.add("sparse::free_pages_become_holes_that_a_server_fills", needs, holes);
+    suite.add("sparse::free_pages_are_skipped_but_keep_their_disk_blocks", needs, holes);
 }
 
 /// Writes 40 MB below `prefix`, and small keys before, between and after.
@@ -50,14 +51,17 @@ fn holes(dir: &Path) -> Result<()> {
         "etcdsnap convert s.db s.zst
         for s in s.db s.zst; do etcdsnap restore $s --all-members of-$s --initial-cluster a=http://a:1,b=http://b:1; done
         for db in of-s.{{db,zst}}/{{a,b}}/member/snap/db; do cmp $db of-s.db/a/member/snap/db; done
+        etcdsnap restore - --data-dir piped < <(cat s.db)
+        for s in s.db s.zst; do etcdsnap restore $s --compact --all-members compact-$s --initial-cluster a=http://a:1,b=http://b:1; done
         etcdsnap restore s.db --data-dir new --name m1 --initial-cluster m1={peer} --initial-advertise-peer-urls {peer}"
     ))?;
-    for data_dir in ["new", "of-s.zst/a", "of-s.zst/b"] {
+    for data_dir in ["new", "piped", "of-s.db/b", "of-s.zst/a", "of-s.zst/b"] {
         let db = dir.join(data_dir).join("member/snap/db");
         let (len, allocated) = (db.metadata()?.len(), db.metadata()?.blocks() * 512);
-        ensure!(len > 36 << 20 && allocated < 1 << 20, "{data_dir}: {allocated} of {len} bytes");
+        ensure!(len > 36 << 20 && allocated >= len, "{data_dir}: {allocated} of {len} bytes");
         peers::bbolt_check(&db)?;
     }
+    desk.ok("for db in compact-*/*/member/snap/db; do (( $(stat -c '%b * %B >= %s' $db) )); done")?;
 
     let member = Member::start(Spec::single(Line::V37, &dir.join("new"), &peer))?;
     ensure!(keys_at(&member.gateway(), 0)?.1 == wanted, "the server has other keys");

@@ -29,12 +29,14 @@ pub enum Ability {
     OtherUsers,
     /// Has the loopback address of IPv6.
     Ipv6,
+    /// Mounts a FUSE file system.
+    Fuse,
 }
 
 impl Ability {
     /// Returns why this machine lacks the ability, or `None`.
     pub fn missing(self) -> Option<String> {
-        static PROBED: [OnceLock<Option<String>>; 7] = [const { OnceLock::new() }; 7];
+        static PROBED: [OnceLock<Option<String>>; 8] = [const { OnceLock::new() }; 8];
         let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
         PROBED[self as usize].get_or_init(probe).clone()
     }
@@ -56,6 +58,11 @@ impl Ability {
             Ability::Mounting => succeeds(dir.path(), &private, &format!("mkdir out; {TMPFS}")),
             Ability::OwnNetwork => succeeds(dir.path(), &["unshare", "--net", "--mount"], "true"),
             Ability::OtherUsers => succeeds(dir.path(), &[], "chown 54321:54321 ."),
+            Ability::Fuse => succeeds(
+                dir.path(),
+                &private,
+                "mkdir out; mount -t fuse -i -o fd=3,rootmode=40000,user_id=0,group_id=0 none out 3<> /dev/fuse",
+            ),
             Ability::Ipv6 => Ok(std::net::TcpListener::bind("[::1]:0").map(drop)?),
             Ability::LoopDevices => {
                 let script = format!(

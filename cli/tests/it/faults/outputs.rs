@@ -231,7 +231,9 @@ fn another_users_link_in_a_world_writable_directory_is_followed_as_the_kernel_do
     symlink(at("victim.db"), at("shared/link.db")).unwrap();
     symlink(at("victim-dir"), at("shared/dir")).unwrap();
     symlink(at("shared/link.db"), at("behind.db")).unwrap();
-    for link in ["shared/link.db", "shared/dir"] {
+    // The owner of the links may write where they lead.
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).unwrap();
+    for link in ["shared/link.db", "shared/dir", "victim-dir"] {
         std::os::unix::fs::lchown(at(link), Some(NOBODY), None).unwrap();
     }
     let is_followed = File::options().append(true).open(at("shared/link.db")).is_ok();

@@ -7,17 +7,19 @@
 //!
 //! Long pieces that are aligned, as those of a mapped file are, go to the disk without a copy.
 //!
-//! A file can be read back while it is being written: see [`Bulk::reading_back`].
+//! A file is read back only after it is complete, because shares and mounted buckets may refuse that earlier: see
+//! [`Bulk::reading_back`].
 
+mod checksums;
 mod pipeline;
 
 use std::{
     fs::File,
     io::{self, Seek, SeekFrom, Write},
-    path::Path,
 };
 
-use self::pipeline::{Piece, Pipeline, Reading};
+pub use self::checksums::Checksums;
+use self::pipeline::{Piece, Pipeline};
 
 use crate::{
     base::os::{self, FileExt as _, set_direct},
@@ -34,8 +36,6 @@ const HUGE_PAGE: usize = 2 << 20;
 const AHEAD: usize = 3;
 /// Files smaller than this use the page cache.
 const LARGE: u64 = 32 << 20;
-/// How many bytes that went through the page cache are kept in memory, to be compared with the disk after the sync.
-const KEPT: usize = 32 << 20;
 
 /// How much of a file is read back from the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl std::fmt::Debug for Buffer {
 }
 
 /// Writes a file from its start, or from the position set with [`Seek`]. [`Write::flush`] waits until the kernel has
-/// all data; the caller must sync the file.
+/// all data; the caller must call [`Bulk::finish`] and sync the file.
 #[derive(Debug)]
 pub struct Bulk<'f> {
     file: &'f File,
@@ -110,21 +110,12 @@ pub struct Bulk<'f> {
     direct: bool,
     /// Whether the file is large and takes [`Route::Cached`].
     cached: bool,
-    /// Whether data that bypasses the page cache is read back.
-    all: bool,
+    /// How much of the file will be read back, if any.
+    read_back: Option<ReadBack>,
     /// Whether a reader receives the data.
     is_followed: bool,
     /// Whether the file was opened for direct I/O at first.
     large: bool,
-    back: Option<Back>,
-}
-
-/// What to read back after the sync, and the file to read it from.
-#[derive(Debug)]
-struct Back {
-    file: File,
-    kept: Vec<(u64, Vec<u8>)>,
-    kept_bytes: usize,
 }
 
 impl<'f> Bulk<'f> {
@@ -138,98 +129,58 @@ impl<'f> Bulk<'f> {
 
     /// Like [`Bulk::new`], on the given route.
     pub(crate) fn routed(route: Route, file: &'f File, size_bytes: u64) -> io::Result<Self> {
-        Self::begin(route, file, size_bytes, None)
+        Self::begin(route, file, size_bytes, None, None)
     }
 
     /// Like [`Bulk::new`], but also passes everything to `reader`, if there is one, in the order of writing. It refuses to write more
-    /// than twice `size_bytes`. With [`ReadBack::All`], data that bypasses the page cache is first read back from
-    /// `path` and compared. Data that went through the cache (the end of the file, and whatever is written out of
-    /// order) is read back by [`Bulk::read_back_rest`] after the caller has synced the file.
+    /// than twice `size_bytes`. [`Bulk::finish`] returns the checksums with which the caller reads the file back.
     ///
     /// # Errors
-    /// If the file cannot be opened again.
+    /// If the file descriptor cannot be duplicated.
     pub fn reading_back(
         file: &'f File,
-        path: &Path,
         size_bytes: u64,
         read_back: ReadBack,
         reader: Option<Reader>,
     ) -> io::Result<Self> {
-        Self::routed_back(Route::Direct, file, path, size_bytes, read_back, reader)
+        Self::begin(Route::Direct, file, size_bytes, Some(read_back), reader)
     }
 
     /// Like [`Bulk::reading_back`], on the given route.
-    pub(crate) fn routed_back(
+    pub(crate) fn begin(
         route: Route,
         file: &'f File,
-        path: &Path,
         size_bytes: u64,
-        read_back: ReadBack,
+        read_back: Option<ReadBack>,
         reader: Option<Reader>,
-    ) -> io::Result<Self> {
-        let is_followed = reader.is_some();
-        let reader = reader.unwrap_or_else(|| Box::new(|_, _| Ok(())));
-        // Two separate opens, because O_DIRECT applies to all descriptors of one open file: the first will bypass the
-        // page cache, the second will not.
-        let back = (File::open(path)?, File::open(path)?, reader);
-        let mut bulk = Self::begin(route, file, size_bytes, Some(back))?;
-        bulk.all = read_back == ReadBack::All;
-        bulk.is_followed = is_followed;
-        Ok(bulk)
-    }
-
-    fn begin(
-        route: Route,
-        file: &'f File,
-        size_bytes: u64,
-        back: Option<(File, File, Reader)>,
     ) -> io::Result<Self> {
         let large = size_bytes >= LARGE;
         let cached = large && route == Route::Cached;
         // Some file systems refuse this here, others refuse the first write.
         let direct = large && !cached && set_direct(file, true).is_ok();
-        let (reading, back) = match back {
-            None => (None, None),
-            Some((now, later, reader)) => (
-                Some(Reading::new(now, direct, reader)),
-                Some(Back { file: later, kept: Vec::new(), kept_bytes: 0 }),
-            ),
-        };
-        let most = if back.is_some() { size_bytes.saturating_mul(2) } else { u64::MAX };
-        let pipeline = Pipeline::new(file.try_clone()?, reading, large);
-        let buffer = if large { Buffer::huge() } else { Buffer::new() };
         Ok(Self {
             file,
-            pipeline,
-            buffer,
+            is_followed: reader.is_some(),
+            pipeline: Pipeline::new(file.try_clone()?, reader, large),
+            buffer: if large { Buffer::huge() } else { Buffer::new() },
             filled: 0,
             offset: 0,
-            most,
+            most: read_back.map_or(u64::MAX, |_| size_bytes.saturating_mul(2)),
             direct,
             cached,
-            all: false,
-            is_followed: false,
+            read_back,
             large: direct,
-            back,
         })
     }
 
-    /// Reads back what went through the page cache and compares it. Call this after everything is written and synced.
+    /// Writes the rest. Nothing can be appended afterwards, because some mounts complete a file as soon as one of its
+    /// descriptors is closed.
     ///
     /// # Errors
-    /// If the data cannot be read, or differs from what was written.
-    pub fn read_back_rest(&mut self) -> io::Result<()> {
+    /// If a write has failed, or the file system cannot store the file.
+    pub fn finish(mut self) -> io::Result<Checksums> {
         self.flush()?;
-        let Some(back) = &mut self.back else { return Ok(()) };
-        let mut found = Vec::new();
-        for (offset, written) in std::mem::take(&mut back.kept) {
-            // Drop the range from the cache, so that the disk is read. If the kernel refuses, the cache answers.
-            os::drop_cache(&back.file, offset, written.len());
-            found.resize(written.len(), 0);
-            back.file.read_exact_at(&mut found, offset)?;
-            pipeline::compare(offset, &written, &found)?;
-        }
-        Ok(())
+        self.pipeline.finish()
     }
 
     /// Writes `bytes` at `offset`. Whatever lies between the earlier writes and this one is a hole.
@@ -248,7 +199,7 @@ impl<'f> Bulk<'f> {
             .iter()
             .all(|at| at.is_multiple_of(ALIGNMENT as u64));
         if !(self.direct || self.cached)
-            || self.all
+            || self.read_back == Some(ReadBack::All)
             || self.is_followed
             || !is_aligned
             || end > self.most
@@ -275,7 +226,7 @@ impl<'f> Bulk<'f> {
         STEP - if self.cached { (self.offset % HUGE_PAGE as u64) as usize } else { 0 }
     }
 
-    /// Queues the current buffer for writing, and decides how it is read back.
+    /// Queues the current buffer for writing, and decides whether it is read back.
     fn emit(&mut self) -> io::Result<()> {
         let (len, offset) = (self.filled, self.offset);
         if self.direct && (len < STEP || !offset.is_multiple_of(ALIGNMENT as u64)) {
@@ -289,20 +240,7 @@ impl<'f> Bulk<'f> {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let is_body = self.direct || self.cached && len == self.piece_bytes();
-        let mut now = is_body && self.all;
-        if let Some(back) = &mut self.back
-            && !is_body
-        {
-            // If this is too much to keep in memory, read it back now, from the page cache. This happens on file
-            // systems without direct I/O.
-            now = back.kept_bytes + len > KEPT;
-            if !now {
-                let bytes = self.buffer.bytes().get(..len).unwrap_or_default();
-                back.kept.push((offset, bytes.to_vec()));
-                back.kept_bytes += len;
-            }
-        }
-        self.send(now)
+        self.send(self.read_back.is_some_and(|asked| asked == ReadBack::All || !is_body))
     }
 
     fn send(&mut self, read_back: bool) -> io::Result<()> {
@@ -364,7 +302,7 @@ impl Drop for Bulk<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, path::Path};
 
     use super::*;
     use crate::base::source::{self, FaultGuard, Source};
@@ -448,19 +386,18 @@ mod tests {
             Ok(())
         });
         let bytes: Vec<u8> = (0..LARGE as usize + 999).map(|at| (at / 7 % 251) as u8).collect();
-        let mut bulk = Bulk::reading_back(&file, &path, bytes.len() as u64, all, Some(reader))?;
+        let mut bulk = Bulk::reading_back(&file, bytes.len() as u64, all, Some(reader))?;
         bulk.seek(SeekFrom::Start(8192))?;
         bulk.write_all(&bytes[8192..])?;
         bulk.seek(SeekFrom::Start(0))?;
         bulk.write_all(&bytes[..8192])?;
-        bulk.flush()?;
+        let checksums = bulk.finish()?;
         file.sync_all()?;
         if let Some(offset) = spoil {
             spoiled.write_all_at(b"~", offset)?;
             spoiled.sync_all()?;
         }
-        bulk.read_back_rest()?;
-        drop(bulk);
+        checksums.read_back(&File::open(&path)?)?;
         let seen = seen.lock().unwrap().clone();
         Ok((bytes, seen))
     }
@@ -473,15 +410,13 @@ mod tests {
             let (bytes, seen) = read_back(dir.path(), all, None).unwrap();
             assert!(bytes == seen && fs::read(dir.path().join("back")).unwrap() == bytes);
             // Simulates a disk that changed data, in the metas and in the tail.
-            for offset in [4000, LARGE + 500] {
+            for (offset, start) in [(4000, 0), (LARGE + 500, 8192 + 7 * STEP)] {
                 let error = read_back(dir.path(), all, Some(offset)).unwrap_err();
-                let place = format!("starting at offset {offset},");
-                assert!(error.to_string().contains(&place), "{error}");
+                assert!(error.to_string().contains(&format!("offsets {start} and")), "{error}");
             }
         }
-        let (written, found) = ([1, 2, 3], [1, 2, 4]);
-        let error = pipeline::compare(10, &written, &found).unwrap_err();
-        assert!(error.to_string().contains("offset 12"), "{error}");
+        let error = read_back(dir.path(), ReadBack::All, Some(LARGE / 2)).unwrap_err();
+        assert!(error.to_string().contains("the data read back differs"), "{error}");
     }
 
     #[test]
@@ -492,7 +427,7 @@ mod tests {
             let file = File::create(&path).unwrap();
             let refuse: Reader = Box::new(|_, _| Err(io::Error::other("refused")));
             let mut bulk =
-                Bulk::reading_back(&file, &path, len as u64, ReadBack::Ends, Some(refuse)).unwrap();
+                Bulk::reading_back(&file, len as u64, ReadBack::Ends, Some(refuse)).unwrap();
             let written = bulk.write_all(&vec![1; len]).and_then(|()| bulk.flush());
             assert_eq!(written.unwrap_err().to_string(), "refused", "{len}");
         }

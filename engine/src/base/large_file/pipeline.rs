@@ -1,23 +1,28 @@
-//! The write pipeline: each piece is written, optionally read back, and its buffer reused. For large files, writing and
-//! reading back run in threads of their own.
+//! The write pipeline: each piece is written, passed to the reader, and its buffer reused. For large files, these steps
+//! run in threads of their own.
 
 use std::{
     fs::File,
     io,
-    sync::mpsc::{Receiver, Sender, channel},
+    sync::{
+        Arc,
+        mpsc::{Receiver, Sender, channel},
+    },
     thread::JoinHandle,
 };
 
-use super::{AHEAD, Buffer, Reader, set_direct};
-use crate::base::{os::FileExt as _, source::begin_writeback};
+use super::{AHEAD, Buffer, Checksums, Reader, checksums::Checksum, set_direct};
+use crate::base::{
+    os::{self, FileExt as _},
+    source::begin_writeback,
+};
 
 /// A piece of the file: a buffer, how much of it is used, and its offset in the file.
 pub(super) struct Piece {
     pub(super) buffer: Buffer,
     pub(super) len: usize,
     pub(super) offset: u64,
-    /// Whether to read the piece from the file again before passing it to the reader; otherwise the written buffer is
-    /// passed.
+    /// Whether the piece will be read back, so that it needs a checksum.
     pub(super) read_back: bool,
     /// Whether the kernel should pass the piece on to the disk at once.
     pub(super) write_back: bool,
@@ -29,73 +34,38 @@ impl Piece {
     }
 }
 
-/// Passes pieces to the reader, either read back from the file or as they were written.
-pub(super) struct Reading {
-    file: File,
-    found: Buffer,
-    reader: Reader,
-}
+/// A piece that has passed all steps.
+type Done = (Buffer, Option<Checksum>);
 
-impl Reading {
-    /// Reads back from `file`. If `direct` is set and the file system allows it, this bypasses the page cache.
-    pub(super) fn new(file: File, direct: bool, reader: Reader) -> Self {
-        if direct {
-            // If this fails, reads are served from the page cache.
-            let _ = set_direct(&file, true);
-        }
-        Self { file, found: Buffer::new(), reader }
+/// The last step: passes a written piece to the reader, and computes its checksum.
+fn complete(mut piece: Piece, reader: &mut Option<Reader>) -> io::Result<Done> {
+    let offset = piece.offset;
+    if let Some(reader) = reader {
+        reader(offset, piece.bytes())?;
     }
-
-    fn take(&mut self, piece: &mut Piece) -> io::Result<()> {
-        let offset = piece.offset;
-        if !piece.read_back {
-            return (self.reader)(offset, piece.bytes());
-        }
-        let found = self.found.bytes().get_mut(..piece.len).unwrap_or_default();
-        match self.file.read_exact_at(found, offset) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                set_direct(&self.file, false)?;
-                self.file.read_exact_at(found, offset)?;
-            }
-            other => other?,
-        }
-        compare(offset, piece.bytes(), found)?;
-        (self.reader)(offset, found)
-    }
-}
-
-/// Returns an error if the bytes `found` at `offset` differ from those that were `written`.
-pub(super) fn compare(offset: u64, written: &[u8], found: &[u8]) -> io::Result<()> {
-    if written == found {
-        return Ok(());
-    }
-    let at = written.iter().zip(found).take_while(|(written, found)| written == found).count();
-    let message = format!(
-        "the data read back differs from what was written, starting at offset {}, so the disk cannot be trusted",
-        offset.saturating_add(at as u64)
-    );
-    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+    let checksum = piece.read_back.then(|| Checksum::of(offset, piece.bytes()));
+    Ok((piece.buffer, checksum))
 }
 
 /// A queue of pieces to write.
 pub(super) struct Pipeline {
     steps: Steps,
+    /// `None` once it is closed.
+    file: Option<Arc<File>>,
     spare: Vec<Buffer>,
     in_progress: usize,
+    checksums: Checksums,
 }
 
 enum Steps {
     /// In the current thread, one step after the other.
-    Here {
-        file: File,
-        back: Option<Reading>,
-    },
+    Here(Option<Reader>),
     Threads(Threads),
 }
 
 struct Threads {
     full: Option<Sender<Piece>>,
-    done: Receiver<io::Result<Buffer>>,
+    done: Receiver<io::Result<Done>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -107,13 +77,28 @@ impl std::fmt::Debug for Pipeline {
 
 impl Pipeline {
     /// Writes to `file`. A `large` file gets threads of its own.
-    pub(super) fn new(file: File, back: Option<Reading>, large: bool) -> Self {
-        if !large {
-            return Self { steps: Steps::Here { file, back }, spare: Vec::new(), in_progress: 0 };
-        }
-        let mut spare = Vec::new();
-        spare.resize_with(AHEAD, Buffer::huge);
-        Self { steps: Steps::Threads(Threads::start(file, back)), spare, in_progress: 0 }
+    pub(super) fn new(file: File, reader: Option<Reader>, large: bool) -> Self {
+        let (file, mut spare) = (Arc::new(file), Vec::new());
+        let steps = if large {
+            spare.resize_with(AHEAD, Buffer::huge);
+            Steps::Threads(Threads::start(Arc::clone(&file), reader))
+        } else {
+            Steps::Here(reader)
+        };
+        Self { steps, file: Some(file), spare, in_progress: 0, checksums: Checksums::default() }
+    }
+
+    /// Waits for all pieces, ends the threads and closes the descriptor.
+    pub(super) fn finish(&mut self) -> io::Result<Checksums> {
+        self.wait_all()?;
+        self.steps = Steps::Here(None);
+        os::close(self.file.take().and_then(Arc::into_inner).ok_or_else(gone)?)?;
+        Ok(std::mem::take(&mut self.checksums))
+    }
+
+    fn collect(&mut self, (buffer, checksum): Done) {
+        self.spare.push(buffer);
+        self.checksums.extend(checksum);
     }
 
     /// Returns a free buffer. If all are in use, waits until one comes back.
@@ -127,12 +112,10 @@ impl Pipeline {
     /// Queues a piece for writing.
     pub(super) fn send(&mut self, mut piece: Piece) -> io::Result<()> {
         match &mut self.steps {
-            Steps::Here { file, back } => {
-                write_at(file, &mut piece)?;
-                if let Some(back) = back {
-                    back.take(&mut piece)?;
-                }
-                self.spare.push(piece.buffer);
+            Steps::Here(reader) => {
+                write_at(self.file.as_ref().ok_or_else(gone)?, &mut piece)?;
+                let done = complete(piece, reader)?;
+                self.collect(done);
                 Ok(())
             }
             Steps::Threads(threads) => {
@@ -151,7 +134,7 @@ impl Pipeline {
         let Steps::Threads(threads) = &self.steps else { return Ok(()) };
         let done = threads.done.recv().map_err(|_| gone())?;
         self.in_progress = self.in_progress.saturating_sub(1);
-        self.spare.push(done?);
+        self.collect(done?);
         Ok(())
     }
 
@@ -180,42 +163,31 @@ fn gone() -> io::Error {
 }
 
 impl Threads {
-    fn start(file: File, back: Option<Reading>) -> Self {
-        let (full, pieces) = channel();
-        let (give_back, done) = channel();
-        let write = move |piece: &mut Piece| write_at(&file, piece);
-        let returned = give_back.clone();
-        let give = move |piece: Piece| returned.send(Ok(piece.buffer)).is_ok();
-        let threads = match back {
-            None => vec![step(pieces, write, give, give_back)],
-            Some(mut back) => {
-                let (written, to_read) = channel();
-                let hand_on = move |piece| written.send(piece).is_ok();
-                let writing = step(pieces, write, hand_on, give_back.clone());
-                let reading = step(to_read, move |piece| back.take(piece), give, give_back);
-                vec![writing, reading]
-            }
-        };
+    fn start(file: Arc<File>, mut reader: Option<Reader>) -> Self {
+        let (full, to_write) = channel();
+        let (written, to_complete) = channel();
+        let (completed, done) = channel();
+        let write = move |mut piece: Piece| write_at(&file, &mut piece).map(|()| piece);
+        let threads = vec![
+            step(to_write.into_iter().map(Ok), write, written),
+            step(to_complete.into_iter(), move |piece| complete(piece, &mut reader), completed),
+        ];
         Self { full: Some(full), done, threads }
     }
 }
 
-/// Starts a thread that applies `work` to each of `pieces` and passes them to `next`. It ends when there are no more
-/// pieces, when `work` fails, or when `next` returns false.
-fn step(
-    pieces: Receiver<Piece>,
-    mut work: impl FnMut(&mut Piece) -> io::Result<()> + Send + 'static,
-    next: impl Fn(Piece) -> bool + Send + 'static,
-    failed: Sender<io::Result<Buffer>>,
+/// Starts a thread that applies `work` to each of `pieces` and passes the results to `next`. It ends when there are no
+/// more pieces, after it has passed on an error, or when `next` is gone.
+fn step<T: Send + 'static>(
+    pieces: impl Iterator<Item = io::Result<Piece>> + Send + 'static,
+    mut work: impl FnMut(Piece) -> io::Result<T> + Send + 'static,
+    next: Sender<io::Result<T>>,
 ) -> JoinHandle<()> {
     std::thread::spawn(move || {
-        for mut piece in pieces {
-            if let Err(error) = work(&mut piece) {
-                // If the receiver is gone, it has already seen an error.
-                let _ = failed.send(Err(error));
-                return;
-            }
-            if !next(piece) {
+        for piece in pieces {
+            let result = piece.and_then(&mut work);
+            let has_failed = result.is_err();
+            if next.send(result).is_err() || has_failed {
                 return;
             }
         }

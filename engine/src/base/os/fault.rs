@@ -20,6 +20,10 @@ pub enum SystemFault {
     PlaintextTooLarge,
     /// Another process changed a file while it was read.
     FileChanged,
+    /// The file system refuses to map a file into memory. It may still allow reading it.
+    CannotMap,
+    /// The file system can only append to a file, but the output has to be written in another order.
+    AppendOnly,
 }
 
 impl SystemFault {

@@ -7,7 +7,7 @@ use std::{
     ops::Range,
     os::{
         fd::AsRawFd as _,
-        unix::fs::{MetadataExt as _, PermissionsExt as _},
+        unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _},
     },
     path::Path,
 };
@@ -48,20 +48,24 @@ pub fn memory_bytes() -> u64 {
 
 /// Free space on the file system of `path`, if the file system reports it.
 pub fn free_bytes(path: &Path) -> Option<u64> {
-    fs::statvfs(path).ok().map(|space| space.f_bavail.saturating_mul(space.f_frsize))
+    free_bytes_in(&fs::statvfs(path).ok()?)
+}
+
+/// A file in memory, ramfs and some FUSE mounts report no blocks at all.
+fn free_bytes_in(space: &fs::StatVfs) -> Option<u64> {
+    (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
 }
 
 /// The size of the file system of `path`.
 #[cfg(feature = "kube")]
 pub fn total_bytes(path: &Path) -> Option<u64> {
-    fs::statvfs(path).ok().map(|space| space.f_blocks.saturating_mul(space.f_frsize))
+    let space = fs::statvfs(path).ok()?;
+    Some(space.f_blocks.saturating_mul(space.f_frsize)).filter(|bytes| *bytes > 0)
 }
 
 /// Like [`free_bytes`], for an open file.
 pub fn free_bytes_for(file: &File) -> Option<u64> {
-    // A file in memory reports no blocks.
-    let space = fs::fstatvfs(file).ok().filter(|space| space.f_blocks > 0)?;
-    Some(space.f_bavail.saturating_mul(space.f_frsize))
+    free_bytes_in(&fs::fstatvfs(file).ok()?)
 }
 
 /// Like [`free_bytes_for`], but `None` on a file system that is mounted read-only, as evidence often is.
@@ -122,6 +126,57 @@ pub fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
     }
 }
 
+/// Reserves blocks for the holes in a range of a file, if the file system can. It writes no data.
+pub fn reserve(file: &File, range: Range<u64>) -> io::Result<()> {
+    match fs::fallocate(file, FallocateFlags::empty(), range.start, range.end - range.start) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        reserved => Ok(reserved?),
+    }
+}
+
+/// Like [`reserve`], for all holes of a file. This moves the position of the file.
+pub fn reserve_holes(file: &File) -> io::Result<()> {
+    // XFS demands free space for the whole range of a call, even for the parts that have blocks.
+    let (len_bytes, mut offset) = (file.metadata()?.len(), 0);
+    while offset < len_bytes {
+        let start = fs::seek(file, fs::SeekFrom::Hole(offset)).unwrap_or(offset);
+        let data = fs::seek(file, fs::SeekFrom::Data(start)).ok();
+        offset = data.filter(|data| *data > start).unwrap_or(len_bytes);
+        if start < offset {
+            reserve(file, start..offset)?;
+        }
+    }
+    Ok(())
+}
+
+const FUSE_SUPER_MAGIC: fs::FsWord = 0x6573_5546;
+
+/// Whether a program provides the file system of `path`, as it does for a mounted bucket.
+pub fn is_fuse(path: &Path) -> bool {
+    fs::statfs(path).is_ok_and(|on| on.f_type == FUSE_SUPER_MAGIC)
+}
+
+/// Whether a new, empty file can only be written from its first byte to its last, as on a mount that uploads the bytes
+/// as they arrive.
+///
+/// # Errors
+/// If the trial write fails for another reason.
+pub fn is_append_only(file: &File) -> io::Result<bool> {
+    if !fs::fstatfs(file).is_ok_and(|on| on.f_type == FUSE_SUPER_MAGIC) {
+        return Ok(false);
+    }
+    match file.write_at(&[0], 1).as_ref().map_err(Errno::from_io_error) {
+        Ok(_) => file.set_len(0).map(|()| false),
+        Err(Some(Errno::SPIPE | Errno::OPNOTSUPP | Errno::INVAL | Errno::PERM)) => Ok(true),
+        Err(errno) => Err(errno.unwrap_or(Errno::IO).into()),
+    }
+}
+
+/// Closes a file. Unlike `drop`, this reports a failure: shares and mounted buckets may store the data only now.
+pub fn close(file: File) -> io::Result<()> {
+    Ok(nix::unistd::close(file)?)
+}
+
 /// Turns a range of a file into a hole. Writes zeros if the file system has no holes.
 pub fn punch(file: &File, range: Range<u64>) -> io::Result<()> {
     let (flags, len) =
@@ -148,7 +203,6 @@ pub fn set_owner(file: &File, uid: u32, gid: u32) -> io::Result<()> {
 }
 
 /// Syncs the whole file system of `file`.
-#[cfg(feature = "kube")]
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(fs::syncfs(file)?)
 }
@@ -174,6 +228,23 @@ pub fn open_unfollowed(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_hole_gets_blocks_and_the_data_stays() {
+        const MIB: u64 = 1 << 20;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(3 * MIB).unwrap();
+        file.as_file().write_all_at(b"data", MIB).unwrap();
+        let before = std::fs::read(&file).unwrap();
+        reserve_holes(file.as_file()).unwrap();
+        assert!(file.as_file().metadata().unwrap().blocks() * 512 >= 3 * MIB);
+        assert!(std::fs::read(&file).unwrap() == before);
+    }
+
+    #[test]
+    fn a_file_system_without_a_size_has_unknown_free_space() {
+        assert_eq!(free_bytes(Path::new("/proc")), None);
+    }
 
     #[test]
     fn zeros_read_like_a_hole() {

@@ -80,6 +80,26 @@ pub fn allocate(_: &File, _: u64) -> io::Result<()> {
     Err(unsupported())
 }
 
+pub fn reserve(_: &File, _: Range<u64>) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn reserve_holes(_: &File) -> io::Result<()> {
+    Err(unsupported())
+}
+
+pub fn is_fuse(_: &Path) -> bool {
+    false
+}
+
+pub fn is_append_only(_: &File) -> io::Result<bool> {
+    Ok(false)
+}
+
+pub fn close(_: File) -> io::Result<()> {
+    Ok(())
+}
+
 pub fn punch(_: &File, _: Range<u64>) -> io::Result<()> {
     Err(unsupported())
 }

@@ -47,7 +47,7 @@ pub enum Error {
         limit_bytes: u64,
     },
     /// The kernel refused to map the file; [`Source::read`](super::Source::read) may still work.
-    #[error("cannot map {} ({len_bytes} bytes) into memory; try reading the file instead", path.display())]
+    #[error("cannot map {} ({len_bytes} bytes) into memory", path.display())]
     Map {
         /// The file.
         path: PathBuf,
@@ -109,6 +109,11 @@ impl Error {
             Self::Fault { .. } => Some(SystemFault::DiskError),
             Self::Changed { .. } => Some(SystemFault::FileChanged),
             Self::TooLarge { .. } | Self::NoMemory { .. } => Some(SystemFault::OutOfMemory),
+            Self::Map { .. } => match SystemFault::of_system_call(self) {
+                // The file is open already, so its mode is not the cause.
+                None | Some(SystemFault::PermissionDenied) => Some(SystemFault::CannotMap),
+                other => other,
+            },
             _ => SystemFault::of_system_call(self),
         }
     }

@@ -72,6 +72,11 @@ pub enum Refusal {
         "is another user's symbolic link in a sticky, world-writable directory; the kernel's protected_symlinks setting forbids following such links"
     )]
     ForeignLink,
+    /// The path leads through a link whose owner could not write to the destination.
+    #[error(
+        "leads through another user's symbolic link to a place where that user may not write; if you trust the link, pass the path that it points to"
+    )]
+    LinkBeyondOwner,
     /// A FIFO that the kernel's `protected_fifos` does not let this user open.
     #[error(
         "is another user's FIFO in a sticky, world-writable directory; the kernel's protected_fifos setting forbids opening such FIFOs"

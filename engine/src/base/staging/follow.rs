@@ -14,12 +14,12 @@ use rustix::{
     io::Errno,
 };
 
-use super::{IoError, Refusal, TargetError, parent};
+use super::{IoError, Refusal, TargetError, link_owners::require_owners_can_write, parent};
 
 /// How many links the kernel follows.
-const LINKS: usize = 40;
+pub(super) const LINKS: usize = 40;
 /// Mode bits of a directory: users cannot replace each other's files, its group may write, everybody may write.
-const STICKY: u32 = 0o1000;
+pub(super) const STICKY: u32 = 0o1000;
 const GROUP_WRITABLE: u32 = 0o0020;
 const WORLD_WRITABLE: u32 = 0o0002;
 
@@ -53,11 +53,13 @@ impl Protection {
 pub fn followed(directory: &Path) -> Result<PathBuf, TargetError> {
     // Remove a trailing slash, because the kernel would follow the link.
     let plain: PathBuf = directory.components().collect();
-    match fs::symlink_metadata(&plain) {
-        Ok(metadata) if metadata.is_symlink() => Ok(follow(&plain, Protection::of_host())?.path),
+    let destination = match fs::symlink_metadata(&plain) {
+        Ok(metadata) if metadata.is_symlink() => follow(&plain, Protection::of_host())?.path,
         // If it cannot be read, the code that creates the directory reports the error.
-        _ => Ok(directory.to_path_buf()),
-    }
+        _ => directory.to_path_buf(),
+    };
+    require_owners_can_write(directory, &destination)?;
+    Ok(destination)
 }
 
 /// Whether a path can only name a directory, such as one with a trailing slash.

@@ -1,14 +1,21 @@
 //! Helper: atomic output: files and directories appear complete or not at all.
 //!
-//! [`Stage`] creates output under a temporary name next to the target, syncs it, and renames it last. If a run is
-//! killed, its output keeps the temporary name. [`remains`] finds it, and nothing mistakes it for the target.
+//! [`Stage`] creates output under a temporary name next to the target. It syncs and closes a file, opens it again for
+//! reading, and renames it last. Shares and mounted buckets need this order: they may store a file only when it is
+//! closed, and refuse a second descriptor before that. If a run is killed, its output keeps the temporary name.
+//! [`remains`] finds it, and nothing mistakes it for the target.
 //!
 //! [`Target`] decides what may be written to: a file that is created or replaced, a stream, or nothing at all.
 //! [`Stage::file`] applies the same rules, so no caller can bypass them.
 
 mod error;
+mod files;
 #[cfg(target_os = "linux")]
 mod follow;
+#[cfg(target_os = "linux")]
+mod leftovers;
+#[cfg(target_os = "linux")]
+mod link_owners;
 mod names;
 mod owner;
 #[cfg(not(target_os = "linux"))]
@@ -21,14 +28,16 @@ mod staged;
 mod target;
 
 pub use error::{IoError, Refusal, TargetError};
+pub(crate) use files::{close, create_file, sync_and_close};
 pub use follow::followed;
+pub use leftovers::remains;
+pub(crate) use leftovers::{in_use, is_abandoned};
 pub(crate) use names::final_name;
 pub use names::parent;
 pub use owner::Owner;
 #[cfg(not(target_os = "linux"))]
-use refusing::{self as follow, self as stage, self as target};
+use refusing::{self as follow, self as leftovers, self as stage, self as target};
 pub use space::{Filesystem, Space, SpaceError};
-pub(crate) use stage::in_use;
-pub use stage::{Stage, is_mount_point, remains, sync_directory};
+pub use stage::{Stage, is_mount_point, sync_directory};
 pub use staged::Staged;
 pub use target::{Target, check_parent};

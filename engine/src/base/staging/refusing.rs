@@ -84,6 +84,14 @@ impl Stage {
         match self.0 {}
     }
 
+    pub fn is_append_only(&self) -> Result<bool, IoError> {
+        match self.0 {}
+    }
+
+    pub fn finish(self) -> Result<Self, IoError> {
+        match self.0 {}
+    }
+
     pub fn commit(self) -> Result<(), TargetError> {
         match self.0 {}
     }
@@ -111,6 +119,10 @@ pub fn is_mount_point(_: &Path) -> bool {
 
 pub fn remains(_: &Path) -> Vec<PathBuf> {
     Vec::new()
+}
+
+pub(crate) fn is_abandoned(_: &Path) -> bool {
+    true
 }
 
 pub(crate) fn in_use(_: &Path) -> bool {

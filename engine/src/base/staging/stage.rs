@@ -7,10 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{FlockOperation, RenameFlags};
+use rustix::{
+    fs::{FlockOperation, RenameFlags},
+    io::Errno,
+};
 
-use super::{IoError, Refusal, Target, TargetError, final_name, names::MARK, parent};
-use crate::base::collections::StableSort;
+use super::{
+    IoError, Refusal, Target, TargetError, leftovers::hold, names::MARK, parent, sync_and_close,
+};
+use crate::base::os;
 
 /// How many bytes a temporary name is longer than its target's name: the mark and a number, which starts at the process
 /// id.
@@ -19,13 +24,28 @@ pub(super) const NAME_ROOM: usize = MARK.len() + 10;
 /// An unfinished file or directory. If it is dropped without [`Stage::commit`], it is removed.
 #[derive(Debug)]
 pub struct Stage {
-    temporary: PathBuf,
+    /// Locked until the work ends, so that other runs can tell it from leftovers of a killed run. It is closed before
+    /// `temporary` is removed, because a share or a mounted bucket would keep an open file.
+    handle: File,
+    temporary: Temporary,
     target: PathBuf,
-    /// Locked until the work ends, so that other runs can tell it from leftovers of a killed run.
-    lock: File,
     /// For a file: whether it replaces an existing one.
     replaces: bool,
-    done: bool,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    WritableFile,
+    FinishedFile,
+    Directory,
+}
+
+/// A temporary name. What has this name is removed when the value is dropped.
+#[derive(Debug)]
+struct Temporary {
+    path: PathBuf,
+    is_renamed: bool,
 }
 
 impl Stage {
@@ -43,8 +63,8 @@ impl Stage {
     /// # Errors
     /// If the target is a stream, or its directory is not writable.
     pub fn of(target: &Target) -> Result<Self, TargetError> {
-        let mut stage = Self::begin(target.require_file()?, |path| {
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
+        let mut stage = Self::begin(target.require_file()?, State::WritableFile, |path| {
+            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
         })?;
         stage.replaces = target.replaces();
         Ok(stage)
@@ -55,7 +75,7 @@ impl Stage {
     /// # Errors
     /// If the parent directory is not writable.
     pub fn directory(target: &Path) -> Result<Self, IoError> {
-        let mut stage = Self::begin(target, |path| {
+        let mut stage = Self::begin(target, State::Directory, |path| {
             fs::DirBuilder::new().mode(0o700).create(path)?;
             File::open(path).inspect_err(|_| drop(fs::remove_dir(path)))
         })?;
@@ -63,33 +83,74 @@ impl Stage {
         Ok(stage)
     }
 
-    fn begin(target: &Path, create: impl Fn(&Path) -> io::Result<File>) -> Result<Self, IoError> {
+    fn begin(
+        target: &Path,
+        state: State,
+        create: impl Fn(&Path) -> io::Result<File>,
+    ) -> Result<Self, IoError> {
         let mut attempt = u64::from(std::process::id());
         loop {
-            let temporary = temporary(target, attempt);
-            match create(&temporary) {
-                Ok(lock) => {
-                    // Without locks on this file system, other runs merely cannot tell this work from leftovers.
-                    let _ = crate::base::os::try_lock(&lock);
-                    let target = target.to_path_buf();
-                    return Ok(Self { temporary, target, lock, replaces: false, done: false });
+            let path = temporary(target, attempt);
+            match create(&path) {
+                Ok(handle) => {
+                    hold(&handle, FlockOperation::NonBlockingLockExclusive);
+                    let (temporary, target) =
+                        (Temporary { path, is_renamed: false }, target.to_path_buf());
+                    return Ok(Self { handle, temporary, target, replaces: false, state });
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     attempt = attempt.wrapping_add(1)
                 }
-                Err(error) => return Err(IoError::at("create", &temporary)(error)),
+                Err(error) => return Err(IoError::at("create", &path)(error)),
             }
         }
     }
 
     /// The temporary path.
     pub fn path(&self) -> &Path {
-        &self.temporary
+        &self.temporary.path
     }
 
-    /// The open file or directory.
+    /// The open file or directory. A file must be written and read only through this handle, and not opened by its
+    /// path: on an SMB share, the lock excludes other descriptors.
     pub fn handle(&self) -> &File {
-        &self.lock
+        &self.handle
+    }
+
+    /// Whether the file can only be written from its first byte to its last. A writer that needs another order asks this
+    /// before its first write.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn is_append_only(&self) -> Result<bool, IoError> {
+        os::is_append_only(&self.handle).map_err(IoError::at("write", self.path()))
+    }
+
+    /// Syncs and closes a file, and opens it again for reading. [`Stage::commit`] does this too, so only a caller that
+    /// has more to check before the rename needs it. The caller of a directory syncs its content.
+    ///
+    /// # Errors
+    /// If the file system has not stored the whole file. It is then removed.
+    pub fn finish(self) -> Result<Self, IoError> {
+        if self.state != State::WritableFile {
+            return Ok(self);
+        }
+        // In this order, an early return closes the file before it is removed.
+        let Self { temporary, handle, target, replaces, .. } = self;
+        let path = &temporary.path;
+        let written_bytes = handle.metadata().map_err(IoError::at("write", path))?.len();
+        sync_and_close(handle, path)?;
+
+        let handle = File::open(path).map_err(IoError::at("read back", path))?;
+        hold(&handle, FlockOperation::NonBlockingLockShared);
+        let stored_bytes = handle.metadata().map_err(IoError::at("read back", path))?.len();
+        if stored_bytes != written_bytes {
+            let message = format!(
+                "{written_bytes} bytes were written, but the file has {stored_bytes}, so the disk cannot be trusted"
+            );
+            return Err(IoError::at("read back", path)(io::Error::other(message)));
+        }
+        Ok(Self { handle, temporary, target, replaces, state: State::FinishedFile })
     }
 
     /// Whether the target existed at the start, so that [`Stage::commit`] replaces it.
@@ -97,68 +158,71 @@ impl Stage {
         self.replaces
     }
 
-    /// Renames the output to its target and syncs the parent directory. A file replaces the file that existed at the
-    /// start; a directory replaces an empty one.
+    /// Finishes the output, renames it to its target and syncs the parent directory. A file replaces the file that
+    /// existed at the start; a directory replaces an empty one.
     ///
     /// # Errors
-    /// If something else has taken the target's name in the meantime, or if the rename or the sync fails. The temporary
-    /// output is then removed.
-    pub fn commit(mut self) -> Result<(), TargetError> {
+    /// If something else has taken the target's name in the meantime, or if a system call fails. The temporary output
+    /// is then removed.
+    pub fn commit(self) -> Result<(), TargetError> {
         if !self.replaces {
             return Ok(self.commit_new()?);
         }
+        let stage = self.finish()?;
         // A rename fails if one is a directory and the other is not, but it replaces anything else.
-        let is_file = self.lock.metadata().is_ok_and(|own| own.is_file());
-        if is_file && fs::symlink_metadata(&self.target).is_ok_and(|there| !there.is_file()) {
-            let (path, reason) = (self.target.clone(), Refusal::Changed);
+        if stage.state != State::Directory
+            && fs::symlink_metadata(&stage.target).is_ok_and(|there| !there.is_file())
+        {
+            let (path, reason) = (stage.target.clone(), Refusal::Changed);
             return Err(TargetError::Refused { path, reason });
         }
-        fs::rename(&self.temporary, &self.target)
-            .map_err(IoError::at("rename into place", &self.target))?;
-        self.done = true;
-        Ok(sync_directory(parent(&self.target))?)
+        Ok(stage.rename(|from, to| fs::rename(from, to))?)
     }
 
     /// Like [`Stage::commit`], but fails if the target exists.
     ///
     /// # Errors
-    /// If the target exists, or if the rename or the sync fails. The temporary output is then removed.
-    pub fn commit_new(mut self) -> Result<(), IoError> {
-        let here = rustix::fs::CWD;
-        let renamed = rustix::fs::renameat_with(
-            here,
-            &self.temporary,
-            here,
-            &self.target,
-            RenameFlags::NOREPLACE,
-        );
-        match renamed {
-            Ok(()) => {}
-            // Some file systems do not support RENAME_NOREPLACE. A plain rename of a directory replaces at most an
-            // empty directory.
-            Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS)
-                if fs::symlink_metadata(&self.target).is_err() =>
-            {
-                fs::rename(&self.temporary, &self.target)
-                    .map_err(IoError::at("rename into place", &self.target))?;
-            }
-            Err(error) => return Err(IoError::at("rename into place", &self.target)(error.into())),
-        }
-        self.done = true;
-        sync_directory(parent(&self.target))
+    /// If the target exists, or if a system call fails. The temporary output is then removed.
+    pub fn commit_new(self) -> Result<(), IoError> {
+        self.finish()?.rename(rename_unless_taken)
+    }
+
+    fn rename(mut self, rename: fn(&Path, &Path) -> io::Result<()>) -> Result<(), IoError> {
+        rename(self.path(), &self.target)
+            .map_err(IoError::at("rename into place", &self.target))?;
+        self.temporary.is_renamed = true;
+        // A duplicate of the handle would keep the lock.
+        let _ = rustix::fs::flock(&self.handle, FlockOperation::NonBlockingUnlock);
+        sync_entries(parent(&self.target), Some(&self.handle))
     }
 }
 
-impl Drop for Stage {
+fn rename_unless_taken(from: &Path, to: &Path) -> io::Result<()> {
+    let here = rustix::fs::CWD;
+    match rustix::fs::renameat_with(here, from, here, to, RenameFlags::NOREPLACE) {
+        // Some file systems do not support RENAME_NOREPLACE. A plain rename of a directory replaces at most an
+        // empty directory.
+        Err(Errno::INVAL | Errno::NOSYS) => match fs::symlink_metadata(to) {
+            Ok(_) => Err(Errno::EXIST.into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => fs::rename(from, to),
+            Err(error) => Err(error),
+        },
+        renamed => Ok(renamed?),
+    }
+}
+
+impl Drop for Temporary {
     fn drop(&mut self) {
-        if self.done {
+        if self.is_renamed {
             return;
         }
         // Nothing more can be done if this fails: the next run reports the leftovers.
-        let _ = if self.temporary.is_dir() {
-            fs::remove_dir_all(&self.temporary)
+        let _ = if self.path.is_dir() {
+            fs::remove_dir_all(&self.path)
         } else {
-            fs::remove_file(&self.temporary)
+            // A mount may still be uploading the file, which would bring it back. Opening it waits for that.
+            drop(File::open(&self.path));
+            fs::remove_file(&self.path)
         };
     }
 }
@@ -172,9 +236,35 @@ fn temporary(target: &Path, number: u64) -> PathBuf {
 /// Syncs a directory, so that its entries survive a crash.
 ///
 /// # Errors
-/// If the directory cannot be opened or synced.
+/// If the directory does not exist, or the file system reports an error.
 pub fn sync_directory(directory: &Path) -> Result<(), IoError> {
-    File::open(directory).and_then(|open| open.sync_all()).map_err(IoError::at("sync", directory))
+    sync_entries(directory, None)
+}
+
+/// Like [`sync_directory`]. `inside` is an open file on the same file system.
+fn sync_entries(directory: &Path, inside: Option<&File>) -> Result<(), IoError> {
+    let synced = match File::open(directory) {
+        Ok(open) => open.sync_all().or_else(|error| match Errno::from_io_error(&error) {
+            // This file system has no such operation.
+            Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            _ => Err(error),
+        }),
+        // A user who may write to a directory but not list it can only sync its whole file system.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => match inside {
+            Some(file) => os::sync_file_system(file),
+            None => sync_file_system_of(directory),
+        },
+        Err(error) => Err(error),
+    };
+    synced.map_err(IoError::at("sync", directory))
+}
+
+fn sync_file_system_of(directory: &Path) -> io::Result<()> {
+    let Ok(file) = os::unnamed_file(directory) else {
+        rustix::fs::sync();
+        return Ok(());
+    };
+    os::sync_file_system(&file)
 }
 
 /// Whether `directory` is a mount point.
@@ -195,29 +285,10 @@ pub fn is_mount_point(directory: &Path) -> bool {
     }
 }
 
-/// Leftovers of earlier, killed runs next to `target`. Excludes output that another run is still working on.
-pub fn remains(target: &Path) -> Vec<PathBuf> {
-    let Some(name) = target.file_name() else { return Vec::new() };
-    let Ok(entries) = fs::read_dir(parent(target)) else { return Vec::new() };
-    let mut found: Vec<PathBuf> = entries
-        .flatten()
-        .filter(|entry| final_name(&entry.file_name()) == Some(name.as_encoded_bytes()))
-        .map(|entry| entry.path())
-        .filter(|path| !in_use(path))
-        .collect();
-    found.stable_sort();
-    found
-}
-
-/// Whether a run is still working on the output with this temporary name.
-pub(crate) fn in_use(path: &Path) -> bool {
-    File::open(path)
-        .is_ok_and(|file| rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::staging::remains;
 
     #[test]
     fn what_is_not_committed_is_gone_and_what_was_killed_is_named() {

@@ -27,7 +27,9 @@ use rustix::{
 use super::{
     IoError, Refusal, TargetError,
     follow::{Found, Protection, What, follow, only_a_directory, own_uid},
-    is_mount_point, parent,
+    is_mount_point,
+    link_owners::require_owners_can_write,
+    parent,
     stage::NAME_ROOM,
 };
 use crate::base::progress::Interrupted;
@@ -101,6 +103,9 @@ impl Target {
                 _ => return Err(refused(Refusal::Socket)),
             },
         };
+        if let Place::File { path, .. } | Place::Special(path) = &place {
+            require_owners_can_write(given, path)?;
+        }
         at(place)
     }
 
@@ -501,6 +506,8 @@ mod tests {
         let (victim, link, fifo) =
             (dir.path().join("victim"), shared.join("link"), shared.join("fifo"));
         fs::write(&victim, "precious").unwrap();
+        chown(&victim, Some(NOBODY), None).unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         symlink(&victim, &link).unwrap();
         node(&fifo, FileType::Fifo, 0, 0);
         let behind = dir.path().join("behind");

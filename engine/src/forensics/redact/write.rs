@@ -119,10 +119,11 @@ pub fn redact_file(
         Stopped::Io(source) => Error::Io(IoError::at("write", stage.path())(source)),
         Stopped::Interrupted(interrupted) => interrupted.into(),
     })?;
-    drop(file);
+    file.finish().map_err(IoError::at("write", stage.path()))?;
     progress.step(Step::Sync, stage.path());
-    stage.handle().sync_all().map_err(IoError::at("sync", stage.path()))?;
-    let copy = Source::open(stage.path(), access)?;
+    let stage = stage.finish()?;
+    // A share may still change the times of a file after it was closed.
+    let copy = Source::open_file(stage.handle(), stage.path(), access)?.private();
     let after = judged(&Image::split(copy.bytes()), progress)?;
     copy.check()?;
     if after.damaged && !before.damaged {

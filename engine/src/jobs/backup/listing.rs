@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{
     base::collections::{CollectTree, StableSort},
-    base::staging::{final_name, in_use},
+    base::staging::{final_name, is_abandoned},
     base::time::Time,
     error::Error,
     input::archive::{Stored, Unpacking},
@@ -130,7 +130,7 @@ impl Listing {
         self.0.values().filter_map(move |file| {
             let target = Path::new(str::from_utf8(final_name(file.path.file_name()?)?).ok()?);
             let name = GeneratedName::of(backup_of(target).as_deref().unwrap_or(target))?;
-            (file.modified < long_ago && !in_use(&file.path)).then_some((name, file))
+            (file.modified < long_ago && is_abandoned(&file.path)).then_some((name, file))
         })
     }
 }

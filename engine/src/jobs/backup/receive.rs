@@ -2,7 +2,7 @@
 //!
 //! Create a [`Receiver`], and a [`Transfer`] for each attempt.
 
-use std::{fs::File, io::Write as _, path::Path};
+use std::{io::Write as _, path::Path};
 
 use serde::Serialize;
 
@@ -28,7 +28,7 @@ use crate::{
         reading::input::archive_error_at,
         writing::{
             LowerRevision, Output, Planned, Standing, manifest_facts::SnapshotProvenance, scratch,
-            verified, write_while_verifying,
+            verified,
         },
     },
     keyspace::schema::{Store, members},
@@ -304,7 +304,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, time, sender, peers, mut file, mut hasher, bytes, .. } = self;
+        let Self { order, time, sender, peers, file, mut hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -314,13 +314,13 @@ impl Transfer<'_> {
                 .at(label)
                 .while_doing("nothing was written"));
         }
-        let source = match &mut file {
-            Landing::Output(stage, piece) => {
-                write_piece(stage, piece, bytes)?;
-                let file = File::open(stage.path()).map_err(IoError::at("open", stage.path()))?;
-                Source::open_file(&file, label, access)?
+        let (source, stage) = match file {
+            Landing::Output(stage, mut piece) => {
+                write_piece(&stage, &mut piece, bytes)?;
+                let stage = stage.finish()?;
+                (Source::open_file(stage.handle(), stage.path(), access)?.private(), Some(stage))
             }
-            Landing::Temporary(spool) => spool.source(label, access)?,
+            Landing::Temporary(spool) => (spool.source(label, access)?, None),
         };
         let input = Input::from_source(label, source);
         let (trailer, sha256) = hasher.append_own_digest();
@@ -353,17 +353,15 @@ impl Transfer<'_> {
                 verification,
             )
         };
-        let publish = || match file {
-            Landing::Output(stage, _) => {
-                let (synced, verification) =
-                    write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
-                synced.map_err(IoError::at("sync", stage.path()))?;
+        let publish = || match stage {
+            Some(stage) => {
+                let verification = verify()?;
                 let written = WrittenSnapshot::uncompressed(bytes, Some(trailer), Some(sha256));
                 let saved = order.finish(&input, &written, verification)?;
                 stage.commit()?;
                 Ok(saved)
             }
-            Landing::Temporary(_) if order.is_output_a_directory => {
+            None if order.is_output_a_directory => {
                 let name = order.generate_file_name(
                     &input,
                     time,
@@ -372,7 +370,7 @@ impl Transfer<'_> {
                 )?;
                 order.write_under_unused_name(name, write)
             }
-            Landing::Temporary(_) => write(order, time),
+            None => write(order, time),
         };
         let mut saved = match order.is_output_a_directory {
             true => publish()?,

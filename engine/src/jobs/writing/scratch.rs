@@ -2,14 +2,20 @@
 
 use std::{fs::File, io, path::Path};
 
-use crate::{base::staging::parent, input::member::Opened, keyspace::mvcc::rules::SMALL};
+use crate::{
+    base::{os, staging::parent},
+    input::member::Opened,
+    keyspace::mvcc::rules::SMALL,
+};
 
-/// Creates an unnamed file on the filesystem of `output`.
+/// Creates an unnamed file on the filesystem of `output`. Returns `None` if that may be a mounted bucket, which would
+/// upload the file and keep it.
 ///
 /// # Errors
 /// If the system cannot create the file.
-pub fn unnamed(output: &Path) -> io::Result<File> {
-    tempfile::tempfile_in(nearest_existing_ancestor(output))
+pub fn unnamed(output: &Path) -> io::Result<Option<File>> {
+    let directory = nearest_existing_ancestor(output);
+    (!os::is_fuse(directory)).then(|| tempfile::tempfile_in(directory)).transpose()
 }
 
 /// The nearest existing directory above `output`.
@@ -22,7 +28,7 @@ pub(crate) fn nearest_existing_ancestor(output: &Path) -> &Path {
 /// Creates an unnamed file for data that does not fit into memory, on the filesystem of `output` or in the system's
 /// temporary directory. Returns `None` if the system cannot create it; the job then needs more memory.
 pub fn scratch(output: Option<&Path>) -> Option<File> {
-    output.map_or_else(tempfile::tempfile, unnamed).ok()
+    output.map_or(Ok(None), unnamed).ok()?.or_else(|| tempfile::tempfile().ok())
 }
 
 /// Like [`scratch`], for a job that only reads. A small input needs none.

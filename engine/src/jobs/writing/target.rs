@@ -114,7 +114,6 @@ pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error
     let mut file = stage.handle();
     file.write_all(bytes)
         .and_then(|()| os::set_mode(file, mode))
-        .and_then(|()| file.sync_all())
         .map_err(IoError::at("write", stage.path()))?;
     Ok(stage.commit()?)
 }

@@ -14,7 +14,6 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, Seek, SeekFrom, Write},
-    path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -27,6 +26,7 @@ use self::{follow::Follower, layout::Placing};
 use crate::{
     base::collections::CollectTree,
     base::large_file::{Bulk, ReadBack, Route},
+    base::os,
     base::progress::{Interrupted, Progress},
     formats::bolt::{
         self, Bucket, Db, TxId,
@@ -238,29 +238,34 @@ impl<'a> Rewrite<'a> {
         Ok(unsealed.metas(self.txid())?.concat())
     }
 
-    /// Writes the database to `file`, an empty file at `path`. Verifies its pages and its content, and syncs it.
+    /// Writes the database to the empty `file`, and verifies its pages and its content. The caller may append to the
+    /// returned writer. It must then finish the writer, sync the file and read it back.
     ///
     /// `seen` receives the whole file from the first byte to the last. This requires another pass over the source,
     /// because the metas at the start depend on everything that follows.
     ///
     /// # Errors
-    /// If the database cannot be read, writing fails, or the written data reads back differently.
-    pub fn write_file(
+    /// If the database cannot be read, writing fails, or the written data differs from the source.
+    pub fn write_file<'f>(
         &self,
-        file: &File,
-        path: &Path,
+        file: &'f File,
         read_back: ReadBack,
         seen: Option<Seen>,
         progress: &dyn Progress,
-    ) -> Result<Rewritten, Error> {
-        let (mut seen, mut metas) = (seen, None);
-        if let Some(seen) = &mut seen {
-            seen(metas.insert(self.metas(progress)?));
+    ) -> Result<(Rewritten, Bulk<'f>), Error> {
+        let metas_come_first = os::is_append_only(file).map_err(Error::Sync)?;
+        let needs_metas = metas_come_first || seen.is_some();
+        let metas = needs_metas.then(|| self.metas(progress)).transpose()?;
+        let mut seen = seen;
+        if let (Some(seen), Some(metas)) = (&mut seen, &metas) {
+            seen(metas);
         }
-        let follower = Arc::new(Mutex::new(Follower::new(self.db.meta().page_size)));
+        let follower = Arc::new(Mutex::new(Some(Follower::new(self.db.meta().page_size))));
         let following = Arc::clone(&follower);
         let reader = Box::new(move |offset, bytes: &[u8]| {
             let mut follower = following.lock().map_err(|_| io::ErrorKind::Other)?;
+            // What the caller appends is not a part of the database.
+            let Some(follower) = follower.as_mut() else { return Ok(()) };
             if let Some(seen) = &mut seen
                 && offset > 0
             {
@@ -270,28 +275,32 @@ impl<'a> Rewrite<'a> {
             fed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
         });
         let route = if self.is_for_server { Route::to_reader(self.bound()) } else { Route::Direct };
-        let bulk = Bulk::routed_back(route, file, path, self.bound(), read_back, Some(reader))
+        let mut bulk = Bulk::begin(route, file, self.bound(), Some(read_back), Some(reader))
             .map_err(Error::Sync)?;
-        let (unsealed, Written { removed, sum, .. }) = self.write(bulk, progress)?;
-        let written = unsealed.summary().size_bytes;
-        progress.begin("sync", written);
+        if let Some(metas) = metas.as_ref().filter(|_| metas_come_first) {
+            bulk.write_all(metas).map_err(Error::Sync)?;
+        }
+        let (unsealed, Written { removed, sum, .. }) = self.write(&mut bulk, progress)?;
+        let Summary { size_bytes, .. } = unsealed.summary();
+        progress.begin("sync", size_bytes);
         file.sync_data().map_err(Error::Sync)?;
         if metas
             .is_some_and(|metas| unsealed.metas(self.txid()).is_ok_and(|own| own.concat() != metas))
         {
             return Err(Error::Changed);
         }
-        let (mut bulk, Summary { size_bytes, .. }) = unsealed.seal(self.txid())?;
-        file.sync_all().map_err(Error::Sync)?;
-        bulk.read_back_rest().map_err(Error::Sync)?;
-        drop(bulk);
-        let found = follower.lock().unwrap_or_else(PoisonError::into_inner).finish()?;
+        if !metas_come_first {
+            unsealed.seal(self.txid())?;
+        }
+        bulk.flush().map_err(Error::Sync)?;
+        let follower = follower.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let found = follower.ok_or(Error::Changed)?.finish()?;
         let (expected, found) = (sum.crc.value(), found.crc.value());
         if found != expected {
             return Err(Error::Differs { expected, found });
         }
-        progress.advance(written);
-        Ok(Rewritten { size_bytes, records_removed: removed })
+        progress.advance(size_bytes);
+        Ok((Rewritten { size_bytes, records_removed: removed }, bulk))
     }
 
     /// The transaction id of the new file. It is that of the source, limited to valid values.

@@ -7,7 +7,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use super::{Digest, Error, save::replacing, trailer::TRAILER};
+use super::{
+    Digest, Error,
+    save::{finish_and_read_back, replacing},
+    trailer::TRAILER,
+};
 use crate::{
     base::large_file::ReadBack,
     base::os::FileExt as _,
@@ -88,19 +92,20 @@ pub(crate) fn rewrite_to_file(
             }
         })
     });
-    let Rewritten { size_bytes, records_removed } = rewrite
-        .write_file(stage.handle(), stage.path(), read_back, seen, progress)
+    let (Rewritten { size_bytes, records_removed }, mut writer) = rewrite
+        .write_file(stage.handle(), read_back, seen, progress)
         .map_err(|error| match error.into_io() {
             Ok(source) => at(source),
             Err(error) => error.into(),
         })?;
-    let hasher = hasher.and_then(Arc::into_inner).and_then(|hasher| hasher.into_inner().ok());
-    let (digest, file) = hasher.map(|mut it| it.append_own_digest()).unzip();
+    let digests = hasher.and_then(|hasher| Some(hasher.lock().ok()?.append_own_digest()));
+    let (digest, file) = digests.unzip();
     if let Some(digest) = digest {
-        stage.handle().write_all_at(&digest.0, size_bytes).map_err(at)?;
-        progress.step(Step::Sync, stage.path());
-        stage.handle().sync_all().map_err(at)?;
+        let end = writer.seek(SeekFrom::Start(size_bytes));
+        end.and_then(|_| writer.write_all(&digest.0)).map_err(at)?;
     }
+    let checksums = writer.finish().map_err(at)?;
+    let stage = finish_and_read_back(stage, &checksums, progress)?;
     let compacted = Compacted { bytes: form.len(size_bytes), digest, records_removed };
     Ok(Staged::new(stage, path.to_path_buf(), (compacted, file)))
 }
@@ -156,7 +161,7 @@ fn check_space(
 ///
 /// # Errors
 /// If the file cannot be read or written, or the work was interrupted.
-pub fn append_digest(file: &mut File, bytes: u64, progress: &dyn Progress) -> Result<u64, Error> {
+pub fn append_digest(mut file: &File, bytes: u64, progress: &dyn Progress) -> Result<u64, Error> {
     progress.begin("digest", bytes);
     let digest = file.rewind().and_then(|()| hash(file, bytes, progress)).map_err(Error::Stream)?;
     let digest = digest.ok_or(Interrupted)?;
@@ -165,7 +170,7 @@ pub fn append_digest(file: &mut File, bytes: u64, progress: &dyn Progress) -> Re
 }
 
 /// SHA-256 of the next `bytes` bytes of `file`, or `None` if interrupted.
-fn hash(file: &mut File, bytes: u64, progress: &dyn Progress) -> io::Result<Option<Digest>> {
+fn hash(mut file: &File, bytes: u64, progress: &dyn Progress) -> io::Result<Option<Digest>> {
     /// How many bytes are read at a time.
     const STEP: usize = 4 << 20;
     let mut left = bytes;

@@ -11,7 +11,7 @@ use super::{
     trailer::{Image, TRAILER, Trailer},
 };
 use crate::{
-    base::large_file::{Bulk, ReadBack},
+    base::large_file::{Bulk, Checksums, ReadBack},
     base::progress::{Interrupted, Progress, Step},
     base::sha256::Sha256Hasher,
     base::staging::{Filesystem, IoError, Space, Stage, Staged, Target},
@@ -162,19 +162,28 @@ pub(crate) fn write_file<T>(
     progress.step(Step::Write, stage.path());
     let at = |source| Error::Io(IoError::at("write", stage.path())(source));
     let read_back = replacing(target, read_back);
-    let mut file = Bulk::reading_back(stage.handle(), stage.path(), size_bytes, read_back, None)
-        .map_err(at)?;
+    let mut file = Bulk::reading_back(stage.handle(), size_bytes, read_back, None).map_err(at)?;
     let saved = fill(&mut file).map_err(|error| match error {
         Error::Stream(source) => at(source),
         other => other,
     })?;
+    let checksums = file.finish().map_err(at)?;
     progress.begin("sync", size_bytes);
-    progress.step(Step::Sync, stage.path());
-    stage.handle().sync_all().map_err(IoError::at("sync", stage.path()))?;
-    file.read_back_rest().map_err(IoError::at("read back", stage.path()))?;
+    let stage = finish_and_read_back(stage, &checksums, progress)?;
     progress.advance(size_bytes);
-    drop(file);
     Ok(Staged::new(stage, path.to_path_buf(), saved))
+}
+
+/// Completes a written file, and compares what the disk has with the `checksums`.
+pub(super) fn finish_and_read_back(
+    stage: Stage,
+    checksums: &Checksums,
+    progress: &dyn Progress,
+) -> Result<Stage, IoError> {
+    progress.step(Step::Sync, stage.path());
+    let stage = stage.finish()?;
+    checksums.read_back(stage.handle()).map_err(IoError::at("read back", stage.path()))?;
+    Ok(stage)
 }
 
 /// How much to read back: everything if an existing file would be replaced.

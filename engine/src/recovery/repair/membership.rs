@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     io::Write as _,
     path::{Path, PathBuf},
 };
@@ -16,7 +16,7 @@ use crate::{
     base::ids::MemberId,
     base::progress::Progress,
     base::source::Access,
-    base::staging::{IoError, Stage, sync_directory},
+    base::staging::{IoError, Stage, create_file, sync_and_close, sync_directory},
     formats::bolt::{
         self,
         patch::{Patch, PatchError},
@@ -222,14 +222,14 @@ impl Plan {
             make(directory)?;
         }
         let to = snap.join("db");
-        let mut file = create(&to)?;
+        let mut file = create_file(&to, 0o600)?;
         let kept = self.db.bytes().get(..usize::try_from(patched.offset).unwrap_or(usize::MAX));
         let written = file
             .write_all(kept.unwrap_or_default())
             .and_then(|()| patched.write_pages(&mut file))
-            .and_then(|()| patched.write_metas(&mut file))
-            .and_then(|()| file.sync_all());
+            .and_then(|()| patched.write_metas(&mut file));
         written.map_err(IoError::at("write", &to))?;
+        sync_and_close(file, &to)?;
         let segments = self.files.segments.iter().map(|(_, path)| (path, &wal));
         let snapfiles = self.files.snapfiles.iter().map(|(_, path)| (path, &snap));
         let received = self.files.received.iter().map(|(_, path)| (path, &snap));
@@ -245,28 +245,19 @@ impl Plan {
     fn copy(&self, from: &Path, to: &Path) -> Result<(), Error> {
         let unread = |source| member::Error::Open { path: from.to_path_buf(), source };
         let source = self.whole.open_member_file(from, self.access).map_err(unread)?;
-        let mut file = create(to)?;
-        let written = file.write_all(source.bytes()).and_then(|()| file.sync_all());
+        let mut file = create_file(to, 0o600)?;
+        let written = file.write_all(source.bytes());
         if written.is_err() {
             // An unreadable page of the source also fails the write, but only our own access records it.
             std::hint::black_box(source.bytes().iter().step_by(4096).max());
         }
         source.check().map_err(unread)?;
-        Ok(written.map_err(IoError::at("write", to))?)
+        written.map_err(IoError::at("write", to))?;
+        Ok(sync_and_close(file, to)?)
     }
 }
 
 fn make(directory: &Path) -> Result<(), IoError> {
     use crate::base::os::DirBuilderExt as _;
     fs::DirBuilder::new().mode(0o700).create(directory).map_err(IoError::at("create", directory))
-}
-
-fn create(path: &Path) -> Result<File, IoError> {
-    use crate::base::os::OpenOptionsExt as _;
-    fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-        .map_err(IoError::at("create", path))
 }

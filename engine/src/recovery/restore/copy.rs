@@ -1,15 +1,11 @@
-//! Copies the input for each member, leaves holes for its free pages, and applies the patch.
+//! Copies the input for each member, skips its free pages, and applies the patch. The skipped pages read as
+//! zeros, but their blocks are reserved, so that etcd can reuse them on a full disk.
 //!
 //! Only the verification knows which pages are free, and the copy does not wait for it. It skips
 //! the pages that are predicted to be free, and any difference is corrected afterwards. So the
 //! bytes of the file do not depend on the prediction.
 
-use std::{
-    fs::File,
-    io::{self, Write as _},
-    ops::Range,
-    path::PathBuf,
-};
+use std::{fs::File, io, ops::Range, path::PathBuf};
 
 use super::{
     Error, Prepared,
@@ -70,10 +66,9 @@ impl Prepared<'_> {
             Vec::new()
         };
         for path in paths.iter().skip(linked_count) {
-            dbs.push(DraftDb {
-                file: staging.create_file(path, OWNER_ONLY_FILE_MODE)?,
-                holes: holes.clone(),
-            });
+            let file = staging.create_file(path, OWNER_ONLY_FILE_MODE)?;
+            os::allocate(&file, size_bytes).map_err(IoError::at("write", path))?;
+            dbs.push(DraftDb { file, holes: holes.clone() });
         }
 
         let total_bytes = size_bytes.saturating_mul(paths.len() as u64);
@@ -97,8 +92,8 @@ impl Prepared<'_> {
         }
         progress.advance(size_bytes - position);
 
-        for (path, mut writer) in writers {
-            writer.flush().map_err(IoError::at("write", path))?;
+        for (path, writer) in writers {
+            writer.finish().map_err(IoError::at("write", path))?;
         }
 
         // The disk can empty its cache while the verification is still running.
@@ -127,7 +122,8 @@ impl Prepared<'_> {
         let needlessly_copied_ranges =
             free_ranges.into_iter().filter(|range| !contains_exact_range(&copy.holes, range));
         for range in needlessly_copied_ranges {
-            os::punch(file, range)?;
+            os::punch(file, range.clone())?;
+            os::reserve(file, range)?;
         }
 
         patched.write_metas(&mut file)?;

@@ -25,7 +25,7 @@ use crate::{
     base::large_file::ReadBack,
     base::os::{self, MetadataExt as _},
     base::progress::{Progress, Step},
-    base::staging::{IoError, Owner, Stage, TargetError},
+    base::staging::{IoError, Owner, Stage, TargetError, close},
     formats::wal::SEGMENT_BYTES,
     keyspace::rewrite::{self, Complete, Layout, Rewritten},
 };
@@ -96,9 +96,12 @@ impl Prepared<'_> {
                 let file = staging.create_file(first_path, OWNER_ONLY_FILE_MODE)?;
                 progress.step(Step::Write, first_path);
                 let no_output_observer = None;
-                let summary = rewrite
-                    .write_file(&file, first_path, ReadBack::Ends, no_output_observer, progress)
+                let (summary, writer) = rewrite
+                    .write_file(&file, ReadBack::Ends, no_output_observer, progress)
                     .map_err(rewrite_error_at(first_path))?;
+                let checksums = writer.finish().map_err(IoError::at("write", first_path))?;
+                file.sync_all().map_err(IoError::at("sync", first_path))?;
+                checksums.read_back(&file).map_err(IoError::at("read back", first_path))?;
                 (vec![DraftDb::without_holes(file)], summary)
             }
         };
@@ -134,7 +137,7 @@ impl Prepared<'_> {
             let path = staging.temporary_path(&location);
             match content {
                 FileContent::Snapfile => {
-                    staging.write_and_sync_file(&path, SNAPFILE_MODE, |file| {
+                    staging.write_and_sync_file(&path, SNAPFILE_MODE, |mut file| {
                         file.write_all(&self.snapfile_bytes)
                     })?
                 }
@@ -142,9 +145,7 @@ impl Prepared<'_> {
                     let head = raft::wal_head(&self.plan.cluster, member);
                     let is_file_already_created = location.is_unit_itself();
                     if is_file_already_created {
-                        staging.write_and_sync_staged_file(&location, |file| {
-                            write_segment(file, &head)
-                        })?;
+                        staging.write_staged_file(&location, |file| write_segment(file, &head))?;
                     } else {
                         staging.write_and_sync_file(&path, OWNER_ONLY_FILE_MODE, |file| {
                             write_segment(file, &head)
@@ -202,15 +203,20 @@ impl Prepared<'_> {
                 self.patch_and_sync(db, &patched).map_err(IoError::at("write", path))?;
                 progress.advance(db_summary.size_bytes);
             }
-        } else if let Some((first_path, other_paths)) = db_paths.split_first() {
-            for path in other_paths {
+        }
+        let written_count = dbs.len();
+        for (path, db) in db_paths.iter().zip(dbs) {
+            close(db.file, path)?;
+        }
+        if let Some(first_path) = db_paths.first() {
+            for path in db_paths.iter().skip(written_count) {
                 staging.copy_and_sync_db(first_path, path, db_summary.size_bytes)?;
             }
         }
 
         staging.sync_directories()?;
         Ok(Written {
-            stages: staging.stages,
+            stages: staging.stages.into_iter().map(Stage::finish).collect::<Result<_, _>>()?,
             units: self.plan.layout.units(),
             owner: self.plan.owner,
             existing_dirs: self.plan.layout.existing_dirs(),
@@ -314,7 +320,7 @@ fn remove_published_unit(unit: &RenameUnit) -> io::Result<()> {
 }
 
 /// Writes a segment and allocates its full size, as etcd does, so that a full disk is noticed now.
-fn write_segment(file: &mut File, head: &[u8]) -> io::Result<()> {
+fn write_segment(mut file: &File, head: &[u8]) -> io::Result<()> {
     os::allocate(file, SEGMENT_BYTES)?;
     file.write_all(head)
 }

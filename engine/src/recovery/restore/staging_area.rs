@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, DirBuilder, File},
     io::{self, Read as _},
     path::{Path, PathBuf},
 };
@@ -13,10 +13,10 @@ use super::{
     place::{PathInUnit, RenameUnit, UnitKind},
 };
 use crate::{
-    base::os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    base::os::{self, DirBuilderExt as _, MetadataExt as _},
     base::progress::{Progress, Step},
     base::source::begin_writeback,
-    base::staging::{IoError, Owner, Stage, parent, sync_directory},
+    base::staging::{IoError, Owner, Stage, create_file, parent, sync_and_close, sync_directory},
 };
 
 pub(super) const OWNER_ONLY_FILE_MODE: u32 = 0o600;
@@ -87,14 +87,7 @@ impl StagingArea<'_> {
     pub fn create_file(&self, path: &Path, mode: u32) -> Result<File, Error> {
         self.create_missing_dirs(parent(path))?;
         self.progress.step(Step::Create, path);
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(path)
-            .map_err(IoError::at("create", path))?;
-
+        let file = create_file(path, mode)?;
         self.set_owner(&file, path)?;
         Ok(file)
     }
@@ -110,6 +103,7 @@ impl StagingArea<'_> {
         }
 
         self.set_owner(&file, path)?;
+        os::reserve_holes(&file).map_err(IoError::at("write", path))?;
         Ok(Some(file))
     }
 
@@ -124,28 +118,25 @@ impl StagingArea<'_> {
         &self,
         path: &Path,
         mode: u32,
-        write: impl FnOnce(&mut File) -> io::Result<()>,
+        write: impl FnOnce(&File) -> io::Result<()>,
     ) -> Result<(), Error> {
-        let mut file = self.create_file(path, mode)?;
+        let file = self.create_file(path, mode)?;
         self.progress.step(Step::Write, path);
-        write(&mut file).map_err(IoError::at("write", path))?;
+        write(&file).map_err(IoError::at("write", path))?;
 
         self.progress.step(Step::Sync, path);
-        Ok(file.sync_all().map_err(IoError::at("sync", path))?)
+        Ok(sync_and_close(file, path)?)
     }
 
-    /// Writes a unit that is a single file.
-    pub fn write_and_sync_staged_file(
+    /// Writes a unit that is a single file. [`Stage::finish`] syncs it.
+    pub fn write_staged_file(
         &self,
         location: &PathInUnit,
-        write: impl FnOnce(&mut File) -> io::Result<()>,
+        write: impl FnOnce(&File) -> io::Result<()>,
     ) -> Result<(), Error> {
         let Some(stage) = self.stages.get(location.unit_index) else { return Ok(()) };
-        let mut file = stage.handle().try_clone().map_err(IoError::at("open", stage.path()))?;
         self.progress.step(Step::Write, stage.path());
-        write(&mut file).map_err(IoError::at("write", stage.path()))?;
-        file.sync_all().map_err(IoError::at("write", stage.path()))?;
-        Ok(())
+        Ok(write(stage.handle()).map_err(IoError::at("write", stage.path()))?)
     }
 
     /// Copies a finished db for another member, inside the kernel if the filesystem supports it.
@@ -180,7 +171,7 @@ impl StagingArea<'_> {
         }
 
         self.progress.step(Step::Sync, path);
-        Ok(file.sync_all().map_err(IoError::at("sync", path))?)
+        Ok(sync_and_close(file, path)?)
     }
 
     /// Syncs every directory, the innermost first.

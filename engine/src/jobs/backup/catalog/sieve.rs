@@ -10,7 +10,7 @@ use super::{Companion, Depth};
 use crate::{
     base::collections::set_of,
     base::progress::Progress,
-    base::staging::{final_name, in_use},
+    base::staging::{final_name, in_use, is_abandoned},
     input::archive::{FolderListing, Stored},
     input::shelf::{
         DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, backup_of, group_into_chains,
@@ -123,7 +123,9 @@ impl Sieve<'_> {
             if in_use(path) {
                 return Some(Skip { reason: UNFINISHED, may_hold_data: false });
             }
-            self.progress.remains(path);
+            if is_abandoned(path) {
+                self.progress.remains(path);
+            }
         }
         if is_unfinished(path) && self.depth != Depth::Everything {
             return Some(Skip { reason: UNFINISHED, may_hold_data: true });

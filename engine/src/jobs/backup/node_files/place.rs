@@ -170,7 +170,9 @@ fn create(path: &Path, entry: &Entry) -> io::Result<()> {
         Content::Directory => DirBuilder::new().mode(0o700).create(path),
         Content::Link(target) => os::symlink(target, path),
         Content::File(bytes) => {
-            File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(bytes)
+            let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+            file.write_all(bytes)?;
+            os::close(file)
         }
     }
 }

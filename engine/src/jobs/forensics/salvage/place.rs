@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    io::{self, Seek as _},
     path::{Path, PathBuf},
 };
 
@@ -94,6 +95,8 @@ impl<'d> Place<'d> {
 /// The file that the db is written to: either the output file under a temporary name, or an unnamed temporary file.
 pub(super) enum DbFile {
     Staged(Stage, Option<Owner>),
+    /// The output can only be appended to, so it becomes a copy of the unnamed file.
+    Spooled(File, Stage, Option<Owner>),
     Unnamed(File),
 }
 
@@ -105,61 +108,65 @@ impl DbFile {
         size_bytes: u64,
     ) -> Result<Self, Error> {
         let (path, dry_run) = (destination.path(), options.dry_run);
-        let unnamed = match place {
+        let spool = || -> Result<File, Error> {
+            let mut spool = options.unpacking.spool().map_err(archive_error_at(path))?;
+            spool.reserve(size_bytes).map_err(archive_error_at(path))?;
+            Ok(spool.into_file())
+        };
+        Ok(match place {
             Place::File(target, owner) if !dry_run => {
-                return Ok(DbFile::Staged(Stage::of(target)?, *owner));
+                let stage = Stage::of(target)?;
+                if stage.is_append_only()? {
+                    DbFile::Spooled(spool()?, stage, *owner)
+                } else {
+                    DbFile::Staged(stage, *owner)
+                }
             }
             Place::DataDirs(..) if !dry_run => {
-                unnamed(path).map_err(IoError::at("make a temporary file", path))?
+                let file = unnamed(path).map_err(IoError::at("make a temporary file", path))?;
+                DbFile::Unnamed(file.map_or_else(spool, Ok)?)
             }
-            _ => {
-                let mut spool = options.unpacking.spool().map_err(archive_error_at(path))?;
-                spool.reserve(size_bytes).map_err(archive_error_at(path))?;
-                spool.into_file()
-            }
-        };
-        Ok(DbFile::Unnamed(unnamed))
+            _ => DbFile::Unnamed(spool()?),
+        })
     }
 
     pub(super) fn handle(&self) -> &File {
         match self {
             DbFile::Staged(stage, _) => stage.handle(),
-            DbFile::Unnamed(file) => file,
+            DbFile::Spooled(file, ..) | DbFile::Unnamed(file) => file,
         }
     }
 
-    /// Opens the written file for reading.
+    /// Maps or reads the written file.
     pub(super) fn read_back(
         &self,
         destination: &Destination,
         access: Access,
     ) -> Result<Source, Error> {
-        let label = destination.path();
-        let reopened;
-        let file = match self {
-            // The staged file is open for writing only.
-            DbFile::Staged(stage, _) => {
-                reopened = File::open(stage.path()).map_err(IoError::at("read back", label))?;
-                &reopened
-            }
-            DbFile::Unnamed(file) => file,
-        };
-        Ok(Source::open_file(file, label, access)?)
+        // A share may change the times of a file some seconds after a write.
+        Ok(Source::open_file(self.handle(), destination.path(), access)?.private())
     }
 
-    /// Writes the `patches`, and syncs the file.
+    /// Writes the `patches`, and syncs and closes the output file.
     pub(super) fn finish(self, patches: &[Patched]) -> Result<Option<Stage>, Error> {
-        let DbFile::Staged(stage, owner) = self else { return Ok(None) };
-        let file = stage.handle();
+        let (spooled, stage, owner) = match self {
+            DbFile::Staged(stage, owner) => (None, stage, owner),
+            DbFile::Spooled(file, stage, owner) => (Some(file), stage, owner),
+            DbFile::Unnamed(_) => return Ok(None),
+        };
+        let file = spooled.as_ref().unwrap_or(stage.handle());
         for (offset, bytes) in patches.iter().flat_map(Patched::writes) {
             use crate::base::os::FileExt as _;
             let written = file.write_all_at(bytes, offset);
             written.map_err(IoError::at("write the last changes", stage.path()))?;
         }
-        file.sync_all().map_err(IoError::at("sync", stage.path()))?;
-        if let Some(owner) = owner {
-            owner.take(file).map_err(IoError::at("set the owner", stage.path()))?;
+        if let Some(mut file) = spooled {
+            let copied = file.rewind().and_then(|()| io::copy(&mut file, &mut stage.handle()));
+            copied.map_err(IoError::at("write", stage.path()))?;
         }
-        Ok(Some(stage))
+        if let Some(owner) = owner {
+            owner.take(stage.handle()).map_err(IoError::at("set the owner", stage.path()))?;
+        }
+        Ok(Some(stage.finish()?))
     }
 }

@@ -220,10 +220,11 @@ impl Salvaging<'_> {
         let bulk = Bulk::new(file.handle(), bytes);
         let bulk = bulk.map_err(IoError::at("write", self.destination.path()))?;
         let written = plan.write(bulk, self.progress).and_then(|(unsealed, report)| {
-            unsealed.seal(txid)?;
-            Ok(report)
+            let (bulk, _) = unsealed.seal(txid)?;
+            Ok((bulk, report))
         });
-        let report = written.map_err(|error| steps.explain_error(error))?;
+        let (bulk, report) = written.map_err(|error| steps.explain_error(error))?;
+        bulk.finish().map_err(IoError::at("write", self.destination.path()))?;
         self.input.settle()?;
         Ok(report)
     }

@@ -272,7 +272,9 @@ fn numbered(file: &Path, number: usize) -> PathBuf {
 
 /// Writes a new file. Returns false if the file exists.
 fn create(path: &Path, text: &str) -> io::Result<bool> {
-    match open(path).and_then(|mut file| file.write_all(text.as_bytes())) {
+    match open(path)
+        .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| os::close(file)))
+    {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(with_context(&format!("cannot write {}", path.display()), &error)),

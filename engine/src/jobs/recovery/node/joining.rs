@@ -37,7 +37,7 @@ pub fn write_joining(data_dir: &Path, cluster: ClusterId, member: MemberId) -> R
         .map_err(IoError::at("create", &wal_dir))?;
 
     let segment = Stage::file(&wal_dir.join(SEGMENT.to_string()))?;
-    write_and_sync_segment(segment.handle(), &records).map_err(IoError::at("write", &wal_dir))?;
+    write_segment(segment.handle(), &records).map_err(IoError::at("write", &wal_dir))?;
     segment.commit()?;
 
     // The new directories must be durable before the data dir gets its name.
@@ -47,8 +47,7 @@ pub fn write_joining(data_dir: &Path, cluster: ClusterId, member: MemberId) -> R
     Ok(stage.commit_new()?)
 }
 
-fn write_and_sync_segment(mut file: &fs::File, records: &[u8]) -> io::Result<()> {
+fn write_segment(mut file: &fs::File, records: &[u8]) -> io::Result<()> {
     file.write_all(records)?;
-    os::allocate(file, SEGMENT_BYTES)?;
-    file.sync_all()
+    os::allocate(file, SEGMENT_BYTES)
 }

@@ -1,6 +1,6 @@
 //! Writes the new db from a compressed snapshot that was not unpacked, and reads it back.
 
-use std::{io, path::Path};
+use std::{fs::File, io, path::Path};
 
 use super::writer::DataDirWriter;
 use crate::{
@@ -57,7 +57,7 @@ impl DataDirWriter<'_> {
         leaf_layout.write_records_missing_from_snapshot(db_file).map_err(write_error)?;
         drop(leaf_layout);
 
-        self.read_back_while_syncing(db_path, || {
+        self.read_back_while_syncing(db_file, db_path, || {
             if let Some(prewritten) = prewritten {
                 prewritten.wait_until_synced()?;
             }
@@ -67,11 +67,14 @@ impl DataDirWriter<'_> {
 
     fn read_back_while_syncing(
         &self,
+        db_file: &File,
         db_path: &Path,
         sync: impl FnOnce() -> io::Result<()> + Send,
     ) -> Result<(), Error> {
         let source_db = self.input.db()?;
-        let written_file = Source::open(db_path, self.options.reading.access)?;
+        // A share changes the times of the file during the sync.
+        let written_file =
+            Source::open_file(db_file, db_path, self.options.reading.access)?.private();
 
         let (is_intact, sync_result) = std::thread::scope(|scope| {
             let sync_thread = scope.spawn(sync);

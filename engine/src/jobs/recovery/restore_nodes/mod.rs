@@ -467,7 +467,6 @@ fn write(path: &Path, copy: &Copied) -> Result<(), Error> {
         .and_then(|()| owner.map_or(Ok(()), |owner| owner.take(file)));
     written
         .and_then(|()| os::set_mode(file, old.mode() & 0o777))
-        .and_then(|()| file.sync_all())
         .map_err(IoError::at("write", path))?;
     Ok(stage.commit()?)
 }

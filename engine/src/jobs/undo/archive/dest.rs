@@ -101,9 +101,7 @@ impl<'d> Dest<'d> {
         }
         create(parent(path))?;
         let stage = Stage::file(path)?;
-        io::copy(content, &mut stage.handle())
-            .and_then(|_| stage.handle().sync_all())
-            .map_err(IoError::at("write", stage.path()))?;
+        io::copy(content, &mut stage.handle()).map_err(IoError::at("write", stage.path()))?;
         Ok(stage.commit()?)
     }
 

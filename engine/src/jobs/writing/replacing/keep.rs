@@ -105,6 +105,5 @@ fn link_or_copy(source: &Path, target: &Path) -> Result<(), Error> {
 fn copy_with_time(source: &Path, mut copy: &File) -> io::Result<()> {
     let mut original = File::open(source)?;
     io::copy(&mut original, &mut copy)?;
-    copy.set_modified(original.metadata()?.modified()?)?;
-    copy.sync_all()
+    copy.set_modified(original.metadata()?.modified()?)
 }

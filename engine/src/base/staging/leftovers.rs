@@ -1,0 +1,114 @@
+//! Tells the temporary files of killed runs from those of runs that are still working.
+//!
+//! A run locks its temporary file. There is no lock for a moment after the file is created, and between closing and
+//! reopening it. The process id in the name covers these moments.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use rustix::{
+    fs::{FlockOperation, flock},
+    io::Errno,
+    process::{Flock, FlockType, fcntl_getlk},
+};
+
+use super::{final_name, names::MARK, parent};
+use crate::base::{collections::StableSort, os};
+
+/// Locks a temporary file or directory. Without locks on its file system, other runs merely cannot tell it from
+/// leftovers.
+pub(super) fn hold(file: &File, how: FlockOperation) {
+    const ATTEMPTS: usize = 20;
+    for _ in 0..ATTEMPTS {
+        if flock(file, how) != Err(Errno::WOULDBLOCK) {
+            return;
+        }
+        // Another run is testing the lock, or a share has not yet released that of the closed descriptor.
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Leftovers of earlier, killed runs next to `target`. Excludes output that another run is still working on.
+pub fn remains(target: &Path) -> Vec<PathBuf> {
+    let Some(name) = target.file_name() else { return Vec::new() };
+    let Ok(entries) = fs::read_dir(parent(target)) else { return Vec::new() };
+    let mut found: Vec<PathBuf> = entries
+        .flatten()
+        .filter(|entry| final_name(&entry.file_name()) == Some(name.as_encoded_bytes()))
+        .map(|entry| entry.path())
+        .filter(|path| is_abandoned(path))
+        .collect();
+    found.stable_sort();
+    found
+}
+
+/// Whether a run is still working on the output with this temporary name, or has just renamed or removed it.
+pub(crate) fn in_use(path: &Path) -> bool {
+    is_held(path).unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Whether the output with this temporary name is known to belong to no run.
+pub(crate) fn is_abandoned(path: &Path) -> bool {
+    // Its run may have renamed the file and ended since it was opened here.
+    is_held(path).is_ok_and(|is_held| !is_held) && fs::symlink_metadata(path).is_ok()
+}
+
+fn is_held(path: &Path) -> io::Result<bool> {
+    // This comes first, because opening a file disturbs its writer on some mounted buckets.
+    if is_named_after_another_run(path) {
+        return Ok(true);
+    }
+    let file = os::open_input(path)?;
+    Ok(match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => false,
+        // NFS grants this lock only to writers, but it shows the locks of others.
+        Err(Errno::BADF) => fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))?.is_some(),
+        Err(_) => true,
+    })
+}
+
+/// Whether the number in the name is the id of another living process of this program.
+fn is_named_after_another_run(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let Some((_, id)) = name.rsplit_once(MARK) else { return false };
+    let status = |id: &str| fs::read_to_string(format!("/proc/{id}/status"));
+    let (Ok(other), Ok(own)) = (status(id), status("self")) else { return false };
+    field(&other, "Name:") == field(&own, "Name:")
+        && field(&other, "Tgid:") == Some(id)
+        && field(&own, "Tgid:") != Some(id)
+        && field(&other, "State:").is_some_and(|state| !state.starts_with(['Z', 'X']))
+}
+
+fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
+    status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::staging::Stage;
+
+    #[test]
+    fn a_file_is_held_from_its_creation_until_it_is_renamed() {
+        let dir = tempfile::tempdir().unwrap();
+        let stage = Stage::file(&dir.path().join("out.db")).unwrap();
+        let path = stage.path().to_path_buf();
+        assert!(in_use(&path) && !is_abandoned(&path));
+        let stage = stage.finish().unwrap();
+        assert!(in_use(&path) && !is_abandoned(&path));
+        stage.commit().unwrap();
+        assert!(!is_abandoned(&path), "a name from an earlier listing is no leftover");
+    }
+
+    #[test]
+    fn the_id_of_another_program_protects_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("out.db.tmp-1");
+        fs::write(&path, "half").unwrap();
+        assert!(is_abandoned(&path) && !in_use(&path));
+    }
+}
