@@ -324,6 +324,8 @@ fn a_copy_for_a_new_key_gets_the_bundle_for_that_key() {
         assert_eq!(listed["backups"][0]["time"], "1970-01-01T00:16:40.000Z");
     }
     site.verify(&format!("shelf/{TAR}"), 1);
+    rotate("convert b.age shelf/b.age", 0);
+    assert_eq!(site.count("shelf"), 2, "a repeated command keeps no second file");
 
     // The private keys are never decrypted to a disk.
     shown(site.dir(), "convert b.age shelf/plain.db --identity key", 0);

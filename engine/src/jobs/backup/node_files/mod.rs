@@ -18,6 +18,6 @@ pub use files::NodeFiles;
 pub(in crate::jobs) use fit::Keys;
 pub use pair::Kept;
 pub(super) use pair::{
-    check, has_node_files, keep, reencrypt, require_encrypted_file_if_requested,
+    are_written, check, has_node_files, keep, reencrypt, require_encrypted_file_if_requested,
 };
 pub use place::{Change, Placement, Step};

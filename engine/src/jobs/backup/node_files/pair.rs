@@ -91,6 +91,18 @@ pub(in crate::jobs) fn keep(
     store(collect(), &path, order)
 }
 
+/// Whether the output of a job gets node files: those of this node, or those of the encrypted `input`.
+pub(in crate::jobs) fn are_written(input: &Input, options: &Options) -> bool {
+    let input_has_them = || has_node_files(&input.located().path, &options.reading.unpacking);
+    options.node_files.is_some()
+        || (changes_key(input, options) && input_has_them().unwrap_or(false))
+}
+
+fn changes_key(input: &Input, options: &Options) -> bool {
+    let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
+    is_decrypted && options.packing.recipients.is_some()
+}
+
 /// If `saved` is an encrypted copy of the encrypted backup at `path`, gives it the node files of that backup, for its own
 /// recipients. Otherwise they would be lost with the old key.
 pub(in crate::jobs) fn reencrypt(
@@ -99,9 +111,8 @@ pub(in crate::jobs) fn reencrypt(
     order: &SaveJob<'_>,
     saved: &mut Saved,
 ) {
-    let Options { packing, reading, .. } = order.options;
-    let is_decrypted = input.unpacked().is_some_and(|it| it.archive.kind() == Kind::Encrypted);
-    if !is_decrypted || packing.recipients.is_none() || saved.node_files.is_some() {
+    let reading = &order.options.reading;
+    if !changes_key(input, order.options) || saved.node_files.is_some() {
         return;
     }
     let files = match has_node_files(path, &reading.unpacking) {

@@ -132,7 +132,7 @@ impl<'o> SaveJob<'o> {
         replacement.recipients = self.options.packing.recipients.as_ref();
         #[cfg(feature = "kube")]
         {
-            replacement.has_bundle = self.options.node_files.is_some();
+            replacement.has_bundle = node_files::are_written(input, self.options);
         }
         replacement
     }
