@@ -51,6 +51,7 @@ fn the_json_fields_of_answers_do_not_change() {
         "dryRun path replaced kind bytes sha256 sourceBytes revision compactRevision removed files space \
          entriesUncommitted revisionCommitted"
     );
+    fs::remove_file(&out).unwrap();
     let redacted = redact::redact(&snapshot, &out, &redact::Options::default(), &Silent).unwrap();
     assert_eq!(
         fields(&redacted),

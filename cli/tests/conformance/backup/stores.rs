@@ -178,7 +178,7 @@ fn shelf(desk: &Desk, url: &str) -> Result<()> {
         for words in 'compact small.db' 'redact small.db' 'salvage small.db --output'; do
           object={url}/other/${{words%% *}}.db
           etcdsnap $words $object --dry-run; etcdsnap $words here.db; etcdsnap $words $object | grep -F $object
-          cmp <(etcdsnap status $object) <(etcdsnap status here.db)
+          cmp <(etcdsnap status $object) <(etcdsnap status here.db); rm here.db
         done
         cmp <(etcdsnap get {url}/3.zst '' --prefix --rev 99) <(etcdsnap get big.db '' --prefix --rev 99); rmdir tmp"
     ))?;

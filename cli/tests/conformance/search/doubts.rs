@@ -53,7 +53,7 @@ fn digest(dir: &Path) -> Result<()> {
     }
     desk.expect("gzip < b/2.db > 2.gz; etcdsnap find 2.gz needle --prefix /app", 2, &["SHA-256"])?;
     desk.expect("etcdsnap find b/2.db same", 2, &["/app/stays", "SHA-256"])?;
-    desk.ok("etcdsnap history b /app/stays")?;
+    desk.expect("etcdsnap history b /app/stays", 1, &gap)?;
     ensure!(!desk.expect("etcdsnap find b needle", 0, &gap)?.contains("no match"));
     desk.expect("etcdsnap find b absent --prefix /app", 2, &gap[..2])?;
     desk.expect("etcdsnap history b /app/host", 1, &gap)?;

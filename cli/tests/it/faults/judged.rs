@@ -192,8 +192,8 @@ fn salvage_and_verify_agree_about_the_output() {
 #[test]
 fn every_answer_reports_uncommitted_entries() {
     let dir = case("quorum-committed-37");
-    let [path, other, out] = ["n1", "n2", "out"].map(|name| dir.path().join(name));
-    let (path, other, out) = (text(&path), text(&other), text(&out));
+    let [path, other, out, page] = ["n1", "n2", "out", "page"].map(|name| dir.path().join(name));
+    let (path, other, out, page) = (text(&path), text(&other), text(&out), text(&page));
     let commands: [&[&str]; 17] = [
         &["status", path],
         &["hashkv", path],
@@ -208,10 +208,10 @@ fn every_answer_reports_uncommitted_entries() {
         &["restore", path, "--data-dir", out, "--dry-run"],
         &["keys", path],
         &["get", path, "k"],
-        &["report", path, "-o", out],
+        &["report", path, "-o", page],
         &["save", path, out],
         &["compact", path, out],
-        &["report", path, other, "-o", out],
+        &["report", path, other, "-o", page],
     ];
     for command in sampled(6, commands) {
         let said = json(&[command, &["-w", "json", "-q"]].concat());

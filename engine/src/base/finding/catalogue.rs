@@ -782,7 +782,7 @@ catalogue! {
         "Run recover on this data together with any backups and other data dirs, which may contain the missing records. If you have no other copy, restore it and check your keys.", [DiagnoseAll, Recover]),
     /// Elements were removed from a page.
     ElementsRemoved("elements-removed", Pages, [Warning],
-        "The page counts fewer elements than were written to it, as after `bbolt surgery clear-page-elements`. The snapshot's checksum is correct, so it contains everything that its member served. The removed records are missing, and any gaps in the history are reported as warnings too.",
+        "The page counts fewer elements than were written to it, as after a repair with the surgery command of bbolt. The snapshot's checksum is correct, so it contains everything that its member served. The removed records are missing, and any gaps in the history are reported as warnings too.",
         "Keep the last backup from before the repair, and compare it with this one to find the missing keys. If nobody repaired the db, the member is damaged, so run doctor on all members.", [DiagnoseAll]),
     /// The file is a redacted copy.
     Redacted("redacted", Member, [Damage, Warning, Note],
