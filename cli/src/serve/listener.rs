@@ -9,7 +9,7 @@ use tokio::{
     net::{TcpListener, TcpStream, UnixListener, UnixStream},
 };
 
-use super::{call::blocking, owner};
+use super::owner;
 
 /// The name of the Unix socket. etcd's clients treat it as a host and a port, and never use a proxy for this host.
 const SOCKET: &str = "localhost:1";
@@ -129,8 +129,7 @@ impl Accepted {
         if admits == Admits::Owner {
             // The search reads the table of all sockets, which a silent client is not worth.
             stream.readable().await?;
-            refusal =
-                blocking(move || owner::refusal(peer, own)).await.map_err(io::Error::other)?;
+            refusal = owner::refusal(peer, own).await;
             // This fails after a reset, when the client's address may have passed to another socket.
             stream.peer_addr()?;
         }

@@ -1,11 +1,14 @@
 //! Finds the local user at the other end of a loopback connection.
 
-use std::{fs, net::SocketAddr};
+use std::{fs, net::SocketAddr, time::Instant};
 
 use procfs_core::{
     ExplicitSystemInfo, FromReadSI as _,
     net::{TcpNetEntries, TcpNetEntry, TcpState},
 };
+use tokio::sync::Mutex;
+
+use super::call::blocking;
 
 const ROOT: u32 = 0;
 /// The user ID that the kernel shows by default for a user whom this user namespace does not map.
@@ -13,14 +16,19 @@ const OVERFLOW_UID: u32 = 65_534;
 /// The kernel can skip a socket if its table changes between two reads.
 const ATTEMPTS: usize = 5;
 
+/// The sockets that were read last, and when that read began. A burst of connections shares one
+/// read, because a busy machine has thousands of sockets.
+static TABLE: Mutex<(Vec<TcpNetEntry>, Option<Instant>)> = Mutex::const_new((Vec::new(), None));
+
 /// Returns why the client at `peer`, which is connected to `own`, is refused. This user and root are admitted.
-pub fn refusal(peer: SocketAddr, own: SocketAddr) -> Option<String> {
-    let found = (0..ATTEMPTS).find_map(|_| {
-        // A client's IPv6 socket can connect to an IPv4 address.
-        ["/proc/net/tcp", "/proc/net/tcp6"]
-            .into_iter()
-            .find_map(|path| owner(&sockets(&fs::read(path).ok()?), peer, own))
-    });
+pub async fn refusal(peer: SocketAddr, own: SocketAddr) -> Option<String> {
+    let mut found = None;
+    for _ in 0..ATTEMPTS {
+        found = current_owner(peer, own).await;
+        if found.is_some() {
+            break;
+        }
+    }
     let user = rustix::process::geteuid().as_raw();
     let client = match found.filter(|uid| Some(*uid) != unmapped_uid()) {
         Some(uid) if uid == user || uid == ROOT => return None,
@@ -32,6 +40,24 @@ pub fn refusal(peer: SocketAddr, own: SocketAddr) -> Option<String> {
     Some(format!(
         "etcdsnap serves this file only to {admitted}, but {client}; to admit every user, start `etcdsnap serve` with --insecure"
     ))
+}
+
+async fn current_owner(peer: SocketAddr, own: SocketAddr) -> Option<u32> {
+    let asked_at = Some(Instant::now());
+    let (table, read_at) = &mut *TABLE.lock().await;
+    // An earlier table may show another user's socket with the same address.
+    if *read_at <= asked_at {
+        let began = Instant::now();
+        *table = blocking(all_sockets).await.ok()?;
+        *read_at = Some(began);
+    }
+    owner(table, peer, own)
+}
+
+fn all_sockets() -> Vec<TcpNetEntry> {
+    // A client's IPv6 socket can connect to an IPv4 address.
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(fs::read);
+    tables.flat_map(|table| sockets(&table)).collect()
 }
 
 /// A table that cannot be parsed has no sockets.
@@ -105,6 +131,8 @@ mod tests {
         let own = listener.local_addr().unwrap();
         let client = TcpStream::connect(own).unwrap();
         let (_accepted, peer) = listener.accept().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let refusal = |peer, own| runtime.block_on(refusal(peer, own));
         assert_eq!(refusal(peer, own), None);
         client.shutdown(std::net::Shutdown::Both).unwrap();
         assert!(refusal(peer, own).unwrap().contains("is unknown"));
