@@ -90,6 +90,9 @@ fn simple(redacted: &Redacted) -> String {
         return output::render_planned_files(&redacted.planned) + DRY_RUN;
     }
     let findings = match (redacted.findings.len(), redacted.same_findings) {
+        (0, Some(true)) if redacted.damaged => {
+            "The copy has a wrong SHA-256 checksum, like the original".to_owned()
+        }
         (0, Some(true)) => "The copy is intact, like the original".to_owned(),
         (count, Some(true)) => {
             let count = counted(count as u64, "finding", "findings");

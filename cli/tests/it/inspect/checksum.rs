@@ -67,6 +67,21 @@ fn a_read_reports_a_wrong_checksum_unless_the_check_is_skipped() {
 }
 
 #[test]
+fn a_salvage_does_not_clear_a_changed_value() {
+    let dir = with_changed_value();
+    let dir = dir.path();
+    let good = fs::read(dir.join("snapshot.db")).unwrap();
+
+    let told = shown(dir, "salvage bad.db --output snapshot.db", 1);
+    assert!(told.contains("[digest]") && !told.contains("nothing is lost"), "{told}");
+    assert!(shown(dir, "verify snapshot.db", 1).contains("[partial-salvage]"));
+    let files = fs::read_dir(dir).unwrap().flat_map(|entry| fs::read(entry.unwrap().path()));
+    assert_eq!(files.filter(|bytes| *bytes == good).count(), 1);
+
+    assert!(!shown(dir, "redact bad.db redacted.db", 1).contains("intact"));
+}
+
+#[test]
 fn the_checksum_is_checked_in_a_packed_file_and_in_a_stream() {
     let dir = with_changed_value();
     let dir = dir.path();

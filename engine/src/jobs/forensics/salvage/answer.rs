@@ -170,6 +170,6 @@ impl Salvaged {
             && !self
                 .findings
                 .iter()
-                .any(|it| matches!(it.code, Code::NoIntactCopy | Code::NotSettled))
+                .any(|it| matches!(it.code, Code::NoIntactCopy | Code::NotSettled | Code::Digest))
     }
 }

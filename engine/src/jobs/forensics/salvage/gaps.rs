@@ -16,12 +16,16 @@ pub(super) fn record_gaps(
     saved: &mut Saved,
     report: &Report,
     earlier: Option<SalvageRecord>,
+    may_any_record_be_wrong: bool,
     limits: Limits,
 ) -> Result<(), Error> {
     let db = Db::from_bytes(saved.source.bytes(), limits)?;
     let revision = KeySpace::open(&Store::new(db))?.current_revision();
 
     let mut record = gaps_of(report, revision);
+    if may_any_record_be_wrong {
+        record.unverified.add([1..=revision]);
+    }
     if let Some(earlier) = earlier {
         record.include(earlier);
     }

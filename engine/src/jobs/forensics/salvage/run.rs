@@ -11,7 +11,7 @@ use super::{
     place::{DbFile, Destination, Place},
 };
 use crate::{
-    base::finding::{Finding, Severity},
+    base::finding::{Code, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
     base::progress::Progress,
@@ -137,10 +137,16 @@ impl Salvaging<'_> {
                 .and_then(|survey| Plan::new(survey, wanted, progress));
             self.save(&steps, plan.map_err(|error| steps.explain_error(error))?, place)
         };
+        // If the pages show no damage that explains a wrong checksum, any record may be changed.
+        let wrong_checksum = match report.is_whole() {
+            true => input.checksum_damage(progress)?.filter(|it| it.code == Code::Digest),
+            false => None,
+        };
         let (file, saved, report) = match &from_wal {
             None => {
                 let mut saved = Saved::with_log(saved, log, &report, options, progress)?;
-                record_gaps(&mut saved, &report, input.salvage_record(), limits)?;
+                let earlier = input.salvage_record();
+                record_gaps(&mut saved, &report, earlier, wrong_checksum.is_some(), limits)?;
                 (file, saved, report)
             }
             Some(WalRepair::RebuiltFromWalAlone { db, replay }) => {
@@ -165,6 +171,7 @@ impl Salvaging<'_> {
         if let Some(WalRepair::GapsFilledFromWal(filled)) = &from_wal {
             judged.add_doubts(filled, options, progress)?;
         }
+        judged.findings.extend(wrong_checksum.cloned());
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
             judged
