@@ -48,7 +48,7 @@ fn a_backup_that_cannot_be_restored_gets_no_plan() {
         }
     }
     let told = shown(dir, &format!("restore snapshot.db {NODES}"), 0);
-    assert!(told.contains("verified:  sha256"), "{told}");
+    assert!(told.contains("verified:  etcd's embedded SHA-256"), "{told}");
     assert!(!dir.join("cp1-restored").exists());
 }
 
@@ -86,4 +86,27 @@ fn all_nodes_restore_the_revision_that_the_plan_verified() {
         steps[0].contains(&format!("--rev {revision}")) && !steps[0].contains("--at"),
         "{steps:?}"
     );
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_new_data_dir_gets_the_selinux_label_of_the_old_one() {
+    use rustix::fs::{XattrFlags, getxattr, setxattr};
+    const LABEL: &[u8] = b"system_u:object_r:etcd_var_lib_t:s0";
+    let dir = cluster();
+    let dir = dir.path();
+    fs::create_dir(dir.join("cp1")).unwrap();
+    setxattr(dir.join("cp1"), "security.selinux", LABEL, XattrFlags::empty()).unwrap();
+
+    shown(
+        dir,
+        "restore snapshot.db --manifest cp1.env --initial-cluster cp1=http://127.0.0.1:2380",
+        0,
+    );
+
+    for name in ["cp1-restored", "cp1-restored/member/snap/db"] {
+        let mut label = [0; 64];
+        let len = getxattr(dir.join(name), "security.selinux", &mut label[..]).unwrap();
+        assert_eq!(&label[..len], LABEL, "{name}");
+    }
 }

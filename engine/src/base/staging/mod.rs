@@ -13,6 +13,8 @@ mod files;
 #[cfg(target_os = "linux")]
 mod follow;
 #[cfg(target_os = "linux")]
+mod label;
+#[cfg(target_os = "linux")]
 mod leftovers;
 #[cfg(target_os = "linux")]
 mod link_owners;
@@ -30,13 +32,14 @@ mod target;
 pub use error::{IoError, Refusal, TargetError};
 pub(crate) use files::{close, create_file, sync_and_close};
 pub use follow::followed;
+pub use label::copy_selinux_label;
 pub use leftovers::remains;
 pub(crate) use leftovers::{in_use, is_abandoned};
 pub(crate) use names::final_name;
 pub use names::parent;
 pub use owner::Owner;
 #[cfg(not(target_os = "linux"))]
-use refusing::{self as follow, self as leftovers, self as stage, self as target};
+use refusing::{self as follow, self as label, self as leftovers, self as stage, self as target};
 pub use space::{Filesystem, Space, SpaceError};
 pub use stage::{Stage, is_mount_point, sync_directory};
 pub use staged::Staged;

@@ -121,6 +121,10 @@ pub fn remains(_: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
+pub fn copy_selinux_label(_: &Path, _: &Path) -> Result<(), IoError> {
+    Ok(())
+}
+
 pub(crate) fn is_abandoned(_: &Path) -> bool {
     true
 }

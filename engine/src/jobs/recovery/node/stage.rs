@@ -174,7 +174,7 @@ impl Node {
     }
 
     /// The separate WAL dir of `path`, if that is one of the node's old dirs.
-    fn wal_dir_of_old(&self, path: &Path, reading: &member::Options) -> Option<PathBuf> {
+    pub fn wal_dir_of_old(&self, path: &Path, reading: &member::Options) -> Option<PathBuf> {
         self.wal_dir.as_ref()?;
         let member = if path.join("snap").is_dir() { path.to_owned() } else { path.join("member") };
         let is_old = self.other_member_dirs().iter().any(|it| real_path(it) == real_path(&member));

@@ -35,7 +35,7 @@ use crate::{
     base::finding::Code,
     base::os::{self, MetadataExt as _},
     base::progress::Progress,
-    base::staging::{IoError, Owner, Stage, is_mount_point, parent},
+    base::staging::{IoError, Owner, Stage, copy_selinux_label, is_mount_point, parent},
     base::time::Time,
     error::{Cause, Error},
     input::{datadir::raft_identity, member},
@@ -409,6 +409,12 @@ pub(crate) fn restore_with(
             .flat_map(Node::files)
             .try_for_each(|(path, copy)| write(&path, copy))
             .map_err(|error| error.while_doing(context))?;
+        if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
+            copy_selinux_label(&one.old_data_dir, &one.data_dir)?;
+            if let (Some(old), Some(new)) = (&one.old_wal_dir, &one.wal_dir) {
+                copy_selinux_label(old, new)?;
+            }
+        }
     }
     Ok(RestoredNodes { restored, nodes })
 }
