@@ -36,6 +36,8 @@ struct Json<'j> {
     warnings: Vec<&'j String>,
     set_aside: Option<&'j Path>,
     back_command: Option<String>,
+    /// The copy that a stop has left in the data dir.
+    db_copy: Option<&'j Path>,
 }
 
 impl PlanExecutor<'_> {
@@ -110,6 +112,7 @@ impl PlanExecutor<'_> {
             warnings: self.plan.warnings.iter().chain(accepted).collect(),
             set_aside: self.aside(),
             back_command: self.back().map(|it| it.to_string()),
+            db_copy: self.plan.db_copy.as_ref().map(|it| &*it.path).filter(|path| path.exists()),
         };
         self.console.answer(&text, &json)
     }

@@ -7,10 +7,11 @@ use etcdsnap_engine::progress::Progress as _;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
+use super::observation::Alternative;
 use crate::{
     args::Format,
     context::Context,
-    output::{self, for_terminal, wrapped},
+    output::{self, command_line, for_terminal, wrapped},
 };
 
 /// The user of a command that changes a node.
@@ -34,8 +35,15 @@ impl<'c> Console<'c> {
 
     /// Prints a line. The work goes on if nobody reads it any more.
     pub fn say(&self, lead: &str, text: &str) {
+        self.print(&wrapped(lead, &for_terminal(text.as_bytes())));
+    }
+
+    pub fn show_choices(&self, choices: &[Alternative]) {
+        self.print(&String::from_iter(choices.iter().map(Alternative::lines)));
+    }
+
+    fn print(&self, line: &str) {
         self.context.ui.finish();
-        let line = wrapped(lead, &for_terminal(text.as_bytes()));
         let _is_closed = match self.context.global.format {
             Format::Json => io::stderr().write_all(line.as_bytes()),
             _ => io::stdout().write_all(line.as_bytes()),
@@ -68,5 +76,12 @@ impl<'c> Console<'c> {
             (self.context.global.format == Format::Json).then(|| output::json(json)).transpose()?;
         let mut out = io::stdout().lock();
         Ok(out.write_all(json.as_deref().unwrap_or(text).as_bytes()).and_then(|()| out.flush())?)
+    }
+}
+
+impl Alternative {
+    pub fn lines(&self) -> String {
+        let [keeps, command] = [&self.keeps, &self.command].map(|it| for_terminal(it.as_bytes()));
+        wrapped("to keep ", &format!("{keeps}:")) + &command_line("  ", &command)
     }
 }

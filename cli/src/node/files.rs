@@ -7,12 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     jobs::node::Node,
-    staging::{Owner, Stage, is_mount_point, parent, remains, sync_directory},
+    staging::{Owner, Stage, copy_selinux_label, is_mount_point, parent, remains, sync_directory},
 };
-use rustix::fs::{FlockOperation, flock};
+use rustix::{
+    fs::{FlockOperation, flock},
+    io::Errno,
+};
 
 use super::owning;
 
@@ -88,17 +91,36 @@ pub fn fingerprint(node: &Node) -> Result<Vec<(PathBuf, Option<[i64; 2]>)>> {
     Ok(files.iter().map(|file| (file.clone(), changed(file))).collect())
 }
 
+/// Whether a server has locked the db in the data dir, or `None` if the system does not tell.
+pub(super) fn is_db_locked(node: &Node) -> Option<bool> {
+    match File::open(node.member_dir().join("snap/db")) {
+        Ok(db) => match flock(&db, FlockOperation::NonBlockingLockShared) {
+            Ok(()) => Some(false),
+            Err(error) => (error == Errno::WOULDBLOCK).then_some(true),
+        },
+        Err(error) => (error.kind() == io::ErrorKind::NotFound).then_some(false),
+    }
+}
+
 /// Checks that no server has the db open, whoever has started it.
 pub(super) fn require_unused(node: &Node) -> Result<()> {
-    let db = node.member_dir().join("snap/db");
-    let locked =
-        File::open(&db).map_or(Ok(()), |file| flock(&file, FlockOperation::NonBlockingLockShared));
-    locked.map_err(|_| {
-        anyhow!(
-            "a process still has {} open: find the process with `fuser`, and stop it",
-            db.display()
-        )
-    })
+    ensure!(
+        is_db_locked(node) != Some(true),
+        "a process still has {} open: find the process with `fuser`, and stop it",
+        node.member_dir().join("snap/db").display()
+    );
+    Ok(())
+}
+
+/// Gives the `member` of `source`, and its WAL, the SELinux labels of `data_dir` and `wal_dir`.
+pub(super) fn label_like(
+    (data_dir, wal_dir): (&Path, &Path),
+    source: &Path,
+    source_wal: Option<&Path>,
+) -> Result<()> {
+    let (old, new) = (data_dir.join("member"), source.join("member"));
+    copy_selinux_label(if exists(&old)? { &old } else { data_dir }, &new)?;
+    Ok(copy_selinux_label(wal_dir, source_wal.unwrap_or(&new.join("wal")))?)
 }
 
 /// Makes `aside` a data dir with the node's `member` and its WAL. Creates nothing if the node has neither.
@@ -274,4 +296,36 @@ fn exists(path: &Path) -> Result<bool> {
 
 pub(super) fn doing(what: &str, path: &Path) -> impl FnOnce() -> String {
     move || format!("cannot {what} {}", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::fs::{XattrFlags, getxattr, setxattr};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn new_data_gets_the_labels_of_the_old_data_dir_and_wal_dir() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        for name in ["data", "log", "new/member/snap", "new/member/wal"] {
+            fs::create_dir_all(at(name)).unwrap();
+        }
+        let files = ["new/member/snap/db", "new/member/wal/0.wal"];
+        files.iter().for_each(|name| fs::write(at(name), "").unwrap());
+        let labels = ["system_u:object_r:etcd_var_lib_t:s0", "system_u:object_r:var_log_t:s0"];
+        for (name, label) in ["data", "log"].into_iter().zip(labels) {
+            setxattr(at(name), "security.selinux", label.as_bytes(), XattrFlags::empty()).unwrap();
+        }
+
+        label_like((&at("data"), &at("log")), &at("new"), None).unwrap();
+
+        let label_of = |name| {
+            let mut label = [0; 64];
+            let len = getxattr(at(name), "security.selinux", &mut label[..]).unwrap();
+            String::from_utf8_lossy(&label[..len]).into_owned()
+        };
+        assert_eq!(files.map(label_of), labels);
+    }
 }

@@ -136,7 +136,7 @@ impl Journal {
             new_wal_dir: None,
             dir_for_old_data: seen.settings.dir_for_old_data.clone(),
             was_unreadable: (data.has_db && !data.is_running && data.revision.is_none())
-                || seen.has_deleted_db_open,
+                || seen.serves_unsaved_db(),
             new_cluster_id: None,
             new_revision: 0,
             highest_old_revision: known

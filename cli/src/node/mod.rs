@@ -7,7 +7,6 @@
 
 mod answer;
 mod console;
-mod deleted_db;
 mod dropped;
 mod failure;
 mod files;
@@ -17,6 +16,7 @@ mod members;
 mod membership;
 pub mod observation;
 mod observe;
+mod open_db;
 mod owning;
 mod placing;
 pub mod plan;

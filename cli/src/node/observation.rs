@@ -47,9 +47,11 @@ pub struct Observation {
     pub data: Data,
     #[serde(rename = "files")]
     pub file_diagnosis: Probed<FileDiagnosis>,
-    /// Whether etcd serves from a deleted db, which can still be read through its process.
-    #[serde(rename = "has_deleted_db")]
-    pub has_deleted_db_open: bool,
+    pub served_db: ServedDb,
+    /// Only examined if the data dir lacks a file that the running etcd uses.
+    pub rescue: Rescue,
+    /// Whether this machine lacks every address under which the member list has this member.
+    pub lacks_listed_address: bool,
     /// Whether a file with the settings of etcd's unit has changed since its start.
     #[serde(rename = "has_newer_settings")]
     pub settings_changed_since_etcd_start: bool,
@@ -108,6 +110,48 @@ pub struct NodeSettings {
     /// Whether it is the main store of an API server on this machine, and whether kubeadm made that.
     pub serves_kubernetes: bool,
     pub is_kubeadm: bool,
+}
+
+/// Where the running etcd keeps the data that it serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServedDb {
+    /// This is also the value if etcd does not run.
+    #[default]
+    InDataDir,
+    /// etcd has locked the db in its data dir, but that file stays behind the served revision.
+    AheadOfFile,
+    /// The db can still be read through etcd's process.
+    Deleted,
+    /// The same for a db that was moved, or that lies beneath a mount.
+    Hidden,
+    /// etcd does not use the db in its data dir, and its process was not found.
+    NotFound,
+}
+
+/// What it takes to save the data that etcd serves from outside its data dir.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rescue {
+    /// The link in `/proc` to that db.
+    pub db_link: Option<PathBuf>,
+    /// The directory that has the snapshot which `doctor` advises, or else one with room for it.
+    pub place: Option<Place>,
+    /// The revision of that snapshot, if it has just been saved.
+    pub snapshot_revision: Option<i64>,
+    pub is_data_dir_full: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Place {
+    pub dir: PathBuf,
+    pub is_in_memory: bool,
+}
+
+/// One of several states that contradict each other, and the command that continues with it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Alternative {
+    pub keeps: String,
+    pub command: String,
 }
 
 /// Something on the machine that would fail a command.
@@ -258,9 +302,6 @@ pub struct ClientEnvironment {
     pub etcdctl_env_vars: String,
     pub etcdctl: Option<PathBuf>,
     pub has_playbook: bool,
-    /// The revision of the snapshot that `doctor` advises, if that has just been saved.
-    #[serde(rename = "rescued_revision")]
-    pub rescue_snapshot_revision: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -451,6 +492,12 @@ pub enum ClusterOrigin {
     #[default]
     #[serde(rename = "Unmarked")]
     Unknown,
+}
+
+impl ServedDb {
+    pub fn is_in_data_dir(self) -> bool {
+        matches!(self, Self::InDataDir | Self::AheadOfFile)
+    }
 }
 
 impl<T> Probed<T> {

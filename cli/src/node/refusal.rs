@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Host, Observation, files, plan::RESCUED_SNAPSHOT};
+use super::{Host, Observation, files, observation::Alternative, plan::RESCUED_SNAPSHOT};
 use crate::request::Request;
 
 const FILE: &str = "/run/etcdsnap-refusal.json";
@@ -21,6 +21,9 @@ pub struct LastRefusal {
     /// A command that makes progress and needs no decision.
     #[serde(rename = "next")]
     pub suggested_command: Option<String>,
+    /// The commands among which only the user can choose.
+    #[serde(default)]
+    pub choices: Vec<Alternative>,
     /// In Unix seconds.
     pub time: i64,
     /// The refusal holds only while this stays the same.
@@ -28,7 +31,13 @@ pub struct LastRefusal {
 }
 
 impl LastRefusal {
-    pub fn store(host: &Host<'_>, seen: &Observation, message: String, next: Option<String>) {
+    pub fn store(
+        host: &Host<'_>,
+        seen: &Observation,
+        message: String,
+        next: Option<String>,
+        choices: Vec<Alternative>,
+    ) {
         if host.request.is_dry_run {
             return;
         }
@@ -39,6 +48,7 @@ impl LastRefusal {
             command_words: words,
             message,
             suggested_command: next,
+            choices,
             time: seen.now,
             situation,
         };
@@ -50,8 +60,8 @@ impl LastRefusal {
 
     pub(super) fn load(seen: &Observation) -> Option<Self> {
         let last: Self = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
-        let is_recent = seen.now - last.time < REMEMBERED_SECONDS;
-        (is_recent && last.situation == describe_situation(seen, &last.command_words))
+        let may_hold = seen.now - last.time < REMEMBERED_SECONDS || !last.choices.is_empty();
+        (may_hold && last.situation == describe_situation(seen, &last.command_words))
             .then_some(last)
     }
 

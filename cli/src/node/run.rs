@@ -12,9 +12,9 @@ use etcdsnap_engine::{
 };
 
 use super::{
-    Console, Host,
-    deleted_db::{DeletedDb, move_copy_aside},
-    dropped, failure, files, placing,
+    Console, Host, dropped, failure, files,
+    open_db::{OpenDb, move_copies_aside},
+    placing,
     plan::NodePlan,
     pods, systemd,
 };
@@ -48,6 +48,8 @@ pub struct PlanExecutor<'h> {
     pub(super) served: Option<(ClusterId, i64)>,
     /// Why a plain stop does not last.
     failed_hold: Option<anyhow::Error>,
+    /// The db outside the data dir, from its first copy until etcd has stopped.
+    open_db: Option<OpenDb>,
 }
 
 impl<'h> PlanExecutor<'h> {
@@ -66,6 +68,7 @@ impl<'h> PlanExecutor<'h> {
             old_containers: Vec::new(),
             served: None,
             failed_hold: None,
+            open_db: None,
         }
     }
 
@@ -146,6 +149,9 @@ impl<'h> PlanExecutor<'h> {
         // A lost terminal must not leave the control plane down.
         signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
         let node = &self.host.node;
+        // This comes before every action, because etcd also exits when its member is removed.
+        let copy = self.plan.db_copy.as_ref();
+        self.open_db = copy.map(|copy| OpenDb::copy_before_stop(node, copy)).transpose()?;
         if let Some(ended) = self.plan.abandoned_journal.take() {
             // On a full disk, only this makes room for the journal.
             let discarded = if self.plan.data_dir_swap.is_none() {
@@ -230,14 +236,11 @@ impl<'h> PlanExecutor<'h> {
     }
 
     fn perform_keeping_db(&mut self, action: &Action) -> Result<String> {
-        let Some(copy) = self.plan.db_copy.as_ref().filter(|copy| copy.etcd_stop == *action) else {
-            return self.perform(action);
-        };
-
-        let db = DeletedDb::copy_before_stop(&self.host.node, &copy.path)?;
-        // etcd may have exited even if the action fails.
         let outcome = self.perform(action);
-        db.copy_after_stop().and(outcome)
+        let stops_etcd = self.plan.db_copy.as_ref().is_some_and(|copy| copy.etcd_stop == *action);
+        // etcd may have exited even if an action fails.
+        let db = self.open_db.take_if(|_| stops_etcd || outcome.is_err());
+        db.map_or(Ok(()), OpenDb::copy_after_stop).and(outcome)
     }
 
     /// Returns the outcome, which does not repeat the plan.
@@ -284,11 +287,11 @@ impl<'h> PlanExecutor<'h> {
             }
             (Action::SetAside, Some(journal), _) => {
                 files::require_unused(node)?;
+                let present = (node.data_dir.as_path(), &*node.log_dir());
+                files::label_like(present, &journal.new_data_dir, journal.new_wal_dir.as_deref())?;
                 journal.enter(node, Phase::SettingAside)?;
                 files::set_aside(node, &journal.dir_for_old_data)?;
-                if let Some(copy) = &self.plan.db_copy {
-                    move_copy_aside(&copy.path, &journal.dir_for_old_data)?;
-                }
+                move_copies_aside(node, self.plan.db_copy.as_ref(), &journal.dir_for_old_data)?;
                 journal.enter(node, Phase::MovingIn)?;
                 self.aside().map_or("this node had no data", |_| DONE).to_owned()
             }

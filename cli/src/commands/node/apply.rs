@@ -11,6 +11,7 @@ use etcdsnap_engine::{
 use super::{
     going_back, machine,
     next_data::{NextData, Source},
+    no_state::NoState,
 };
 use crate::{
     args::Connection,
@@ -107,7 +108,13 @@ impl Applying<'_> {
         let rescues = is_new
             && !self.console.is_dry_run
             && staged::reads_deleted_db_through_etcd_process(seen, &host.request);
-        let rescued = self.executor.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
+        let rescued = self
+            .executor
+            .plan
+            .db_copy
+            .clone()
+            .filter(|_| rescues)
+            .map(|copy| copy.on_other_disk.unwrap_or(copy.path));
         if self.executor.begin()? {
             let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
             // etcd may also have written to an old dir, or to its deleted db.
@@ -130,11 +137,7 @@ impl Applying<'_> {
             return Ok(());
         }
 
-        let next = self.stage(seen, uses_own, None).inspect_err(|error| {
-            if let Some(Next { message, command }) = error.downcast_ref() {
-                LastRefusal::store(self.host, seen, format!("{message}: `{command}`"), None);
-            }
-        })?;
+        let next = self.stage(seen, uses_own, None)?;
         let assessment =
             next.as_ref().map(|it| staged::assess_losses(seen, request, &it.facts)).transpose()?;
         let Some((next, assessment)) = next.zip(assessment).filter(|(next, _)| !next.is_partial)
@@ -150,7 +153,7 @@ impl Applying<'_> {
             || (request.verb == Verb::Restore && !seen.inputs.includes_own_data_dir)
         {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.executor);
-        } else if !uses_own && seen.data.has_log && !seen.has_deleted_db_open {
+        } else if !uses_own && seen.data.has_log && !seen.has_deleted_db_open() {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
@@ -166,7 +169,7 @@ impl Applying<'_> {
             .extend(next.warnings.iter().chain(&assessment.warnings).cloned());
         assessment.require_accepted(seen, request).inspect_err(|refusal| {
             let next = refusal.next_step.as_ref().and_then(plan::NextStep::command);
-            LastRefusal::store(self.host, seen, refusal.message.clone(), next);
+            LastRefusal::store(self.host, seen, refusal.message.clone(), next, Vec::new());
             self.executor.plan.warnings.iter().for_each(|it| self.console.say("warning: ", it))
         })?;
         self.adopt(next, assessment);
@@ -182,11 +185,36 @@ impl Applying<'_> {
     ) -> Result<Option<NextData>> {
         let old_writes = OldWrites::read(self.host, seen);
         self.order.compared_keys = old_writes.keys();
-        let mut next = self.source.stage(self.host, &self.order, uses_own, rescued)?;
+        let staged = self.source.stage(self.host, &self.order, uses_own, rescued);
+        let mut next = staged.map_err(|error| match error.downcast() {
+            Ok(no_state) => self.refuse(seen, no_state),
+            Err(error) => error,
+        })?;
         if let Some(next) = &mut next {
             next.facts.old_dir_comparisons = old_writes.in_next_data(seen, &next.staged.versions);
         }
         Ok(next)
+    }
+
+    /// Names the copies on this node that were passed over, or else the user's choices.
+    fn refuse(&self, seen: &Observation, no_state: NoState) -> anyhow::Error {
+        let (host, NoState { message, next, choices }) = (self.host, no_state);
+        let mut copies = seen.paths_to_recover_from();
+        copies.retain(|copy| !host.request.inputs.iter().any(|input| copy.starts_with(input)));
+        if let Some(copy) = copies.first().filter(|_| choices.is_empty()) {
+            let message = format!(
+                "the data cannot be recovered from these inputs, but {} has data of this member. Pass it too",
+                copy.display()
+            );
+            let mut command = host.request.as_interactive_command().unconfirmed();
+            command.operands.extend(copies);
+            return Next { message, command: command.to_string() }.into();
+        }
+
+        self.console.show_choices(&choices);
+        let Some(command) = next else { return anyhow::Error::msg(message) };
+        LastRefusal::store(host, seen, format!("{message}: `{command}`"), None, choices);
+        Next { message, command }.into()
     }
 
     /// Observes the stopped node, and decides again. The next data is written again if it `is_outdated`.

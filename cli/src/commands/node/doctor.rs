@@ -17,11 +17,11 @@ use crate::{
     exit::{Answer, Exit},
     node::{
         Diagnosis, Host, Observation,
-        observation::{FaultKind, Probed},
+        observation::{Alternative, FaultKind, Probed},
         observe,
         plan::{
-            CheckReport, CheckResult, JournalStatus, NextStep, NodeAdvice, NodeState, ServingPeer,
-            advise, run_health_checks,
+            CheckReport, CheckResult, JournalStatus, ListedAddress, NextStep, NodeAdvice,
+            NodeState, ServingPeer, advise, run_health_checks,
         },
     },
     output::{self, Table, Tone, for_terminal, wrapped},
@@ -29,12 +29,13 @@ use crate::{
 
 /// How long a usual start takes to find a leader.
 const START: Duration = Duration::from_secs(12);
-const BY_HAND: [&str; 5] = [
-    "1. run doctor on the other nodes. If any node is HEALTHY, you only need to fix the network",
-    "2. otherwise, stop every node with `etcdsnap node stop`",
-    "3. copy the data dirs of all nodes to one node",
-    "4. recover on that node with `etcdsnap recover COPY… BACKUP --apply --others-stopped`",
-    "5. rejoin the other nodes, one at a time, with `etcdsnap node rejoin`",
+const CHECK_NETWORK: &str =
+    "run doctor on the other nodes. If any is HEALTHY, fix the network and skip the other steps";
+const BY_HAND: [&str; 4] = [
+    "stop every node with `etcdsnap node stop`",
+    "copy the data dirs of all nodes to one node",
+    "recover on that node with `etcdsnap recover COPY… BACKUP --apply --others-stopped`",
+    "rejoin the other nodes, one at a time, with `etcdsnap node rejoin`",
 ];
 
 struct Report<'r> {
@@ -131,17 +132,20 @@ impl Report<'_> {
             ),
             (step, _) => output::next_line(&safe(step.command().as_deref().unwrap_or("nothing"))),
         };
+        text.extend(advice.choices.iter().map(Alternative::lines));
+        let without_backup = advice.without_backup.as_deref().map(safe);
+        text.extend(without_backup.map(|it| output::command_line("without a backup: ", &it)));
         text.extend(advice.question.map(|question| wrapped("first: ", question)));
         if matches!(advice.step, NextStep::Playbook(_)) {
             text += &wrapped(
                 "where: ",
                 "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. List your backups in the etcd_backups variable, and set credentials in etcd_environment",
             );
+            let has_moved = seen.listed_address() == ListedAddress::Changed;
+            let steps = (!has_moved).then_some(CHECK_NETWORK).into_iter().chain(BY_HAND);
+            let numbered = (1..).zip(steps).filter(|_| !seen.client.has_playbook);
             text.extend(
-                BY_HAND
-                    .iter()
-                    .filter(|_| !seen.client.has_playbook)
-                    .map(|step| wrapped("by hand: ", step)),
+                numbered.map(|(number, step)| wrapped("by hand: ", &format!("{number}. {step}"))),
             );
         }
         let etcd = match seen.local_etcd.status() {
@@ -275,12 +279,16 @@ impl Report<'_> {
             "cause": advice.cause,
             "command": advice.step.command(),
             "task": if let NextStep::Manual(task) = &advice.step { Some(task) } else { None },
+            "commandWithoutBackup": advice.without_backup,
+            "choices": advice.choices,
             "warnings": self.warnings(),
             "name": seen.settings.name,
             "dataDir": seen.settings.data_dir,
             "walDir": seen.settings.wal_dir,
             "clientUrl": self.host.advertised_url(),
             "hasData": seen.data.has_db || seen.data.has_log,
+            "etcdRuns": !seen.local_etcd.is_port_closed(),
+            "servesUnsavedDb": seen.serves_unsaved_db(),
             "hasLeader": seen.local_etcd.status_if_serving().is_some(),
             "clusterId": seen.cluster(),
             "revision": seen.revision(),
@@ -289,6 +297,8 @@ impl Report<'_> {
             "unasked": Vec::from_iter(seen.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
             "unidentifiedCallers": seen.unidentified_peer_urls,
             "oldDirs": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
+            "dbCopies": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| it.is_file).map(|it| it.path.to_string_lossy())),
+            "listedAddress": seen.listed_address(),
             "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),
                 "clusterId": dir.cluster,

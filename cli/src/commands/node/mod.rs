@@ -5,6 +5,7 @@ mod doctor;
 mod going_back;
 mod machine;
 mod next_data;
+mod no_state;
 mod restore_source;
 
 use anyhow::{Result, ensure};

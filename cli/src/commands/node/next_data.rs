@@ -1,19 +1,20 @@
 //! Turns the arguments of `restore` or `recover` into the next data of this node.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
     Error,
     datadir::{self, size_bytes},
     finding::{Code, Finding, Severity},
-    jobs::{
-        node::{Order, Staged},
-        recover::Found,
-    },
+    jobs::node::{Order, Staged},
     staging::Owner,
 };
 
+use super::no_state::NoState;
 use crate::{
     args::{Apply, Recover, Restore},
     commands::{doctor::Told, recover, restore},
@@ -24,8 +25,6 @@ use crate::{
         retry,
     },
     output::cause,
-    request::Request,
-    suggest::Next,
 };
 
 /// The command with `--apply`.
@@ -131,10 +130,7 @@ impl<'a> Source<'a> {
                 Ok(recovered(host, args, order, paths, false).context("etcd is still modifying this node's data, so run `etcdsnap node stop` first. An attempt to recover without this node's data failed")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
-            Ok(None) => bail!(
-                "{} contains no data; specify a backup, a continuous archive, or copies of the other members' data dirs",
-                host.node.data_dir.display()
-            ),
+            Ok(None) => Err(NoState::without_inputs(host).into()),
             next => next,
         }
     }
@@ -215,7 +211,9 @@ fn recovered(
             found = vouched;
         }
     }
-    let Some(recovery) = &found.answer.recovery else { return Err(no_state(host, args, &found)) };
+    let Some(recovery) = &found.answer.recovery else {
+        return Err(NoState::of(host, args, &found, with_own).into());
+    };
     let plan = &mut order.restore.plan;
     plan.contents = restore::restore_contents_from_args(&args.parts)?;
     plan.contents.revision = recover::chosen(context, args, &found)?
@@ -227,11 +225,15 @@ fn recovered(
         .recover(&found, &order, &context.ui)
         .inspect_err(restore::print_keys_with_missing_lease)?;
 
-    let open = recovery
-        .ledger
-        .iter()
-        .filter(|line| line.is_open())
-        .map(|line| (format!("{:?} {}", line.status, line.path), line.in_words()));
+    let open = recovery.ledger.iter().filter(|line| line.is_open()).map(|line| {
+        let path = PathBuf::from(&line.path);
+        let is_unused_db = line.part == "db" && is_unused_file_in(&path, &line.input, paths);
+        let kind = match is_unused_db {
+            true => LossKind::OldDir(path),
+            false => LossKind::IncompleteRecovery(format!("{:?} {}", line.status, line.path)),
+        };
+        DataLoss { kind, text: line.in_words() }
+    });
     let doubts = recovery
         .holes
         .iter()
@@ -246,11 +248,9 @@ fn recovered(
         };
         Some(DataLoss { kind, text: omission.message.clone() })
     });
-    let losses = open
-        .chain(doubts)
-        .map(|(kind, text)| DataLoss { kind: LossKind::IncompleteRecovery(kind), text })
-        .chain(omissions)
-        .collect();
+    let doubts =
+        doubts.map(|(kind, text)| DataLoss { kind: LossKind::IncompleteRecovery(kind), text });
+    let losses = open.chain(doubts).chain(omissions).collect();
     Ok(Some(NextData {
         staged,
         origin: recover::origin(recovery),
@@ -265,117 +265,9 @@ fn recovered(
     }))
 }
 
-/// Says why the inputs give no state, and which command gets one.
-fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
-    let answer = &found.answer;
-    let given = Vec::from_iter(args.evidence.paths.iter().map(|path| path.display().to_string()));
-    let command = |verb: &str, paths: &[String], switch: Option<&str>| {
-        let mut next = host.request.command_line.clone().unconfirmed();
-        (next.command, next.operands) =
-            (verb.to_owned(), paths.iter().map(PathBuf::from).collect());
-        if verb == "restore" {
-            next.flags
-                .iter_mut()
-                .filter(|it| it.name == "--wal-dir")
-                .for_each(|it| it.name = "--source-wal-dir".to_owned());
-            next.flags =
-                next.flags.iter().filter(|it| next.argument(&it.name).is_some()).cloned().collect();
-        }
-        switch
-            .into_iter()
-            .fold(next, |next, flag| next.with_flag(flag))
-            .with_flag("--apply")
-            .to_string()
-    };
-    let choices = answer
-        .choices
-        .iter()
-        .map(|it| format!("{} at revision {}", it.paths.join(" with "), it.revision));
-    let (what, command) = match (Vec::from_iter(choices).as_slice(), given.as_slice()) {
-        ([], []) if answer.salvage.is_some() => (
-            "Pass a backup too. If you do not have one, use --salvage --dry-run to see what a partial recovery would lose"
-                .to_owned(),
-            command("recover", &["BACKUP".to_owned()], None),
-        ),
-        ([], _) if answer.salvage.is_some() => (
-            "Unless you have another backup, you can salvage only part of the data".to_owned(),
-            command("recover", &given, Some("--salvage")),
-        ),
-        ([], []) => {
-            ("Pass a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
-        }
-        (choices @ [_, ..], [backup]) => {
-            let choose = format!("Choose {}", choices.join(" or "));
-            let skip_hash_check = lacks_checksum(found, backup).then_some("--skip-hash-check");
-            let restore = command("restore", &given, skip_hash_check);
-            if is_newest_choice(found, backup) {
-                (format!("{choose}. Restoring moves this node's current data to another directory"), restore)
-            } else {
-                let keep = command("recover", &[], None);
-                let what = format!(
-                    "{choose}. To keep this node's data, run `{keep}`. To go back to {backup}, run `{restore}`. Run doctor for details"
-                );
-                (what, doctor_of_inputs(host, args))
-            }
-        }
-        _ => ("Run doctor for details".to_owned(), doctor_of_inputs(host, args)),
-    };
-    Next {
-        message: format!(
-            "the data cannot be recovered from these inputs: {}. {what}",
-            answer.summary
-        ),
-        command,
-    }
-    .into()
-}
-
-/// Whether `input` is a file that `restore` refuses by default, such as a copy of a db.
-fn lacks_checksum(found: &Found, input: &str) -> bool {
-    let members = found.answer.members.iter().filter(|member| member.path == input);
-    let mut findings = members.flat_map(|member| &member.findings);
-    std::path::Path::new(input).is_file() && findings.any(|finding| finding.code == Code::NoTrailer)
-}
-
-/// Whether `input` has a higher revision than every other choice, and was also written last.
-fn is_newest_choice(found: &Found, input: &str) -> bool {
-    let last_write = |path: &str| {
-        let member = found.answer.members.iter().find(|member| member.path == path)?;
-        Some(member.last_write?.not_before?.time)
-    };
-
-    let choices = &found.answer.choices;
-    let Some(own) = choices.iter().find(|choice| choice.paths == [input]) else { return false };
-    let is_not_later = |path: &String| {
-        last_write(path).zip(last_write(input)).is_some_and(|(theirs, own)| theirs <= own)
-    };
-    choices.iter().filter(|other| other.paths != own.paths).all(|other| {
-        let is_empty = other.revision <= 1;
-        other.revision < own.revision && (is_empty || other.paths.iter().all(is_not_later))
-    })
-}
-
-/// The `doctor` command for the node's data dir and the inputs of `args`.
-fn doctor_of_inputs(host: &Host<'_>, args: &Recover) -> String {
-    let node = &host.node;
-    let inputs = &args.evidence.paths;
-    let adds_own = node.member_dir().exists() && !inputs.iter().any(|path| node.is_own(path));
-    let paths = Vec::from_iter(adds_own.then_some(&node.data_dir).into_iter().chain(inputs));
-
-    // If one data dir has a --wal-dir, each needs one, in the same order.
-    let usual_wal_dir = |path: &&PathBuf| match node.is_own(path) {
-        true => Some(node.log_dir()),
-        false => Some(datadir::locate(path).ok()?.member?.1.join("wal")),
-    };
-    let mut wal_dirs = args.evidence.wal_dir.clone();
-    if wal_dirs.is_empty() && node.wal_dir.is_some() {
-        wal_dirs.extend(paths.iter().filter_map(usual_wal_dir));
-    } else if adds_own && !wal_dirs.is_empty() {
-        wal_dirs.insert(0, node.log_dir());
-    }
-
-    Request::new("doctor", paths)
-        .with_paths("--wal-dir", &wal_dirs)
-        .keeping(&host.request.command_line, &["--restored-with-bump", "--for-etcd", "--manifest"])
-        .to_string()
+/// Whether `file` lies in the data dir `input` without being its db, and is none of the `inputs`.
+fn is_unused_file_in(file: &Path, input: &str, inputs: &[PathBuf]) -> bool {
+    let is_data_dir =
+        datadir::locate(input.as_ref()).is_ok_and(|it| it.member.is_some() && it.db != file);
+    is_data_dir && file.is_file() && !inputs.iter().any(|given| given == file)
 }

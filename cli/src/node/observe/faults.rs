@@ -1,6 +1,7 @@
 //! Finds what on this machine would fail a command.
 
 mod certificates;
+mod unmounted;
 
 use std::{
     fs, io,
@@ -48,7 +49,9 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         );
     }
     if let Err(error) = node.require_mounted() {
-        add(FaultKind::NotMounted, engine_sentence(&error), Some(format!("mount {}", at(&error))));
+        let mount_point = error.path().unwrap_or(&node.data_dir);
+        let (cause, remedy) = unmounted::explain(host, seen, mount_point);
+        add(FaultKind::NotMounted, cause, Some(remedy));
     }
     if let Err(error) = node.require_space(None) {
         add(FaultKind::DiskFull, error.cause().to_string() + &largest(&error), None);

@@ -6,6 +6,8 @@ pub(super) mod control_plane;
 mod faults;
 mod peers;
 mod readings;
+mod rescue;
+mod served_db;
 mod stored;
 
 use std::{
@@ -16,7 +18,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    jobs::node::{Goal, Node, Phase, revision_in},
+    jobs::node::{Goal, Node, Phase},
     shell,
     time::Time,
 };
@@ -27,9 +29,9 @@ use super::{
     members::Member,
     observation::{
         ClientEnvironment, ControlPlane, ControlPlaneTroubleKind, EtcdLogFindings, LastRefusal,
-        NodeSettings, Observation, Probed, RejectedSetting, Reply,
+        NodeSettings, Observation, Probed, RejectedSetting, Reply, ServedDb, host_of,
     },
-    plan::{PLAYBOOK_PATH, RESCUED_SNAPSHOT},
+    plan::PLAYBOOK_PATH,
     requests::Verb,
     retry, systemd,
     waiting::reason,
@@ -91,7 +93,13 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
             Err(error) => Err(error).into(),
         };
     }
-    seen.has_deleted_db_open = !seen.local_etcd.is_port_closed() && node.deleted_db().is_some();
+    let (served_db, db_link) = served_db::locate(host, &seen);
+    seen.served_db = served_db;
+    if !seen.local_etcd.is_port_closed() && (served_db != ServedDb::InDataDir || !seen.data.has_log)
+    {
+        seen.rescue = rescue::find(host, &seen, db_link);
+    }
+    seen.lacks_listed_address = lacks_every_address(&seen.data.peer_urls);
     if verb == Verb::Doctor && !seen.local_etcd.is_port_closed() && !seen.data.is_running {
         seen.settings_changed_since_etcd_start = has_newer_settings(node);
     }
@@ -187,7 +195,6 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
         )
         .join(" "),
         etcdctl: etcdctl(&host.node),
-        rescue_snapshot_revision: rescued_revision(host),
         has_playbook: Path::new(PLAYBOOK_PATH).exists(),
     }
 }
@@ -201,13 +208,10 @@ fn has_newer_settings(node: &Node) -> bool {
     changes.map(Time::from).any(|changed| changed > started)
 }
 
-fn rescued_revision(host: &Host<'_>) -> Option<i64> {
-    const RECENT_SECONDS: u64 = 300;
-    let age = fs::metadata(RESCUED_SNAPSHOT).ok()?.modified().ok()?.elapsed().ok()?;
-    if age.as_secs() >= RECENT_SECONDS {
-        return None;
-    }
-    revision_in(RESCUED_SNAPSHOT.as_ref(), &host.reading)
+/// A host name is not resolved, so it counts as an address of this machine.
+fn lacks_every_address(urls: &[String]) -> bool {
+    let address = |url: &String| host_of(url)?.trim_matches(['[', ']']).parse().ok();
+    !urls.is_empty() && urls.iter().all(|url| address(url).is_some_and(lacks_address))
 }
 
 /// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.

@@ -21,7 +21,8 @@ use crate::{
     node::{
         Host, Staging, dropped,
         observation::{
-            ClusterRevision, FileDiagnosis, InputFacts, Observation, Probed, UnfinishedSwap,
+            ClusterRevision, FileDiagnosis, InputFacts, Observation, Probed, ServedDb,
+            UnfinishedSwap,
         },
         requests::Verb,
         retry,
@@ -140,7 +141,7 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
                 .any(|(is, was)| is.is_some() && was.is_some() && is != *was),
         };
     }
-    if verb == Verb::Stop && (seen.data.has_db || seen.local_etcd.is_port_closed()) {
+    if verb == Verb::Stop && seen.served_db == ServedDb::InDataDir {
         return;
     }
     (seen.old_dirs, seen.ignored_dirs) = (node.old_dirs(&host.reading), dropped::read());

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::types::NextStep;
-use crate::node::observation::Fault;
+use crate::node::observation::{Alternative, Fault};
 
 /// The playbook of 0.1.4 rejoins a node in any state that it does not list, so none may be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -40,6 +40,10 @@ pub struct NodeAdvice {
     pub step: NextStep,
     /// What the user should ask first.
     pub question: Option<&'static str>,
+    /// The command for a user who has no backup for the step.
+    pub without_backup: Option<String>,
+    /// The commands among which only the user can choose.
+    pub choices: Vec<Alternative>,
 }
 
 pub(super) enum CheckOutcome {
@@ -65,7 +69,14 @@ impl NodeState {
 
 impl NodeAdvice {
     pub(super) fn new(state: NodeState, cause: impl Into<String>, step: NextStep) -> Self {
-        Self { state, cause: cause.into(), step, question: None }
+        Self {
+            state,
+            cause: cause.into(),
+            step,
+            question: None,
+            without_backup: None,
+            choices: Vec::new(),
+        }
     }
 
     pub(super) fn manual(

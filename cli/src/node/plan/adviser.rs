@@ -47,6 +47,13 @@ impl NodeAdviser<'_> {
         if let Some(refusal) = &self.node.last_refusal
             && refusal.is_of(&command)
         {
+            if !refusal.choices.is_empty() {
+                let cause = format!("the inputs of `{command}` contradict each other");
+                let task =
+                    "choose the data to keep. Each command gives up the writes of the others";
+                let advice = NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);
+                return NodeAdvice { choices: refusal.choices.clone(), ..advice };
+            }
             let task = format!(
                 "`etcdsnap {}` was refused: {}",
                 shell::line(&refusal.command_words),
@@ -124,6 +131,27 @@ impl NodeAdviser<'_> {
         self.advise_recover(state, cause, inputs_besides_own_data_dir)
     }
 
+    /// Recovers damaged data with its copies on this node, and with a backup unless they suffice.
+    pub fn advise_recover_with_copies(
+        &self,
+        state: NodeState,
+        cause: &str,
+        may_need_backup: bool,
+    ) -> NodeAdvice {
+        let mut inputs = self.node.paths_to_recover_from();
+        let copies = self.node.old_dirs_to_recover_from();
+        if !may_need_backup || copies.iter().any(|copy| copy.is_file && copy.is_continued_by_wal) {
+            return self.advise_recover(state, cause, inputs);
+        }
+
+        let recover = self.request.command_line.with_command_and_apply_flag("recover", &inputs);
+        let salvage = recover.with_switch("--salvage", inputs.is_empty()).to_string();
+        inputs.insert(0, BACKUP_PLACEHOLDER.into());
+        let advice = self.advise_recover(state, cause, inputs);
+        let without_backup = matches!(advice.step, NextStep::Run(_)).then_some(salvage);
+        NodeAdvice { without_backup, ..advice }
+    }
+
     pub fn advise_restore(&self, state: NodeState, cause: &str, backup: &str) -> NodeAdvice {
         self.advise_command(
             state,
@@ -143,10 +171,9 @@ impl NodeAdviser<'_> {
         }
 
         // The earlier history is then only in a backup.
-        let may_have_bootstrapped_over_damaged_data =
-            state == NodeState::Damaged && self.node.fresh_bootstrap.is_some();
-        if may_have_bootstrapped_over_damaged_data {
-            self.advise_recover(state, cause, vec![BACKUP_PLACEHOLDER.into()])
+        let may_have_bootstrapped_over_damaged_data = self.node.fresh_bootstrap.is_some();
+        if state == NodeState::Damaged {
+            self.advise_recover_with_copies(state, cause, may_have_bootstrapped_over_damaged_data)
         } else {
             self.advise_recover_from_own_data(state, cause)
         }

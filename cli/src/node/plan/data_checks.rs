@@ -8,12 +8,57 @@ use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
     old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, was_idle_for_a_day_before},
-    only_copy::{RESCUED_SNAPSHOT, may_snapshot_of_deleted_db_fail, step_to_save_live_data},
+    only_copy::{may_snapshot_of_deleted_db_fail, step_to_save_live_data, warning_if_in_memory},
+    types::NextStep,
 };
-use crate::node::observation::{MemberStatus, Probed};
+use crate::node::observation::{MemberStatus, Probed, ServedDb};
 
 impl NodeAdviser<'_> {
+    /// Whatever else is wrong, its repair may stop etcd, so data outside the data dir comes first.
+    pub fn put_unsaved_data_first(&self, advice: NodeAdvice) -> NodeAdvice {
+        let node = self.node;
+        if advice.state == NodeState::Busy || !node.serves_unsaved_db() {
+            return advice;
+        }
+        if node.serves_hidden_db() {
+            return self.advise_on_hidden_db();
+        }
+
+        let is_fault_of_machine = matches!(
+            advice.state,
+            NodeState::NotMounted
+                | NodeState::DiskFull
+                | NodeState::ContainerRuntimeBroken
+                | NodeState::Certificate
+        );
+        if !is_fault_of_machine {
+            return advice;
+        }
+        let cause = format!("{}. Also, {}", node.describe_unsaved_db(), advice.cause);
+        if node.rescue.snapshot_revision.is_some() {
+            return NodeAdvice { cause, ..advice };
+        }
+        self.advise_saving(advice.state, &cause)
+    }
+
+    fn advise_on_hidden_db(&self) -> NodeAdvice {
+        let cause = self.node.describe_unsaved_db() + ". The stop copies that db";
+        self.advise_command(NodeState::Alarm, &cause, self.request.with_command("node stop"))
+    }
+
+    fn advise_saving(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        let warning = self.node.rescue.place.as_ref().and_then(warning_if_in_memory);
+        let cause = warning.map_or(cause.to_owned(), |warning| format!("{cause}; {warning}"));
+        match step_to_save_live_data(self.node, self.request) {
+            NextStep::Run(command) => self.advise_command(state, &cause, command),
+            step => NodeAdvice::new(state, cause, step),
+        }
+    }
+
     pub fn check_configured_dir_is_used(&self, local: &MemberStatus) -> CheckOutcome {
+        if self.node.serves_hidden_db() {
+            return CheckOutcome::Failed(self.advise_on_hidden_db());
+        }
         if self.have_files_vanished() {
             return CheckOutcome::Failed(self.advise_on_vanished_files());
         }
@@ -32,7 +77,7 @@ impl NodeAdviser<'_> {
             return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task));
         }
 
-        if node.has_deleted_db_open {
+        if node.has_deleted_db_open() {
             let cause = format!(
                 "etcd is using a deleted db, and after a restart it would use different data in {configured_dir}"
             );
@@ -50,12 +95,46 @@ impl NodeAdviser<'_> {
             return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Down, cause, task));
         }
 
+        if !node.served_db.is_in_data_dir() {
+            return CheckOutcome::Failed(self.advise_on_db_that_was_not_found());
+        }
+        if node.served_db == ServedDb::AheadOfFile {
+            let cause = format!(
+                "etcd serves revision {}, but the db in {configured_dir} has not reached it in ten seconds",
+                local.revision
+            );
+            let task = "check that the disk is not stalled, and that --backend-batch-interval is not that long. Otherwise, the db was overwritten: run `etcdsnap node stop`, and then doctor";
+            return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task));
+        }
+
         if !is_configured_dir_locked {
             return CheckOutcome::not_checked(format!(
                 "the kernel reports no lock on the files in {configured_dir}"
             ));
         }
         CheckOutcome::Passed
+    }
+
+    /// etcd uses none of the files in its data dir, and its process shows nothing.
+    fn advise_on_db_that_was_not_found(&self) -> NodeAdvice {
+        let (node, state) = (self.node, NodeState::Alarm);
+        let cause = node.describe_unsaved_db();
+        if node.rescue.snapshot_revision.is_none() {
+            self.advise_saving(state, &cause)
+        } else if node.is_saved_in_snapshot() {
+            let cause = format!("{cause}. That data is in {}", node.rescue_snapshot().display());
+            self.advise_command(state, &cause, self.request.with_command("node stop"))
+        } else {
+            self.advise_stopping_clients(state, &cause)
+        }
+    }
+
+    fn advise_stopping_clients(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        let task = format!(
+            "clients have written data since {} was saved. Stop the clients, delete that snapshot and rerun doctor",
+            self.node.rescue_snapshot().display()
+        );
+        NodeAdvice::manual(state, cause, task)
     }
 
     fn have_files_vanished(&self) -> bool {
@@ -69,15 +148,17 @@ impl NodeAdviser<'_> {
         }
 
         let runs_in_configured_dir = node.data.is_running;
-        let was_db_replaced_under_etcd = runs_in_configured_dir && node.has_deleted_db_open;
+        let was_db_replaced_under_etcd = runs_in_configured_dir && !node.served_db.is_in_data_dir();
         !node.data.has_db || !node.data.has_log || was_db_replaced_under_etcd
     }
 
     fn advise_on_vanished_files(&self) -> NodeAdvice {
         let node = self.node;
         let state = NodeState::NoData;
-        let cause = if node.has_deleted_db_open && node.data.has_db {
+        let cause = if node.has_deleted_db_open() && node.data.has_db {
             "etcd is using a deleted db, and another file has taken its place"
+        } else if node.data.has_db && node.data.has_log {
+            "etcd is still serving requests, but another file has taken the place of its db"
         } else {
             "etcd is still serving requests, but its files are gone"
         };
@@ -85,7 +166,7 @@ impl NodeAdviser<'_> {
             return self.advise_rejoin(state, cause);
         }
 
-        if !node.has_deleted_db_open
+        if !node.has_deleted_db_open()
             && let Some(moved_dir) = node.other_dir_used_by_etcd()
         {
             let cause = format!(
@@ -99,21 +180,24 @@ impl NodeAdviser<'_> {
             return self.advise_recover_from_own_data(state, cause);
         }
 
-        let Some(saved_revision) = node.client.rescue_snapshot_revision else {
-            let cause = format!("{cause}. Save the data before etcd stops");
-            return NodeAdvice::new(state, cause, step_to_save_live_data(node, self.request));
+        let Some(saved_revision) = node.rescue.snapshot_revision else {
+            return self.advise_saving(state, &format!("{cause}. Save the data before etcd stops"));
         };
 
-        let can_read_writes_since_snapshot = node.has_deleted_db_open || node.data.has_db;
-        if can_read_writes_since_snapshot {
-            self.advise_recover(state, cause, vec![RESCUED_SNAPSHOT.into()])
-        } else if node.revision() <= Some(saved_revision) {
-            self.advise_restore(state, cause, RESCUED_SNAPSHOT)
+        let snapshot = node.rescue_snapshot();
+        let can_read_writes_since_snapshot =
+            node.has_deleted_db_open() || node.data.has_db || node.data.is_running;
+        let is_snapshot_current = node.revision() <= Some(saved_revision);
+        // A recovery is refused if it cannot match the WAL with a compacted snapshot.
+        let recovery = can_read_writes_since_snapshot
+            .then(|| self.advise_recover(state, cause, vec![snapshot.clone()]))
+            .filter(|advice| !is_snapshot_current || !matches!(advice.step, NextStep::Manual(_)));
+        if let Some(advice) = recovery {
+            advice
+        } else if is_snapshot_current {
+            self.advise_restore(state, cause, &snapshot.to_string_lossy())
         } else {
-            let task = format!(
-                "clients have written data since {RESCUED_SNAPSHOT} was saved. Stop the clients, delete that snapshot and rerun doctor"
-            );
-            NodeAdvice::manual(state, cause, task)
+            self.advise_stopping_clients(state, cause)
         }
     }
 
@@ -144,6 +228,7 @@ impl NodeAdviser<'_> {
         let node = self.node;
         let recently_diverged_dir = node.old_dirs_not_ignored_by_user().find(|dir| {
             dir.relation_to_current_data() == Relation::Forked
+                && dir.has_client_writes()
                 && !was_idle_for_a_day_before(dir, node.now)
         });
         if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {

@@ -35,6 +35,17 @@ pub struct QuorumMargin {
     pub tolerated_failures: usize,
 }
 
+/// What has become of the peer URLs under which the member list has this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ListedAddress {
+    Current,
+    /// The settings advertise other URLs.
+    Changed,
+    /// The settings still advertise them, but this machine lacks the addresses. NAT looks the same.
+    Unassigned,
+}
+
 /// A member that runs, but could not be queried.
 pub struct FailedQuery<'o> {
     /// The client URL of a peer, or the name of this node.
@@ -202,6 +213,17 @@ impl Observation {
         let restore = self.restore_after_kubelet.known()?.as_ref()?;
         let is_unseen = self.settings.serves_kubernetes && restore.is_bumped == Some(false);
         is_unseen.then_some(Time::from_seconds(restore.time.seconds()))
+    }
+
+    pub fn listed_address(&self) -> ListedAddress {
+        let (listed, advertised) = (&self.data.peer_urls, &self.settings.peer_urls);
+        if !self.lacks_listed_address {
+            ListedAddress::Current
+        } else if have_common_url(listed, advertised) {
+            ListedAddress::Unassigned
+        } else {
+            ListedAddress::Changed
+        }
     }
 
     pub fn has_address_of(&self, member: &ListedMember) -> bool {

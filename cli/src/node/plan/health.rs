@@ -125,7 +125,7 @@ pub fn advise(node: &Observation, request: &NodeRequest) -> NodeAdvice {
     let adviser = NodeAdviser { node, request };
     for check in &HEALTH_CHECKS {
         if let CheckOutcome::Failed(advice) = check.run(&adviser) {
-            return advice;
+            return adviser.put_unsaved_data_first(advice);
         }
     }
 

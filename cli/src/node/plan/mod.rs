@@ -35,12 +35,12 @@ mod types;
 pub use self::{
     advice::{NodeAdvice, NodeState},
     apply::recheck_after_stop,
-    facts::ServingPeer,
+    facts::{ListedAddress, ServingPeer},
     health::{CheckReport, CheckResult, advise, run_health_checks},
     journal_status::JournalStatus,
     no_leader::PLAYBOOK_PATH,
     only_copy::RESCUED_SNAPSHOT,
     planner::plan_request,
     start::actions_to_undo_stop,
-    types::{NextStep, NodePlan, RefusalKind},
+    types::{DbCopy, NextStep, NodePlan, RefusalKind},
 };

@@ -1,13 +1,13 @@
 //! The advice for a node whose etcd has no leader, or has lost its data.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::collections::BTreeSet;
 
 use etcdsnap_engine::shell;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::{BACKUP_PLACEHOLDER, NodeAdviser},
-    facts::join_with_commas,
+    facts::{ListedAddress, join_with_commas},
     old_dirs::data_dir_of,
     rejoin::require_no_failed_query,
     types::NextStep,
@@ -103,12 +103,8 @@ impl NodeAdviser<'_> {
             return advice;
         }
 
-        let mut inputs = self.old_dir_paths_to_recover_from();
         let needs_backup = files.is_none_or(|files| !files.is_recoverable_without_backup);
-        if needs_backup {
-            inputs.insert(0, BACKUP_PLACEHOLDER.into());
-        }
-        self.advise_recover(NodeState::Damaged, cause, inputs)
+        self.advise_recover_with_copies(NodeState::Damaged, cause, needs_backup)
     }
 
     fn advise_repair_from_peers(&self, state: NodeState, cause: &str) -> Option<NodeAdvice> {
@@ -166,28 +162,76 @@ impl NodeAdviser<'_> {
             );
         }
 
+        if self.node.listed_address() != ListedAddress::Current
+            && !self
+                .node
+                .peers
+                .iter()
+                .any(|it| it.is_running() && self.node.data_dir_lists_voter(it))
+        {
+            return self.advise_on_changed_addresses();
+        }
+
         // From here, a quorum behind a broken network looks like one that is down.
         let peer_problem = if self.node.peers.iter().any(Peer::is_running) {
             "no other member reports a leader"
         } else {
             "the other members are down or unreachable from this node"
         };
-        let step = NextStep::Playbook(self.build_playbook_command());
+        let step = NextStep::Playbook(self.build_playbook_command(&self.node.peers));
         NodeAdvice::new(NodeState::NoQuorum, format!("{peer_problem}, and {cause}"), step)
     }
 
-    fn build_playbook_command(&self) -> String {
-        let local_url = self.node.settings.peer_urls.first();
-        let other_urls = self.node.peers.iter().map(|peer| &peer.client_url);
+    /// Members call each other at the URLs in the member list, which only a quorum can change.
+    fn advise_on_changed_addresses(&self) -> NodeAdvice {
+        let (node, state) = (self.node, NodeState::NoQuorum);
+        let listed = join_with_commas(&node.data.peer_urls);
+        if node.listed_address() == ListedAddress::Unassigned {
+            let cause = format!(
+                "the cluster lists this member at {listed}, but this machine does not have that address, and no other member answers at its own"
+            );
+            let task = "if the addresses of the machines have changed, put the new ones into etcd's settings and certificates on every node, restart etcd, and run doctor again. Otherwise, run doctor on the other nodes";
+            return NodeAdvice::manual(state, cause, task);
+        }
+
+        let cause = format!(
+            "the addresses have changed: the cluster lists this member at {listed}, not at {}, and no other member answers at its old address",
+            join_with_commas(&node.settings.peer_urls)
+        );
+        let moved = Vec::from_iter(node.peers.iter().filter(|it| !node.data_dir_lists_voter(it)));
+        let command = self.build_playbook_command(moved.iter().copied());
+        if Some(moved.len() + 1) >= node.voter_count() {
+            return NodeAdvice::new(state, cause, NextStep::Playbook(command));
+        }
+        let task =
+            format!("add the present addresses of the other nodes to `{command}`, and run it");
+        NodeAdvice::manual(state, cause, task)
+    }
+
+    fn build_playbook_command<'p>(&self, peers: impl IntoIterator<Item = &'p Peer>) -> String {
+        let local_url = self.node.settings.peer_urls.first().map(String::as_str);
+        let other_urls = Vec::from_iter(peers.into_iter().map(|peer| peer.client_url.as_str()));
 
         let mut inventory_entries = BTreeSet::new();
-        for url in other_urls.chain(local_url) {
+        for url in other_urls.into_iter().chain(local_url) {
             let host = host_of(url).unwrap_or(url).trim_matches(['[', ']']);
             inventory_entries.insert(format!("{host},"));
         }
 
         let inventory_flag = format!("--inventory={}", String::from_iter(inventory_entries));
-        shell::line(["ansible-playbook", &inventory_flag, "-e", "etcd_hosts=all", PLAYBOOK_PATH])
+        let mut words = vec!["ansible-playbook", &inventory_flag, "-e", "etcd_hosts=all"];
+
+        // The other nodes are probably set up like this one.
+        let node_flags = ["--manifest", "--unit"].into_iter().filter_map(|flag| {
+            Some([flag.into(), self.request.command_line.value(flag)?.to_string_lossy()])
+        });
+        let node_flags = Vec::from_iter(node_flags.flatten());
+        let variable = serde_json::json!({ "etcd_node_flags": node_flags }).to_string();
+        if !node_flags.is_empty() {
+            words.extend(["-e", &variable]);
+        }
+        words.push(PLAYBOOK_PATH);
+        shell::line(words)
     }
 
     /// For a node that knows no member which still serves its data.
@@ -212,7 +256,7 @@ impl NodeAdviser<'_> {
             return self.advise_on_lost_quorum(NodeState::NoData, cause);
         }
 
-        let mut inputs = self.old_dir_paths_to_recover_from();
+        let mut inputs = self.node.paths_to_recover_from();
         if inputs.is_empty() {
             let cause = format!(
                 "{cause}. Pass your newest backup as BACKUP. If other members are still running, use `doctor --endpoints URL` instead"
@@ -226,10 +270,5 @@ impl NodeAdviser<'_> {
             "{cause}, but the old data still exists. Pass your newest backup as BACKUP, or omit BACKUP if you have none"
         );
         self.advise_recover(NodeState::NoData, &cause, inputs)
-    }
-
-    fn old_dir_paths_to_recover_from(&self) -> Vec<PathBuf> {
-        let dirs = self.node.old_dirs_to_recover_from();
-        dirs.into_iter().map(|dir| data_dir_of(dir).to_owned()).collect()
     }
 }

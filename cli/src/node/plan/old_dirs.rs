@@ -1,7 +1,7 @@
 //! The one rule for the other data dirs of this member: a plan names each that may hold writes
 //! which its result lacks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::{
     finding::counted,
@@ -148,7 +148,7 @@ impl Observation {
         for other_dir in dirs_best_first {
             let still_needs_db = !inputs.iter().any(|input| input.has_readable_db());
             if still_needs_db
-                && other_dir.cluster == best_dir.cluster
+                && (other_dir.is_file || other_dir.cluster == best_dir.cluster)
                 && other_dir.has_client_writes()
             {
                 inputs.push(other_dir);
@@ -157,7 +157,12 @@ impl Observation {
         inputs
     }
 
-    /// If only the data dir was moved, the separate WAL needs the db that has gone with it.
+    pub fn paths_to_recover_from(&self) -> Vec<PathBuf> {
+        self.old_dirs_to_recover_from().into_iter().map(|dir| data_dir_of(dir).to_owned()).collect()
+    }
+
+    /// The db may have been renamed or copied by a stop. If only the data dir was moved, the
+    /// separate WAL needs the db that has gone with it.
     fn old_dir_with_db_for_current_wal(&self) -> Option<&OldDir> {
         let files = self.file_diagnosis.known()?;
         let needs_other_db = files.damage.is_some() && !files.is_recoverable_without_backup;
@@ -167,7 +172,7 @@ impl Observation {
 
         self.old_dirs_not_ignored_by_user().find(|dir| {
             let has_db_without_wal = dir.has_readable_db() && !dir.has_readable_wal();
-            has_db_without_wal && dir.is_earlier_state_of_current_data()
+            has_db_without_wal && dir.has_client_writes() && dir.is_earlier_state_of_current_data()
         })
     }
 

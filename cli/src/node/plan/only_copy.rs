@@ -1,7 +1,10 @@
-//! The guard against a stop of etcd that would destroy the only copy of the data.
+//! The guard against a stop of etcd that would lose data which is not in the data dir.
 //!
-//! etcd keeps serving from a db that was deleted or replaced, and the kernel frees that file when
-//! etcd exits. A WAL that has been purged cannot rebuild it.
+//! etcd keeps serving from a db that was deleted, replaced or hidden by a mount. The kernel frees a
+//! deleted db when etcd exits, and a WAL that has been purged cannot rebuild it. Other members do
+//! not count as copies: their dbs may be deleted too, and they may be stopping at the same time.
+
+use std::path::PathBuf;
 
 use etcdsnap_engine::{jobs::node::Action, shell};
 
@@ -9,91 +12,151 @@ use super::{
     facts::version_numbers,
     types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind},
 };
-use crate::node::{NodeRequest, Observation, Verb, observation::Probed};
+use crate::node::{
+    NodeRequest, Observation, Verb,
+    observation::{Place, ServedDb},
+};
 
 /// The snapshot of an etcd that serves from deleted files.
 pub const RESCUED_SNAPSHOT: &str = "rescued.db";
 
-const STOP_FREES_DELETED_DB: &str =
-    "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
+impl Observation {
+    pub fn has_deleted_db_open(&self) -> bool {
+        self.served_db == ServedDb::Deleted
+    }
 
-/// Refuses a `plan` that would destroy the db, or makes it keep a copy.
-pub(super) fn protect_deleted_db(
+    /// Whether no known path leads to the db that etcd uses.
+    pub fn serves_unsaved_db(&self) -> bool {
+        match self.served_db {
+            ServedDb::InDataDir | ServedDb::AheadOfFile => false,
+            ServedDb::Deleted => true,
+            ServedDb::Hidden | ServedDb::NotFound => self.other_dir_used_by_etcd().is_none(),
+        }
+    }
+
+    pub(super) fn serves_hidden_db(&self) -> bool {
+        self.served_db == ServedDb::Hidden && self.serves_unsaved_db()
+    }
+
+    pub(super) fn describe_unsaved_db(&self) -> String {
+        let data_dir = self.settings.data_dir.display();
+        match self.served_db {
+            ServedDb::Deleted => {
+                "etcd is using a deleted db, so stopping etcd will destroy this copy of the data"
+                    .to_owned()
+            }
+            ServedDb::Hidden => format!(
+                "etcd is using a db that is no longer in {data_dir}, as after a mount over its files"
+            ),
+            _ => format!(
+                "etcd is not using the db in {data_dir}, so stopping etcd may destroy the data that it serves"
+            ),
+        }
+    }
+
+    /// The snapshot that `doctor` advises, or has found.
+    pub(super) fn rescue_snapshot(&self) -> PathBuf {
+        match &self.rescue.place {
+            Some(place) if place.dir != *"." => place.dir.join(RESCUED_SNAPSHOT),
+            _ => RESCUED_SNAPSHOT.into(),
+        }
+    }
+
+    /// Whether the snapshot and the WAL together have every write that etcd serves.
+    pub(super) fn is_saved_in_snapshot(&self) -> bool {
+        let is_wal_in_use = self.data.has_log && self.data.is_running;
+        let saved_revision = self.rescue.snapshot_revision;
+        saved_revision.is_some() && (is_wal_in_use || saved_revision >= self.revision())
+    }
+}
+
+/// Refuses a `plan` that would lose the db, or makes it keep a copy.
+pub(super) fn protect_served_db(
     node: &Observation,
     request: &NodeRequest,
     plan: &mut NodePlan,
 ) -> Result<(), PlanRefusal> {
-    if !seems_to_serve_deleted_db(node) || !plan.actions.contains(&action_that_stops_etcd(node)) {
+    if !node.serves_unsaved_db() || !plan.actions.contains(&action_that_stops_etcd(node)) {
         return Ok(());
     }
 
-    if has_copy_on_other_member(node) {
-        plan.add_warning(format!(
-            "{STOP_FREES_DELETED_DB}. Another member is serving the same data"
-        ));
+    let begins_swap = plan.data_dir_swap.is_some() && !plan.is_resumed;
+    if node.serves_hidden_db() && begins_swap {
+        // The plan describes other data than etcd serves.
+        let message = node.describe_unsaved_db() + ". Stop etcd first, which copies that db";
+        let refusal = PlanRefusal::new(RefusalKind::NotStopped, message);
+        return Err(refusal.suggest(request.with_command("node stop")));
+    }
+
+    // `staged::assess_losses` reports the writes that only the running etcd has.
+    let will_compare_new_data =
+        begins_swap && matches!(request.verb, Verb::Restore | Verb::Recover);
+    if !will_compare_new_data && must_user_save_before_stop(node, plan) {
+        if !request.accepts_loss {
+            return Err(refuse_to_lose_served_db(node, request));
+        }
+        plan.add_loss(node.describe_unsaved_db());
         return Ok(());
     }
 
-    // `staged::assess_losses` reports the writes that only the deleted db has.
-    let will_compare_new_data_with_deleted_db =
-        matches!(request.verb, Verb::Restore | Verb::Recover) && !plan.is_resumed;
-    if !will_compare_new_data_with_deleted_db {
-        if request.accepts_loss {
-            plan.add_loss(STOP_FREES_DELETED_DB.to_owned());
-            return Ok(());
-        }
-        if must_user_save_deleted_db_before_stop(node, plan) {
-            return Err(refuse_to_lose_deleted_db(node, request));
-        }
-    }
-
-    if node.has_deleted_db_open {
-        add_copy_of_deleted_db(node, plan);
+    if node.served_db != ServedDb::NotFound {
+        add_copy_of_open_db(node, plan);
     }
     Ok(())
 }
 
-fn must_user_save_deleted_db_before_stop(node: &Observation, plan: &NodePlan) -> bool {
-    let snapshot_revision = node.client.rescue_snapshot_revision;
-
-    let is_only_copy_in_cluster = is_responding_sole_voter(node);
-    // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-    let should_take_snapshot_first =
-        snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
-    let would_leave_node_without_db = plan.data_dir_swap.is_none();
-    if is_only_copy_in_cluster && (should_take_snapshot_first || would_leave_node_without_db) {
-        return true;
+fn must_user_save_before_stop(node: &Observation, plan: &NodePlan) -> bool {
+    let has_no_room = node.rescue.is_data_dir_full && node.rescue.place.is_none();
+    match node.served_db {
+        ServedDb::NotFound => !node.is_saved_in_snapshot(),
+        ServedDb::Deleted if is_responding_sole_voter(node) => {
+            // A snapshot is safer than a copy that is finished after the stop, so it comes first.
+            let should_take_snapshot_first =
+                node.rescue.snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
+            let would_leave_node_without_db = plan.data_dir_swap.is_none();
+            should_take_snapshot_first || would_leave_node_without_db || has_no_room
+        }
+        _ => has_no_room,
     }
-
-    let can_copy_deleted_db = node.has_deleted_db_open;
-    let has_current_snapshot = snapshot_revision >= node.revision();
-    !can_copy_deleted_db && !has_current_snapshot
 }
 
 fn is_responding_sole_voter(node: &Observation) -> bool {
     node.is_only_voter() && node.local_etcd.status().is_some()
 }
 
-fn add_copy_of_deleted_db(node: &Observation, plan: &mut NodePlan) {
-    let path = node.settings.data_dir.join(format!("deleted-{}.db", node.now));
-    let note = format!("etcd is using a deleted db, which will be copied to {}", path.display());
-    plan.add_note("note: ", note);
-    plan.db_copy = Some(DbCopy { path, etcd_stop: action_that_stops_etcd(node) });
+fn add_copy_of_open_db(node: &Observation, plan: &mut NodePlan) {
+    let what = if node.has_deleted_db_open() { "deleted" } else { "hidden" };
+    let name = format!("{what}-{}.db", node.now);
+    let path = node.settings.data_dir.join(&name);
+    let other_place = node.rescue.place.as_ref().filter(|_| node.rescue.is_data_dir_full);
+    let on_other_disk = other_place.map(|place| place.dir.join(&name));
+
+    let copy = on_other_disk.as_ref().unwrap_or(&path).display();
+    plan.add_note("note: ", format!("etcd is using a {what} db, which will be copied to {copy}"));
+    plan.warnings.extend(other_place.and_then(warning_if_in_memory));
+    plan.db_copy = Some(DbCopy { path, on_other_disk, etcd_stop: action_that_stops_etcd(node) });
 }
 
-fn refuse_to_lose_deleted_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
-    let has_a_copy = if node.is_only_voter() { "has a copy" } else { "is known to have a copy" };
-    let message = format!(
-        "{STOP_FREES_DELETED_DB}, and no other member {has_a_copy}. Save the data first, or add --accept-loss to discard it"
-    );
+pub(super) fn warning_if_in_memory(place: &Place) -> Option<String> {
+    let dir = place.dir.display();
+    place.is_in_memory.then(|| {
+        format!("no disk has room, and {dir} is in memory: copy the file elsewhere before a reboot")
+    })
+}
 
-    let will_doctor_advise_using_snapshot =
-        node.client.rescue_snapshot_revision.is_some() && is_responding_sole_voter(node);
-    let next_step = if will_doctor_advise_using_snapshot {
-        NextStep::Run(request.with_command("doctor"))
+fn refuse_to_lose_served_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
+    let is_saved = node.rescue.snapshot_revision.is_some() && is_responding_sole_voter(node);
+    let (advice, next_step) = if is_saved {
+        let snapshot = node.rescue_snapshot();
+        let advice = format!("doctor prints the command that uses {}", snapshot.display());
+        (advice, NextStep::Run(request.with_command("doctor")))
     } else {
-        step_to_save_live_data(node, request)
+        match step_to_save_live_data(node, request) {
+            NextStep::Manual(task) => (task, NextStep::Nothing),
+            step => ("save the data first".to_owned(), step),
+        }
     };
+    let message = format!("{}: {advice}", node.describe_unsaved_db());
     PlanRefusal { next_step: Some(next_step), ..PlanRefusal::new(RefusalKind::DataLoss, message) }
 }
 
@@ -108,41 +171,32 @@ pub(super) fn may_snapshot_of_deleted_db_fail(node: &Observation) -> bool {
     let version = details.map_or("", |details| &details.version);
     let is_known_to_work = version_numbers(version).as_slice() >= OLDEST_VERSION_KNOWN_TO_WORK;
 
-    node.has_deleted_db_open && !is_known_to_work
+    node.has_deleted_db_open() && !is_known_to_work
 }
 
 pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) -> NextStep {
-    if may_snapshot_of_deleted_db_fail(node) {
-        let recover_from_open_file = request.with_command("recover").with_flag("--apply");
-        return NextStep::Run(recover_from_open_file);
+    if node.rescue.place.is_none() {
+        let task = "no disk has room for a copy of the db, so free some space before etcd stops";
+        return NextStep::Manual(task.to_owned());
     }
 
-    let mut command = format!("{} etcdsnap save {RESCUED_SNAPSHOT}", node.client.etcdctl_env_vars);
+    let snapshot = shell::quote(node.rescue_snapshot());
+    if may_snapshot_of_deleted_db_fail(node) {
+        // A recovery reads the file after etcd has stopped, but it needs a sound machine.
+        let can_recover = node.faults.is_empty() && is_responding_sole_voter(node);
+        return match node.rescue.db_link.as_ref().filter(|_| !can_recover) {
+            Some(link) => NextStep::Shell(format!("etcdsnap save {} {snapshot}", link.display())),
+            None => NextStep::Run(request.with_command("recover").with_flag("--apply")),
+        };
+    }
+
+    let mut command = format!("{} etcdsnap save {snapshot}", node.client.etcdctl_env_vars);
     if let Some(user) = &request.user {
         command += &format!(" --user {}", shell::quote(user));
     }
     NextStep::Shell(command)
 }
 
-/// If etcd's process cannot be examined, a db that is nowhere to be found shows the same.
-fn seems_to_serve_deleted_db(node: &Observation) -> bool {
-    let is_db_missing = !node.data.has_db
-        && node.other_dir_used_by_etcd().is_none()
-        && !matches!(node.file_diagnosis, Probed::Unknown(_));
-    node.has_deleted_db_open || (is_db_missing && node.local_etcd.status().is_some())
-}
-
 fn action_that_stops_etcd(node: &Observation) -> Action {
     node.settings.layout.unit.clone().map_or(Action::StopContainers, Action::Hold)
-}
-
-/// The disk of a member that does not answer may be lost, so it does not count.
-fn has_copy_on_other_member(node: &Observation) -> bool {
-    let Some(local) = node.local_etcd.status() else { return false };
-    if node.is_only_voter() {
-        return false;
-    }
-
-    node.serving_peer_statuses()
-        .any(|other| other.is_in_cluster_with(local) && other.revision >= local.revision)
 }

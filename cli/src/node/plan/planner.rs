@@ -36,7 +36,7 @@ pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePla
         JournalStatus::Unfinished(_) | JournalStatus::NothingPending => None,
     };
 
-    only_copy::protect_deleted_db(node, request, &mut plan)?;
+    only_copy::protect_served_db(node, request, &mut plan)?;
     require_no_blocking_fault(node, &plan)?;
 
     if must_end_with_healthy_control_plane(node, &plan) {

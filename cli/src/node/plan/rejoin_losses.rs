@@ -184,10 +184,11 @@ pub(super) fn add_losses_if_accepted(
     if !losses.is_empty() && !request.accepts_loss {
         let message = format!(
             "{}. As a result, this node may have the better data. This node has {}. The other members serve {}. To keep only this node's \
-             data, stop the other members and recover on this node. To keep only the other members' data, run `{}`",
+             data, run `etcdsnap node stop` on the other nodes, and then `{}` here. To keep only the other members' data, run `{}`",
             losses.join(". Also, "),
             node.describe_data(),
             cluster.describe(),
+            request.with_command("recover").with_flag("--others-stopped").with_flag("--apply"),
             request.as_interactive_command().with_flag("--accept-loss")
         );
         let mut refusal = PlanRefusal::new(RefusalKind::DataLoss, message);

@@ -55,7 +55,7 @@ pub enum LossKind {
     V2,
     UnsavedWrites,
     WritesSinceBootstrap,
-    /// An old dir that `recover` can take as an input.
+    /// An old dir or a copy of a db that `recover` can take as an input.
     OldDir(PathBuf),
     /// An old dir whose timeline has diverged from that of the current data.
     ForkedDir,
@@ -78,7 +78,7 @@ pub fn is_deliberate_rollback(node: &Observation, request: &NodeRequest) -> bool
 
 /// Whether `recover` reads the deleted db of the running etcd once that has stopped.
 pub fn reads_deleted_db_through_etcd_process(node: &Observation, request: &NodeRequest) -> bool {
-    request.verb == Verb::Recover && node.has_deleted_db_open
+    request.verb == Verb::Recover && node.has_deleted_db_open()
 }
 
 pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
@@ -169,8 +169,9 @@ fn find_unsaved_writes(
     new_data: &NewDataFacts,
 ) -> Option<DataLoss> {
     let local = node.local_etcd.status()?;
-    let is_db_in_data_dir = node.data.has_db && !node.has_deleted_db_open;
-    if is_db_in_data_dir
+    let reads_wal_in_use = request.verb == Verb::Recover && node.data.is_running;
+    if (node.data.has_db && !node.serves_unsaved_db())
+        || (reads_wal_in_use && node.is_saved_in_snapshot())
         || local.revision <= new_data.revision
         || reads_deleted_db_through_etcd_process(node, request)
     {
@@ -277,12 +278,14 @@ impl LossAssessment {
 
         let mut command_with_old_dirs = request.as_interactive_command();
         for loss in &self.losses {
-            if let LossKind::OldDir(path) = &loss.kind {
+            if let LossKind::OldDir(path) = &loss.kind
+                && !command_with_old_dirs.operands.contains(path)
+            {
                 command_with_old_dirs.operands.push(path.clone());
             }
         }
         if command_with_old_dirs.operands.len() > request.inputs.len() {
-            let message = "an old data dir may contain writes that are missing from the new data, so nothing was changed. Pass that data dir to `recover` too. If it belongs to another cluster, add --accept-loss to discard its writes";
+            let message = "an old data dir or a copy of a db may contain writes that are missing from the new data, so nothing was changed. Pass it to `recover` too";
             return Err(
                 PlanRefusal::new(RefusalKind::DataLoss, message).suggest(command_with_old_dirs)
             );

@@ -238,7 +238,7 @@ pub(super) fn require_peers_serve_only_cluster(
 
 /// Starts what a swap has stopped before it changed anything.
 pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec<Action> {
-    let cannot_restart_on_same_data = !before_stop.data.has_log || before_stop.has_deleted_db_open;
+    let cannot_restart_on_same_data = !before_stop.data.has_log || before_stop.serves_unsaved_db();
     if journal.was_already_stopped || cannot_restart_on_same_data {
         return Vec::new();
     }

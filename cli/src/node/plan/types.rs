@@ -1,6 +1,6 @@
 //! What the planner returns: a plan, or a refusal.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::{ids::MemberId, jobs::node::Action};
 
@@ -46,12 +46,22 @@ pub struct MemberToRemove {
     pub name: String,
 }
 
-/// The copy of a deleted db that etcd still has open.
+/// The copy of a db that etcd uses outside its data dir.
 #[derive(Clone, Debug)]
 pub struct DbCopy {
     /// This is in the data dir, so that `doctor` finds the copy if the command fails.
     pub path: PathBuf,
+    /// The place of the copy if the data dir is full. `path` is then a link to it.
+    pub on_other_disk: Option<PathBuf>,
     pub etcd_stop: Action,
+}
+
+impl DbCopy {
+    pub fn is_named_like_one(path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let parts = name.strip_suffix(".db").and_then(|stem| stem.split_once('-'));
+        matches!(parts, Some(("deleted" | "hidden", time)) if time.parse::<u64>().is_ok())
+    }
 }
 
 /// Why a request must not run.

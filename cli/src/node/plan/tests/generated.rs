@@ -80,9 +80,29 @@ impl ObservationGenerator {
             self.add_journal(&mut node, requests);
         }
 
-        node.has_deleted_db_open = !node.local_etcd.is_port_closed() && self.one_in(10);
-        node.client.rescue_snapshot_revision = self.pick([None, None, Some(50)]);
+        self.add_served_db(&mut node);
+        node.data.peer_urls = vec![self.pick(["p1", "old"]).into()];
+        node.lacks_listed_address = self.one_in(10);
         node
+    }
+
+    fn add_served_db(&mut self, node: &mut Observation) {
+        use ServedDb::*;
+
+        let lacks_served_db = node.local_etcd.status().is_some() && !node.data.has_db;
+        if lacks_served_db {
+            node.served_db = self.pick([Deleted, Hidden, NotFound]);
+        } else if !node.local_etcd.is_port_closed() && self.one_in(6) {
+            node.served_db = self.pick([Deleted, Deleted, Hidden, NotFound, AheadOfFile]);
+        }
+
+        let place = Place { dir: "/spare".into(), is_in_memory: self.one_in(5) };
+        node.rescue = Rescue {
+            db_link: matches!(node.served_db, Deleted | Hidden).then(|| "/proc/1/fd/3".into()),
+            place: (!self.one_in(10)).then_some(place),
+            snapshot_revision: self.pick([None, None, Some(50)]),
+            is_data_dir_full: self.one_in(5),
+        };
     }
 
     fn one_in(&mut self, count: u8) -> bool {
@@ -286,7 +306,8 @@ impl ObservationGenerator {
             UnitCannotStart,
             BrokenControlPlaneManifest,
         ]);
-        self.one_in(8).then_some(Fault { kind, cause: String::new(), remedy: None })
+        let remedy = (kind == NotMounted).then(|| "mount".to_owned());
+        self.one_in(8).then_some(Fault { kind, cause: String::new(), remedy })
     }
 
     fn add_data_dir(&mut self, node: &mut Observation) {

@@ -20,7 +20,7 @@ use crate::{
         IgnoredDir, NodeRequest,
         observation::{
             ClusterOrigin, DirComparison, FaultKind, MemberStatus, Observation, PeerDiscovery,
-            PolledMember, Probed, Reply,
+            PolledMember, Probed, Reply, ServedDb,
         },
         plan::{
             CheckResult, NextStep, NodePlan, NodeState, RefusalKind, advise, plan_request,
@@ -147,9 +147,8 @@ fn unfinished_command_can_be_repeated(
     Some(match outcome {
         Ok(plan) => plan.is_resumed || (plan.abandoned_journal.is_some() && !must_resume),
         Err(refusal) if must_resume => {
-            let must_save_first = refusal.kind == RefusalKind::DataLoss
-                && (node.has_deleted_db_open || !node.data.has_db)
-                && matches!(node.local_etcd, Reply::Status(_));
+            let must_save_first =
+                refusal.kind == RefusalKind::DataLoss && node.served_db != ServedDb::InDataDir;
             must_save_first
                 || matches!(refusal.kind, RefusalKind::Fault(_) | RefusalKind::SecondCluster)
         }
@@ -183,7 +182,7 @@ fn is_really_healthy(node: &Observation) -> bool {
     let are_files_intact = matches!(&node.file_diagnosis, Probed::Known(files) if files.damage.is_none())
         && node.data.has_db
         && node.data.has_log
-        && !node.has_deleted_db_open;
+        && node.served_db == ServedDb::InDataDir;
     let runs_in_old_dir = !node.data.is_running && node.old_dirs.iter().any(|dir| dir.is_running);
     let old_dir_has_extra_writes =
         kept_old_dirs(node).any(|dir| [Relation::Ahead, Relation::Forked].contains(&dir.relation));
@@ -336,7 +335,7 @@ fn recover_reports_old_dirs(
 
     // `recover` reads the deleted db of a running etcd, which has the writes of the dir it runs in.
     let mut lost_dirs = dirs_with_lost_writes(node, &new_data.old_dir_comparisons);
-    lost_dirs.retain(|dir| !(dir.is_running && node.has_deleted_db_open));
+    lost_dirs.retain(|dir| !(dir.is_running && node.served_db == ServedDb::Deleted));
     if lost_dirs.is_empty() {
         return None;
     }
@@ -361,17 +360,24 @@ fn start_refuses_only_an_outdated_copy(
     }
 
     let refusal = plan_request(node, request).err()?;
-    let may_use_deleted_db = node.has_deleted_db_open || !node.data.has_db;
+    let may_use_deleted_db = node.served_db != ServedDb::InDataDir;
     let has_newer_dir = kept_old_dirs(node).any(|dir| dir.relation == Relation::Ahead);
     Some(refusal.kind != RefusalKind::DataLoss || may_use_deleted_db || has_newer_dir)
 }
 
-fn stop_preserves_deleted_db(
+fn has_unsaved_db(node: &Observation) -> bool {
+    let is_in_old_dir = node.old_dirs.iter().any(|dir| dir.is_running);
+    node.served_db == ServedDb::Deleted
+        || (matches!(node.served_db, ServedDb::Hidden | ServedDb::NotFound) && !is_in_old_dir)
+}
+
+/// No other member counts as a copy.
+fn stop_preserves_served_db(
     node: &Observation,
     request: &NodeRequest,
     plan: &NodePlan,
 ) -> HoldsIfApplicable {
-    if !node.has_deleted_db_open {
+    if !has_unsaved_db(node) {
         return None;
     }
 
@@ -380,11 +386,16 @@ fn stop_preserves_deleted_db(
 
     let is_copied = plan.db_copy.iter().any(|copy| copy.etcd_stop == *stop_action);
     let is_loss_accepted = request.command_line.has("--accept-loss") && !plan.losses.is_empty();
-    let mut serving_peers = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
-    let is_on_peer = node.local_etcd.status().is_some_and(|local| {
-        serving_peers.any(|peer| local.cluster == peer.cluster && local.revision <= peer.revision)
-    });
-    Some(is_copied || is_loss_accepted || is_on_peer)
+    let is_compared_later = request.command_line.has("--apply") && !plan.is_resumed;
+    let is_in_snapshot = node.rescue.snapshot_revision.is_some() || is_compared_later;
+    Some(is_copied || is_loss_accepted || (node.served_db == ServedDb::NotFound && is_in_snapshot))
+}
+
+/// The planner cannot guard a line for the shell, such as a mount.
+fn no_remedy_comes_before_saving(node: &Observation, step: &NextStep) -> HoldsIfApplicable {
+    let is_unsaved = has_unsaved_db(node) && node.rescue.snapshot_revision.is_none();
+    let is_mount = matches!(step, NextStep::Shell(line) if line == "mount");
+    (is_unsaved && !node.faults.is_empty()).then_some(!is_mount)
 }
 
 fn planner_accepts_advised_step(node: &Observation, step: &NextStep) -> HoldsIfApplicable {
@@ -392,7 +403,7 @@ fn planner_accepts_advised_step(node: &Observation, step: &NextStep) -> HoldsIfA
     Some(plan_request(node, &command.clone().into()).is_ok())
 }
 
-const RULE_COUNT: usize = 12;
+const RULE_COUNT: usize = 13;
 
 struct CheckedCase {
     rule_results: [HoldsIfApplicable; RULE_COUNT],
@@ -415,7 +426,7 @@ fn assert_rules_hold_for_seed(
         plan.and_then(|plan| never_starts_on_half_swapped_data(node, plan)),
         plan.and_then(|plan| creates_cluster_only_if_old_members_are_stopped(node, request, plan)),
         plan.and_then(|plan| removes_members_only_if_quorum_remains(node, request, plan)),
-        plan.and_then(|plan| stop_preserves_deleted_db(node, request, plan)),
+        plan.and_then(|plan| stop_preserves_served_db(node, request, plan)),
         unfinished_command_can_be_repeated(node, doctor),
         plan.and_then(|plan| planned_start_can_succeed(node, plan)),
         (advice.state == NodeState::Healthy).then(|| is_really_healthy(node)),
@@ -424,6 +435,7 @@ fn assert_rules_hold_for_seed(
         recover_reports_old_dirs(node, request, seed),
         start_refuses_only_an_outdated_copy(node, request),
         planner_accepts_advised_step(node, &advice.step),
+        no_remedy_comes_before_saving(node, &advice.step),
     ];
     assert!(
         !rule_results.contains(&Some(false)),

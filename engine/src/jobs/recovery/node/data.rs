@@ -88,6 +88,9 @@ pub struct Data {
     pub revision: Option<i64>,
     /// The other voters, or `None` if no file shows them.
     pub others: Option<Vec<Voter>>,
+    /// The peer URLs under which the member list has this member. Other members call it there.
+    #[serde(default)]
+    pub peer_urls: Vec<String>,
 }
 
 /// What a node has after some revision. Compactions may have removed more.
@@ -144,14 +147,17 @@ impl Node {
         let identity = datadir::raft_identity(&files.wal_dir);
         let member = identity.map(|it| it.member);
         let revision = revision_in(&files.db, reading);
+        let voters = self.voters(&files, reading);
+        let own = voters.iter().flatten().find(|voter| member.is_some() && voter.id == member);
         Ok(Data {
+            peer_urls: own.map(|voter| voter.peer_urls.clone()).unwrap_or_default(),
             has_db: datadir::is_there(&files.db)?,
             has_log: !files.segments.is_empty(),
             is_running: datadir::is_running(&files) == Some(true),
             cluster: identity.map(|it| it.cluster),
             member,
             revision,
-            others: self.voters(&files, reading).map(|all| self.others(all, member)),
+            others: voters.map(|all| self.others(all, member)),
         })
     }
 

@@ -7,6 +7,7 @@
 mod action;
 mod content;
 mod data;
+mod db_copies;
 mod files;
 mod find;
 mod going_back;
@@ -40,7 +41,7 @@ pub use self::{
     last_restore::LastRestore,
     managed::Managed,
     old_dirs::{Founding, OldDir},
-    processes::is_running,
+    processes::{DetachedDb, is_running},
     relation::Relation,
     stage::{Order, Staged},
     versions::Versions,

@@ -17,7 +17,6 @@ use super::{
     processes::open_dbs,
     relation::{MemberLog, has_new_wal},
     settings::DEFAULT_PEER_URL,
-    stage::plain_bytes,
     unasked::is_unasked,
 };
 use crate::{
@@ -69,9 +68,12 @@ pub struct OldDir {
     /// When etcd first started on it, in Unix seconds, if it is a restore to which clients have written.
     #[serde(skip)]
     in_service_since: Option<i64>,
-    /// Whether `path` is a copy of the db alone. Such files are listed only if the node has neither a db nor a WAL.
+    /// Whether `path` is a copy of the db alone.
     #[serde(default)]
     pub is_file: bool,
+    /// Whether the node's present WAL has every entry after those in its db.
+    #[serde(default)]
+    pub is_continued_by_wal: bool,
     /// Its WAL dir, if the node has a separate one, and that was moved or copied too.
     #[serde(default)]
     pub wal_dir: Option<PathBuf>,
@@ -102,9 +104,9 @@ impl Node {
         let files =
             MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).unwrap_or_default();
         let mut paths = self.other_member_dirs();
-        if files.segments.is_empty() && revision_in(&files.db, reading) <= Some(1) {
-            paths.extend(self.other_dbs());
-        }
+        let lacks_usable_db =
+            revision_in(&files.db, reading) <= Some(1) && datadir::is_running(&files) != Some(true);
+        paths.extend(self.db_copies(lacks_usable_db));
         if paths.is_empty() {
             return Vec::new();
         }
@@ -160,15 +162,6 @@ impl Node {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let own_name = self.data_dir.file_name().unwrap_or_default().to_string_lossy();
         name.contains("etcd") || name.contains(&*own_name)
-    }
-
-    /// The dbs that lie directly in the data dir, or in a directory beside it whose name begins like its own.
-    fn other_dbs(&self) -> Vec<PathBuf> {
-        let is_alike =
-            |path: &PathBuf| path.to_string_lossy().starts_with(&*self.data_dir.to_string_lossy());
-        let places = subfolders(parent(&self.data_dir)).into_iter().filter(is_alike);
-        let entries = places.flat_map(|place| fs::read_dir(place).into_iter().flatten().flatten());
-        entries.map(|entry| entry.path()).filter(|path| plain_bytes(path).is_some()).collect()
     }
 
     /// The WAL dir of the old member dir `member`, if the node has a separate one that somebody has moved or copied too.
@@ -251,10 +244,11 @@ impl Node {
         let raft = reading.open_raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
         let log = MemberLog::new(&files, wal, ids(&voters), reading);
-        let is_unused = self.is_unused(&log);
+        let revision = revision_in(&files.db, reading);
+        let is_unused = self.is_unused(&log) || (is_file && revision == Some(1));
         Some(OldDir {
             cluster: identity.map(|it| it.cluster),
-            revision: revision_in(&files.db, reading),
+            revision,
             modified: modified(&files).map_or(0, Time::seconds),
             others: self.others(voters, identity.map(|it| it.member)),
             is_running: datadir::is_running(&files) == Some(true),
@@ -268,8 +262,9 @@ impl Node {
                 None
             },
             is_file,
+            is_continued_by_wal: present.continues_db_of(&log),
             wal_dir,
-            relation: self.relation(&log, present),
+            relation: self.relation(&log, present, reading),
             path,
         })
     }
@@ -372,7 +367,7 @@ pub(super) fn modified(files: &MemberFiles) -> Option<Time> {
     last.metadata().and_then(|it| it.modified()).ok().map(Time::from)
 }
 
-fn subfolders(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn subfolders(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()))

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::Node;
-use crate::base::os::MetadataExt as _;
+use crate::base::{os::MetadataExt as _, staging::parent};
 
 /// A running program.
 pub(super) struct Process {
@@ -88,25 +88,57 @@ pub(super) fn open_dbs() -> Vec<OpenDb> {
     all
 }
 
+/// A db that this node's etcd has open, and that is not the one in its data dir.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DetachedDb {
+    /// The link in `/proc` through which it can be opened.
+    pub link: PathBuf,
+    /// Whether the kernel frees it when etcd exits. Otherwise it was moved, or a mount hides it.
+    pub is_deleted: bool,
+}
+
+/// The device and the inode of a file.
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|file| (file.dev(), file.ino()))
+}
+
+/// The identities of the entries of `directory`, or of the files behind them.
+fn identities_in(directory: &Path) -> impl Iterator<Item = (u64, u64)> {
+    fs::read_dir(directory).into_iter().flatten().flatten().filter_map(|it| identity(&it.path()))
+}
+
 impl Node {
-    /// If this node's etcd serves from a db that was deleted: the link in `/proc` through which that db can still be opened.
-    pub fn deleted_db(&self) -> Option<PathBuf> {
-        let device = self.data_dir.ancestors().find_map(|it| it.metadata().ok())?.dev();
-        let is_own = |db: &OpenDb| match &self.unit {
-            Some(unit) => db.is_of_unit(unit),
-            // A static pod has no unit, and its paths are those in its container.
-            None => {
-                db.path.ends_with("member/snap/db")
-                    && !db.groups.contains("/user.slice/")
-                    && db.link.metadata().is_ok_and(|file| file.dev() == device)
-                    && !names_other_member(&db.arguments, &self.name, &self.peer_urls)
-            }
+    /// Looks for the process of this node's etcd, and returns its db unless that is in the data dir.
+    pub fn detached_db(&self) -> Option<DetachedDb> {
+        let own_path = self.member_dir().join("snap/db");
+        let device = self.data_dir.ancestors().find_map(identity)?.0;
+        let wal_files = Vec::from_iter(identities_in(&self.log_dir()));
+
+        let is_certainly_own = |db: &&OpenDb| {
+            self.unit.as_ref().is_some_and(|unit| db.is_of_unit(unit))
+                || identities_in(parent(&db.link)).any(|open| wal_files.contains(&open))
         };
-        let mut deleted = open_dbs().into_iter().filter(|db| db.is_deleted && is_own(db));
-        match (deleted.next(), deleted.next()) {
-            (Some(only), None) => Some(only.link),
-            _ => None,
+        // A process in a container is outside the unit, and its paths are those in the container.
+        let may_be_own = |db: &&OpenDb| {
+            let was_on_own_disk = db.is_deleted
+                && db.path.ends_with("member/snap/db")
+                && identity(&db.link).is_some_and(|(on, _)| on == device);
+            (db.path == own_path || was_on_own_disk)
+                && !db.groups.contains("/user.slice/")
+                && !names_other_member(&db.arguments, &self.name, &self.peer_urls)
+        };
+
+        let all = open_dbs();
+        let mut own = Vec::from_iter(all.iter().filter(is_certainly_own));
+        if own.is_empty() {
+            own.extend(all.iter().filter(may_be_own));
         }
+        own.retain(|db| identity(&db.link) != identity(&own_path));
+        let (first, others) = own.split_first()?;
+        let is_unambiguous = others.iter().all(|db| identity(&db.link) == identity(&first.link));
+        is_unambiguous
+            .then(|| DetachedDb { link: first.link.clone(), is_deleted: first.is_deleted })
     }
 }
 

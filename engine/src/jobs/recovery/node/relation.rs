@@ -1,10 +1,13 @@
 //! Compares an old data dir with the node's present data by their raft logs. This works with a damaged db, and while etcd runs.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
     Node,
     data::glance,
+    db_copies::have_conflicting_records,
     history::requested,
     old_dirs::modified,
     unasked::{is_routine, is_unasked},
@@ -46,6 +49,7 @@ pub enum Relation {
 pub(super) struct MemberLog<'a> {
     wal: Option<&'a Log<'a>>,
     entries: WalEntries<'a>,
+    db: PathBuf,
     /// The consistent index of its db, or 0 if that cannot be read.
     applied: u64,
     cluster: Option<ClusterId>,
@@ -75,6 +79,7 @@ impl<'a> MemberLog<'a> {
             entries: wal
                 .map(|wal| WalEntries::from_wal(wal, voters.len() == 1))
                 .unwrap_or_default(),
+            db: files.db.clone(),
             applied: applied.flatten().unwrap_or_default(),
             cluster: identity.map(|identity| identity.cluster),
             member: identity.map(|identity| identity.member),
@@ -103,8 +108,21 @@ impl<'a> MemberLog<'a> {
         match (self.cluster, other.cluster) {
             (Some(own), Some(theirs)) => own == theirs,
             (Some(_), None) => self.member.is_some_and(|id| other.voters.contains(&id)),
-            (None, _) => self.voters.iter().any(|id| other.voters.contains(id)),
+            (None, _) => {
+                self.voters.iter().any(|id| other.voters.contains(id) || other.member == Some(*id))
+            }
         }
+    }
+
+    /// Whether its WAL has every entry after those in the db of `old`.
+    pub fn continues_db_of(&self, old: &Self) -> bool {
+        old.applied > 0
+            && (self.entries.has_entry(old.applied + 1) || self.last_logged() == old.applied)
+    }
+
+    /// Whether its db is one of the member in its WAL, and not a file of another cluster.
+    fn has_own_db(&self) -> bool {
+        self.member.is_some_and(|id| self.voters.contains(&id))
     }
 
     /// When this member first started on its WAL, in Unix seconds.
@@ -152,7 +170,12 @@ pub(super) fn created(files: &MemberFiles) -> Option<Time> {
 }
 
 impl Node {
-    pub(super) fn relation(&self, old: &MemberLog<'_>, present: &MemberLog<'_>) -> Relation {
+    pub(super) fn relation(
+        &self,
+        old: &MemberLog<'_>,
+        present: &MemberLog<'_>,
+        reading: &Options,
+    ) -> Relation {
         if let Some(shared) = present.entries.last_shared_index(&old.entries.entries) {
             return self.relation_after(shared, old, present);
         }
@@ -165,7 +188,13 @@ impl Node {
         if present.is_restored() {
             // People restore into a new directory while the old etcd still runs, so only the start counts.
             let is_later = present.first_start() >= Some(old.modified);
-            return if is_later { Relation::Replaced } else { Relation::Unknown };
+            if is_later {
+                return Relation::Replaced;
+            }
+            // A db without a WAL may also be a copy of the restored one.
+            if old.cluster.is_some() {
+                return Relation::Unknown;
+            }
         }
         let is_same_log = old.has_cluster_of(present)
             && present.entries.first_conflict_with(&old.entries.entries, 0).is_none();
@@ -175,9 +204,18 @@ impl Node {
         if !may_be_earlier_state && present.began_after(old.modified) {
             return if self.is_unused(present) { Relation::Unknown } else { Relation::Replaced };
         }
-        if !is_same_log || old.last_index() == 0 || present.last_index() == 0 {
+        if !old.has_cluster_of(present) || old.last_index() == 0 || present.last_index() == 0 {
             Relation::Unknown
-        } else if is_behind && old.modified <= present.modified {
+        } else if present.has_own_db()
+            && !self.is_unused(old)
+            && !self.is_unused(present)
+            && have_conflicting_records(&old.db, &present.db, reading)
+        {
+            Relation::Forked
+        } else if !is_same_log {
+            Relation::Unknown
+        } else if is_behind && (old.cluster.is_none() || old.modified <= present.modified) {
+            // etcd writes its db after its WAL, so the time of a db alone says nothing here.
             Relation::Behind
         } else if !is_behind && old.modified >= present.modified {
             Relation::Ahead

@@ -178,9 +178,17 @@ impl Node {
         let mut points = lines.filter_map(|line| line.split_whitespace().nth(1)).map(Path::new);
         let holds_data =
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
-        match points.find(|point| point.parent().is_some() && holds_data(point) && !is_mount_point(point)) {
+        // Before Linux 5.8, only this table shows a bind mount within one disk.
+        let mounts = edited::lossy_text(&fs::read("/proc/self/mounts").unwrap_or_default());
+        let is_mounted = |point: &Path| {
+            let mut mounted = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+            is_mount_point(point) || mounted.any(|it| Path::new(it) == point)
+        };
+        match points
+            .find(|point| point.parent().is_some() && holds_data(point) && !is_mounted(point))
+        {
             Some(point) => Err(refused(
-                "/etc/fstab lists a disk for this directory, but the disk is not mounted: mount it or remove the fstab entry",
+                "/etc/fstab lists a disk for this directory, but the disk is not mounted",
             )
             .at(point)),
             None => Ok(()),

@@ -1,0 +1,85 @@
+//! Finds room for the data that etcd serves from outside its data dir.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use etcdsnap_engine::jobs::node::revision_in;
+use rustix::fs::{Access, FsWord, access, statfs, statvfs};
+
+use crate::node::{
+    Host,
+    observation::{Observation, Place, Rescue},
+    plan::RESCUED_SNAPSHOT,
+};
+
+/// An older snapshot is taken for that of an earlier outage.
+const RECENT_SECONDS: u64 = 300;
+/// etcd exits if it cannot create its next WAL segment.
+const WAL_SEGMENT_BYTES: u64 = 64_000_000;
+const TMPFS_MAGIC: FsWord = 0x0102_1994;
+
+/// `db_link` is the link in `/proc` to the db that etcd uses.
+pub(super) fn find(host: &Host<'_>, seen: &Observation, db_link: Option<PathBuf>) -> Rescue {
+    let node = &host.node;
+    let details = seen.local_etcd.status().and_then(|local| local.details.as_ref());
+    let file_bytes = db_link.as_ref().and_then(|link| Some(link.metadata().ok()?.len()));
+    let db_bytes = file_bytes.or(details.map(|it| it.db_bytes)).unwrap_or(node.quota_bytes);
+
+    let etcd_devices = [device_of(&node.data_dir), device_of(&node.log_dir())];
+    let has_room = |dir: &Path| {
+        let reserve = if etcd_devices.contains(&device_of(dir)) { WAL_SEGMENT_BYTES } else { 0 };
+        let existing = dir.ancestors().find(|above| above.exists()).unwrap_or(dir);
+        let free_bytes = statvfs(existing).map(|space| space.f_bavail * space.f_frsize);
+        access(existing, Access::WRITE_OK).is_ok()
+            && free_bytes.is_ok_and(|free| free > db_bytes + reserve)
+    };
+
+    let places = places(host);
+    let saved = places.iter().find_map(|place| Some((place, recent_revision(host, place)?)));
+    let roomy = || places.iter().find(|place| has_room(&place.dir));
+    Rescue {
+        db_link,
+        place: saved.map(|(place, _)| place).or_else(roomy).cloned(),
+        snapshot_revision: saved.map(|(_, revision)| revision),
+        is_data_dir_full: !has_room(&node.data_dir),
+    }
+}
+
+/// The working directory comes first, and memory last.
+fn places(host: &Host<'_>) -> Vec<Place> {
+    const USUAL: [&str; 5] = [".", "/var/tmp", "/root", "/tmp", "/run"];
+    const OF_OTHER_PROGRAMS: [&str; 5] = ["/boot", "/etc", "/run", "/snap", "/var/lib"];
+
+    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let disks = mounts.lines().filter(|line| line.starts_with("/dev/"));
+    let points = disks
+        .filter_map(|line| line.split(' ').nth(1).map(Path::new))
+        .filter(|point| !OF_OTHER_PROGRAMS.iter().any(|other| point.starts_with(other)));
+
+    let is_usable = |dir: &&Path| {
+        dir.canonicalize().is_ok_and(|it| it.is_dir() && !it.starts_with(host.node.member_dir()))
+    };
+    let dirs = USUAL.iter().map(Path::new).chain(points).filter(is_usable);
+    let mut places = Vec::from_iter(dirs.map(|dir| Place {
+        dir: dir.to_owned(),
+        is_in_memory: statfs(dir).is_ok_and(|on| on.f_type == TMPFS_MAGIC),
+    }));
+    places.sort_by_key(|place| place.is_in_memory);
+    places
+}
+
+fn device_of(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev())
+}
+
+fn recent_revision(host: &Host<'_>, place: &Place) -> Option<i64> {
+    let snapshot = place.dir.join(RESCUED_SNAPSHOT);
+    let file = fs::symlink_metadata(&snapshot).ok()?;
+    // Every user can write to some of these places.
+    let is_own = file.is_file() && file.uid() == 0;
+    let is_recent = file.modified().ok()?.elapsed().ok()?.as_secs() < RECENT_SECONDS;
+    (is_own && is_recent).then(|| revision_in(&snapshot, &host.reading))?
+}

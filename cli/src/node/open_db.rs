@@ -1,0 +1,75 @@
+//! Copies the db that the running etcd uses outside its data dir. The kernel frees a deleted db when
+//! etcd exits, and nothing leads to one beneath a mount.
+
+use std::{
+    fs::{self, File},
+    io::{self, Seek as _},
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+use etcdsnap_engine::{
+    jobs::node::Node,
+    staging::{Stage, parent, sync_directory},
+};
+
+use super::{
+    files::{doing, inside, private_directory, rename},
+    plan::DbCopy,
+};
+
+pub(super) struct OpenDb {
+    original: File,
+    copy: File,
+    copy_path: PathBuf,
+}
+
+impl OpenDb {
+    /// Copies the db while etcd still runs, so that a full disk fails the command before the stop.
+    pub fn copy_before_stop(node: &Node, planned: &DbCopy) -> Result<Self> {
+        let detached = node
+            .detached_db()
+            .context("cannot copy the db that etcd was using, because etcd has closed the file")?;
+        let link = &detached.link;
+        let original = File::open(link).with_context(doing("open", link))?;
+
+        private_directory(parent(&planned.path), node.owner)?;
+        let path = planned.on_other_disk.as_ref().unwrap_or(&planned.path);
+        let stage = Stage::file(path)?;
+        let mut db = Self { original, copy: stage.handle().try_clone()?, copy_path: path.clone() };
+        db.overwrite_copy().with_context(doing("write", path))?;
+        stage.commit_new()?;
+
+        if planned.on_other_disk.is_some() {
+            let linked = path.canonicalize().and_then(|copy| symlink(copy, &planned.path));
+            linked.with_context(doing("create", &planned.path))?;
+            sync_directory(parent(&planned.path))?;
+        }
+        Ok(db)
+    }
+
+    /// The first copy may be inconsistent, and lacks etcd's last commits.
+    pub fn copy_after_stop(mut self) -> Result<()> {
+        self.overwrite_copy().with_context(doing("write", &self.copy_path))
+    }
+
+    fn overwrite_copy(&mut self) -> io::Result<()> {
+        self.original.rewind()?;
+        self.copy.rewind()?;
+        io::copy(&mut self.original, &mut self.copy)?;
+        self.copy.sync_all()
+    }
+}
+
+/// Moves the copy of this command, and those of earlier stops, to the rest of the old data.
+pub(super) fn move_copies_aside(node: &Node, own: Option<&DbCopy>, aside_dir: &Path) -> Result<()> {
+    let entries = fs::read_dir(&node.data_dir).into_iter().flatten().flatten();
+    for copy in entries.map(|entry| entry.path()).filter(|path| DbCopy::is_named_like_one(path)) {
+        private_directory(aside_dir, None)?;
+        let is_own = own.is_some_and(|own| own.path == copy);
+        let target = if is_own { aside_dir.join("deleted.db") } else { inside(aside_dir, &copy) };
+        rename(&copy, &target)?;
+    }
+    Ok(())
+}
