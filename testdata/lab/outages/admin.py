@@ -244,7 +244,7 @@ class Admin:
             is_asked = re.search("accept.loss", said) and flag not in line
             if is_asked and self.obey(node, f"{line} {flag}"):
                 return "accepted a loss"
-        tasks += re.findall(r"Choose \S+ at revision \d+ or .*", told)
+        tasks += re.findall(r"(?i)to keep \S+ .*revision \d+.*", told)
         if tasks:
             raise Choice(f"has no complete state, and is told: {tasks[0]}")
         return None

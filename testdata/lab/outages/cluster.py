@@ -102,6 +102,8 @@ class Cluster:
         )
         if setup.has_wal_dir:
             at(node, "own /srv/wal; setting WAL_DIR=/srv/wal/log")
+        if setup.is_in_container:
+            at(node, "in_container; systemctl daemon-reload")
 
     def purge_and_compact(self) -> None:
         """Lets every member drop its present WAL segments and its history."""
@@ -169,6 +171,9 @@ class Cluster:
 
     def flags(self) -> str:
         given = {} if self.setup.exports else self.credentials()
+        if self.setup.is_in_container:
+            # The unit starts a script, so the admin must name the settings.
+            given |= {"manifest": "/etc/etcd.env", "unit": "etcd"}
         return "".join(f" --{name} {value}" for name, value in given.items())
 
     def as_admin(self, node: str, script: str) -> subprocess.CompletedProcess[str]:

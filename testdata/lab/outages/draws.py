@@ -63,6 +63,17 @@ SCRIPTS_OF_OLD_MEMBERS = {
     "db-deleted": "rm -f $member/snap/db",
     "db-replaced": "replace_db",
 }
+
+# Seeds from this one on also draw data that etcd no longer finds, on members whose WAL is
+# always purged. Some of their units run etcd in a container.
+FIRST_SEED_OF_MISPLACED_DATA = 1_000_000
+SCRIPTS_OF_MISPLACED_DATA = {
+    "unmounted": "lose_mount; start",
+    "db-renamed": "crash; rename_db; start",
+    "db-renamed-running": "rename_db",
+}
+ON_ALL_RUNNING = {"dbs-deleted": "db-deleted", "dbs-replaced": "db-replaced"}
+MISPLACED = (*SCRIPTS_OF_MISPLACED_DATA, *ON_ALL_RUNNING)
 Purge = Literal["never", "before the backup", "after the backup"]
 PURGES: dict[Purge, int] = {"never": 1, "before the backup": 4, "after the backup": 4}
 
@@ -76,6 +87,7 @@ class Setup:
     # Whether the admin gives credentials as variables, rather than as flags.
     exports: bool = False
     has_wal_dir: bool = False
+    is_in_container: bool = False
 
     @property
     def is_kubeadm(self) -> bool:
@@ -84,7 +96,8 @@ class Setup:
     def __str__(self) -> str:
         words = [f"{self.size} of {self.release}"] + [self.tls] * (not self.is_kubeadm)
         words += ["password"] * self.has_password + ["exported"] * self.exports
-        return " ".join(words + ["wal-dir"] * self.has_wal_dir)
+        words += ["wal-dir"] * self.has_wal_dir + ["container"] * self.is_in_container
+        return " ".join(words)
 
 
 @dataclass(frozen=True)
@@ -118,6 +131,10 @@ def has_old_members(seed: str) -> bool:
     return seed.isdigit() and int(seed) >= FIRST_SEED_OF_OLD_MEMBERS
 
 
+def has_misplaced_data(seed: str) -> bool:
+    return seed.isdigit() and int(seed) >= FIRST_SEED_OF_MISPLACED_DATA
+
+
 def draw_setup(seed: str, is_kubeadm: bool) -> Setup:
     dice = random.Random(seed)
     if is_kubeadm:
@@ -130,7 +147,11 @@ def draw_setup(seed: str, is_kubeadm: bool) -> Setup:
 
     # A purged WAL matters most where no other member has a copy of the db.
     size = dice.choice((1, 1, 2, 3, 3))
-    return replace(setup, size=size, has_wal_dir=dice.random() < 0.3)
+    setup = replace(setup, size=size, has_wal_dir=dice.random() < 0.3)
+    if has_misplaced_data(seed) and dice.random() < 0.3:
+        # The lab has an image of this release only.
+        return replace(setup, release="3.6", is_in_container=True)
+    return setup
 
 
 def draw_outage(seed: str, number: int, setup: Setup) -> Outage:
@@ -151,6 +172,10 @@ def draw_outage(seed: str, number: int, setup: Setup) -> Outage:
         [purge] = dice.choices(list(PURGES), list(PURGES.values()))
         if dice.random() < 0.2:
             faults[-1] = dice.choice(list(SCRIPTS_OF_OLD_MEMBERS))
+    if has_misplaced_data(seed) and not setup.is_kubeadm:
+        purge = dice.choice(("before the backup", "after the backup"))
+        if dice.random() < 0.75:
+            faults[0] = dice.choice(MISPLACED)
     if len(faults) > 1 and dice.random() < 0.25:
         faults[-1] = "interrupted"
     places = dice.sample(range(setup.size), setup.size) * 3

@@ -5,7 +5,15 @@ import time
 
 from admin import REJOIN, Admin
 from cluster import BACKUP, OBSERVATIONS
-from draws import BLANK, ETCDUTL, SCRIPTS, SCRIPTS_BY_HAND, SCRIPTS_OF_OLD_MEMBERS
+from draws import (
+    BLANK,
+    ETCDUTL,
+    ON_ALL_RUNNING,
+    SCRIPTS,
+    SCRIPTS_BY_HAND,
+    SCRIPTS_OF_MISPLACED_DATA,
+    SCRIPTS_OF_OLD_MEMBERS,
+)
 from machines import MACHINES, address, at, attempt, each, host
 
 
@@ -16,13 +24,15 @@ def prepare(admin: Admin) -> None:
         cluster.purge_and_compact()
     saved = at("w4", f"more 1; snapshot {nodes[0]} {BACKUP}")
     admin.judge.saved = set(saved.split())
-    each(nodes, f"rm -rf {OBSERVATIONS} rescued*.db; scp -qr w4:/backup /")
+    each(nodes, f"rm -rf {OBSERVATIONS} rescued*.db chosen-*.db; scp -qr w4:/backup /")
     cluster.predecessors.clear()
     if not cluster.setup.is_kubeadm:
         each(nodes, f"! lists_only_itself || setting {cluster.initial_cluster()}")
     for fault, place in admin.outage.faults:
         if fault.startswith(("old-disk", "stale-copy", "repointed", "db-replaced")):
             at(nodes[place], "copy_disk")
+        elif fault == "dbs-replaced":
+            each(nodes, "copy_disk")
     at("w4", f"more {len(nodes) + 1}")
     if admin.outage.purge == "after the backup":
         cluster.purge_and_compact()
@@ -106,6 +116,10 @@ def inflict(admin: Admin, fault: str, place: int) -> None:
         case _ if fault in ETCDUTL:
             nodes = cluster.alive if fault.endswith("-all") else [node]
             restore_with_etcdutl(admin, nodes, has_flags="flags" in fault)
+        case _ if fault in ON_ALL_RUNNING:
+            each(cluster.alive, SCRIPTS_OF_OLD_MEMBERS[ON_ALL_RUNNING[fault]])
+        case _ if fault in SCRIPTS_OF_MISPLACED_DATA:
+            at(node, SCRIPTS_OF_MISPLACED_DATA[fault])
         case _ if fault in BLANK:
             if fault == "blank-all-down":
                 each(cluster.alive, "crash")
