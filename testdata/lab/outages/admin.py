@@ -35,7 +35,9 @@ class Admin:
         # Doctor's answers since the last command.
         self.fresh: dict[str, Advice] = {}
         self.typed = 0
-        self.allowed = 2 * cluster.setup.size
+        # A mount takes a stop before it and a start after it.
+        mounts = sum(fault == "unmounted" for fault, _ in outage.faults)
+        self.allowed = 2 * cluster.setup.size + 3 * mounts
         self.by_person: list[str] = []
 
     def enter(self, node: str, line: str, is_killed: bool = False) -> tuple[int, str]:

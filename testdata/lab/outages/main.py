@@ -4,7 +4,8 @@ An admin asks doctor on each node in turn, and types what it prints. The admin a
 what no program knows: credentials, the path of the backup, and the dead machines.
 Clients write all the time. They judge, with the bytes on the disks, and etcdsnap never.
 
-well    All nodes serve one cluster, within two commands for each node.
+well    All nodes serve one cluster, within two commands for each node, and three more
+        for each disk that is not mounted.
 person  The program stopped, and a person had to repair the network or the settings, name
         a member, choose between two histories that both took writes, or accept a loss
         where no complete state exists.
