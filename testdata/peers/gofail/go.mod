@@ -1,0 +1,7 @@
+module etcdsnap.test/peers/gofail
+
+go 1.26.0
+
+require go.etcd.io/gofail v0.2.0 // indirect
+
+tool go.etcd.io/gofail
