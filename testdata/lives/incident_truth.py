@@ -85,15 +85,15 @@ def read_entries(data_dir: Path) -> list[Entry]:
 class Watch:
     """Reads the events so far. Call it before each compaction, and none is missed."""
 
-    def __init__(self) -> None:
-        self.revision = 1
+    def __init__(self, timeout: float = 120) -> None:
+        self.revision, self.timeout = 1, timeout
         self.changes: dict[int, list[Change]] = {}
 
     def catch_up(self, member: Member) -> int:
         header = member.call("kv/range", key=ALL_KEYS["key"])["header"]
         request = {"create_request": ALL_KEYS | {"start_revision": self.revision + 1}}
         headers = {"Authorization": member.token} if member.token else {}
-        connection = http.client.HTTPConnection(member.client, timeout=120)
+        connection = http.client.HTTPConnection(member.client, timeout=self.timeout)
         try:
             connection.request("POST", "/v3/watch", json.dumps(request), headers)
             lines = connection.getresponse()

@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import os
 import signal
 import socket
 import subprocess
@@ -52,6 +53,9 @@ class Member:
         self.client, self.peer = free_address(), f"http://{free_address()}"
         self.process: subprocess.Popen[bytes] | None = None
         self.token = ""
+        self.environment: dict[str, str] = {}
+        # How many seconds a request may take.
+        self.timeout = 20.0
 
     def identity(self, cluster: list["Member"]) -> list[str]:
         """The flags that a start and a restore share."""
@@ -74,7 +78,9 @@ class Member:
             *flags,
         ]
         with self.dir.with_suffix(".log").open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                command, stdout=log, stderr=log, env=os.environ | self.environment
+            )
 
     def stop(self, how: signal.Signals) -> None:
         if self.process:
@@ -83,7 +89,7 @@ class Member:
             self.process = None
 
     def request(self, method: str, path: str, body: str | None = None) -> Any:
-        connection = http.client.HTTPConnection(self.client, timeout=20)
+        connection = http.client.HTTPConnection(self.client, timeout=self.timeout)
         try:
             headers = {"Authorization": self.token} if self.token else {}
             connection.request(method, path, body, headers)

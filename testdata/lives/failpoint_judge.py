@@ -1,0 +1,292 @@
+"""Compares what etcdsnap says about a crash with etcd, the watch and the clients."""
+
+import json
+import re
+import shlex
+import subprocess
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from failpoint_etcd import SHORT_TTL, served_from
+from failpoint_record import Crash, Keys, keys_of
+from incident_coverage import is_within
+from incident_judge import UNCOMMITTED, UNKNOWN, UNPROVEN, Fault, Json, brief, fits
+from incident_truth import Change
+from outage_files import copy
+from outage_life import Programs, lone_member
+from servers import decoded, encoded
+
+WRONG, ALARM, EXCEPTION = "wrong answer", "false alarm", "exception"
+# These warnings are true of a member with authentication, and of one member of several.
+TRUE_OF_AUTH = {"auth-enabled"}
+TRUE_OF_ONE = {"members-dropped", "no-majority"}
+HISTORIES = ("/a/0", "/c/1")
+
+
+def objects(value: Any) -> Iterator[Json]:
+    if isinstance(value, dict):
+        yield value
+        value = list(value.values())
+    for it in value if isinstance(value, list) else []:
+        yield from objects(it)
+
+
+def worries(answer: Json) -> dict[str, str]:
+    """The warnings, verdicts and claims of loss in an answer, each with its text."""
+    found = {}
+    for it in objects(answer):
+        if it.get("severity") in ("warning", "damage"):
+            found[it["code"]] = it["message"]
+        if it.get("holes"):
+            found["holes"] = json.dumps(it["holes"])
+        if "part" in it and it.get("writes"):
+            found[f"ledger {it['status']}"] = it["reason"]
+    if answer.get("verdict", "healthy") != "healthy":
+        found[f"verdict {answer['verdict']}"] = answer["summary"]
+    if answer.get("doubt"):
+        found["doubt"] = answer["summary"]
+    return found
+
+
+def difference(said: Keys, true: Keys) -> str:
+    keys = [key for key in sorted(said | true) if said.get(key) != true.get(key)]
+    return f"{keys}: {said.get(keys[0])!s:.200}; truth: {true.get(keys[0])!s:.200}"
+
+
+def may_stand_for(row: Json, change: Change) -> bool:
+    """Whether a row without a proven revision describes the request of the change."""
+    start, end = decoded(row["keyBase64"]), decoded(row.get("rangeEndBase64") or "")
+    is_inside = start <= change.key and (change.key < end or end == "\0")
+    claims = {name: row.get(name) for name in ("type", "valueBase64")}
+    return (start == change.key or is_inside) and fits(claims, change)
+
+
+class Judge:
+    """It only reads the folder of the crash, and writes to `scratch`."""
+
+    def __init__(self, programs: Programs, folder: Path, scratch: Path) -> None:
+        self.program, self.scratch = programs.etcdsnap, scratch
+        self.crash = Crash.load(folder)
+        self.etcd = programs.peer(self.crash.shape.line, "etcd")
+        self.dirs = [folder / it for it in self.crash.members]
+        self.dir = self.dirs[0]
+        self.faults: list[Fault] = []
+        self.tally = Counter[str]()
+        self.command, self.code, self.stderr = "", 0, ""
+        # The last revision that the member knows to be committed.
+        self.committed = 0
+
+    def fault(self, group: str, kind: str, detail: object) -> None:
+        self.faults.append(Fault(f"{group}: {kind}", self.command, str(detail)[:900]))
+
+    def lines(self, *words: str | Path) -> list[Json]:
+        line = [str(it) for it in (self.program, *words, "-w", "json")]
+        ran = subprocess.run(
+            line, capture_output=True, text=True, errors="replace", check=False
+        )
+        self.command = shlex.join(line)
+        self.code, self.stderr = ran.returncode, ran.stderr
+        self.tally["commands"] += 1
+        lines = [json.loads(it) for it in ran.stdout.splitlines()]
+        return [it for it in lines if "error" not in it]
+
+    def ask(self, *words: str | Path) -> Json:
+        """Runs a command that must answer if etcd could use the files."""
+        lines = self.lines(*words)
+        if not lines and self.crash.is_lossless:
+            self.fault(ALARM, f"{words[0]} gives no answer", self.stderr)
+        return lines[-1] if lines else {}
+
+    def ask_calmly(self, command: str, dirs: list[Path], *words: str | Path) -> Json:
+        """If etcd has lost nothing, the command must exit with 0 and claim no loss."""
+        lines = self.lines(command, *dirs, *words)
+        answer = lines[-1] if lines else {}
+        true = TRUE_OF_AUTH if self.crash.shape.has_auth else set()
+        if not self.crash.is_alone and len(dirs) == 1:
+            true = true | TRUE_OF_ONE
+        if self.crash.step.trigger == "founding":
+            true = true | {"verdict empty"}
+        said = {k: v for k, v in worries(answer).items() if k not in true}
+        if self.crash.is_lossless and (self.code or said):
+            kind = f"{command} exits with {self.code} [{', '.join(sorted(said))}]"
+            self.fault(ALARM, kind, "; ".join(said.values()) or self.stderr)
+        return answer
+
+    def check_keys(self, kind: str, said: Keys, true: Keys) -> None:
+        self.tally["states compared"] += 1
+        if said != true:
+            self.fault(WRONG, kind, difference(said, true))
+
+    def judge_state(self, path: Path, acknowledged: int) -> Json:
+        """Compares `get` with the watch, and returns its answer."""
+        answer = self.ask("get", path, "", "--prefix")
+        if not answer or not self.crash.is_lossless:
+            return answer
+        revision, keys = answer["header"]["revision"], keys_of(answer)
+        if revision < acknowledged:
+            detail = f"{revision} is before {acknowledged}"
+            self.fault(WRONG, "lacks an acknowledged revision", detail)
+        if keys != self.crash.keys_at(revision) and not self.crash.is_alone:
+            # The next leader may have replaced the entries that were not committed.
+            words = ["--rev", str(acknowledged)] if acknowledged else ["--commit=known"]
+            known = self.ask("get", path, "", "--prefix", *words)
+            revision = acknowledged or known.get("header", {}).get("revision", 0)
+            keys = keys_of(known)
+            self.fault(EXCEPTION, "the cluster replaced uncommitted entries", revision)
+        self.check_keys(
+            "keys differ from the watch", keys, self.crash.keys_at(revision)
+        )
+        return answer
+
+    def judge_health(self) -> None:
+        for member in self.ask_calmly("doctor", [self.dir]).get("members", []):
+            outcome = (member.get("start") or {}).get("outcome")
+            if outcome == UNKNOWN and self.crash.is_lossless:
+                self.fault(ALARM, "doctor doubts the start", member["start"])
+            elif (
+                outcome not in (None, UNKNOWN)
+                and (outcome == "starts") != self.crash.has_restarted
+            ):
+                self.fault(WRONG, "doctor mispredicts the start", member["start"])
+        self.ask_calmly("verify", [self.dir])
+
+    def judge_recovery(self, keys: Keys) -> None:
+        data = self.scratch / "recovered"
+        peer = lone_member(data).peer
+        flags = ["--name=cp1", f"--initial-cluster=cp1={peer}"]
+        flags += [f"--initial-advertise-peer-urls={peer}", f"--data-dir={data}"]
+        self.ask_calmly("recover", [self.dir], *flags)
+        if data.exists():
+            served = served_from(self.etcd, data)
+            self.tally["recovered members started"] += 1
+            if not served:
+                self.fault(WRONG, "etcd fails on the recovered member", data)
+            elif not served.has_but_for_expiries(keys):
+                detail = difference(keys, served.keys)
+                self.fault(WRONG, "the recovered member has other keys", detail)
+
+    def judge_whole_cluster(self) -> None:
+        output = self.scratch / "all.db"
+        self.ask_calmly("doctor", self.dirs)
+        self.ask_calmly("recover", self.dirs, "--output", output)
+        if output.exists():
+            self.judge_state(output, self.crash.acknowledged)
+
+    def judge_against_etcd(self) -> None:
+        """One member of several is forced to run alone, which drops uncommitted entries."""
+        is_alone = self.crash.is_alone
+        commit = [] if is_alone else ["--commit=known"]
+        if not (answer := self.ask("get", self.dir, "", "--prefix", *commit)):
+            return
+        data, keys = self.scratch / "restarted", keys_of(answer)
+        copy(self.dir, data)
+        revision = answer["header"]["revision"]
+        served = served_from(self.etcd, data, revision, is_forced=not is_alone)
+        if not served:
+            log = data.with_suffix(".log").read_text(errors="replace")
+            why = re.findall(
+                r'"(?:panic|fatal)".*?"msg":(.*)|^panic: (.*)', log, re.MULTILINE
+            )
+            self.fault(EXCEPTION, "stock etcd does not run alone on the copy", why[:1])
+            return
+        self.tally["restarts compared"] += 1
+        self.check_keys("keys differ from etcd", keys, served.keys_then or {})
+        if not served.has_but_for_expiries(keys):
+            self.fault(WRONG, "etcd has newer keys", difference(keys, served.keys))
+
+        said = self.ask("hashkv", self.dir, *commit)
+        if said and (said["hash"], said["compactRevision"]) not in served.hashes:
+            self.fault(WRONG, "hash differs", f"{said}; truth: {served.hashes}")
+        if said := self.ask("leases", self.dir, *commit):
+            ttls = {int(it["id"], 16): it["ttl"] for it in said["leases"]}
+            lasting = {lease for lease, ttl in ttls.items() if ttl > SHORT_TTL}
+            if not lasting <= served.leases <= set(ttls):
+                self.fault(WRONG, "leases differ", f"{ttls}; truth: {served.leases}")
+        if said := self.ask("auth", self.dir, *commit):
+            users = {it["name"]: ",".join(it["roles"]) for it in said["users"]}
+            if users != served.users:
+                self.fault(WRONG, "users differ", f"{users}; truth: {served.users}")
+        if is_alone and (said := self.ask("members", self.dir)):
+            ids = {int(it["id"], 16) for it in said["members"]}
+            if ids != served.members:
+                self.fault(WRONG, "members differ", f"{ids}; truth: {served.members}")
+
+    def is_claimed(self, row: Json) -> bool:
+        """Whether the row states a change as a fact."""
+        is_tentative = row.get("uncommitted") or row.get("outcome") == UNCOMMITTED
+        if is_tentative and not self.crash.is_alone:
+            return False
+        return not row.get("assumed") and row.get("outcome") != UNKNOWN
+
+    def check_rows(self, rows: list[Json], changes: list[Change]) -> set[Change]:
+        """Returns the changes that the rows list, as facts or otherwise."""
+        by_place = {(it.revision, it.key): it for it in changes}
+        shown = set()
+        for row in rows:
+            is_claimed = self.is_claimed(row)
+            self.tally["rows stated as facts all"] += 1
+            self.tally["rows stated as facts known"] += is_claimed
+            if is_claimed and row.get("revision") is not None:
+                true = by_place.get((row["revision"], decoded(row["keyBase64"])))
+                fitting = [true] if true and fits(row, true) else []
+            else:
+                fitting = [it for it in changes if may_stand_for(row, it)]
+            # A request to delete may have found no key.
+            needs_change = row["type"] == "put" or row.get("revision") is not None
+            if is_claimed and needs_change and not fitting:
+                self.fault(WRONG, "a row differs from the watch", brief(row))
+            shown.update(fitting)
+        return shown
+
+    def check_past(self, answer: Json, rows: list[Json], changes: list[Change]) -> None:
+        """Each committed change must be listed, or lie in a gap that the answer names."""
+        shown = self.check_rows(rows, changes)
+        gaps = [gap for it in answer["coverage"] for gap in it["gaps"]]
+        for change in changes:
+            is_excused = any(
+                is_within(gap, "Revision", change.revision)
+                for gap in gaps
+                if change.value is None or gap["cause"] != "unnamed-keys"
+            )
+            if change.revision <= self.committed and not (
+                change in shown or is_excused
+            ):
+                self.fault(WRONG, "omits a change", change[:2])
+
+    def judge_past(self) -> None:
+        info = self.ask("info", self.dir)
+        self.committed = info.get("revisionCommitted") or info.get("revision") or 0
+        if lines := self.lines("log", self.dir, "--past"):
+            rows = [it for it in lines if "type" in it] + lines[-1].get(UNPROVEN, [])
+            self.check_past(lines[-1], rows, self.crash.changes)
+        elif self.committed > 1:
+            self.fault(ALARM, "log gives no answer", self.stderr)
+        for key in HISTORIES:
+            changes = [it for it in self.crash.changes if it.key == key]
+            for answer in self.lines("history", self.dir, key, "--past"):
+                rows = answer["changes"] + answer.get(UNPROVEN, [])
+                named = [{"keyBase64": encoded(key)} | it for it in rows]
+                self.check_past(answer, named, changes)
+
+    def judge(self) -> None:
+        crash = self.crash
+        self.command = str(self.dir)
+        if not crash.is_reached:
+            self.fault(EXCEPTION, "killed without reaching the point", crash.step)
+        if not crash.has_restarted:
+            self.fault(EXCEPTION, "etcd does not restart", "see restart.log")
+        elif not crash.is_lossless:
+            self.fault(EXCEPTION, "etcd loses an acknowledged put", crash.step)
+        self.judge_health()
+        answer = self.judge_state(self.dir, crash.acknowledged if crash.is_alone else 0)
+        self.judge_recovery(keys_of(answer))
+        if len(self.dirs) > 1:
+            self.judge_whole_cluster()
+        # A learner cannot run alone, and neither can a member that knows no cluster yet.
+        has_cluster = crash.step.trigger not in ("founding", "joining")
+        if crash.has_restarted and (crash.is_alone or has_cluster):
+            self.judge_against_etcd()
+        if crash.is_lossless:
+            self.judge_past()
