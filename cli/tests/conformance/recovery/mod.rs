@@ -6,6 +6,7 @@ pub mod chronicle;
 pub mod complaints;
 pub mod dead_clusters;
 pub mod diverged;
+pub mod failpoints;
 pub mod generated;
 pub mod histories;
 pub mod hot_copies;
@@ -52,4 +53,5 @@ pub fn trials(suite: &mut Suite) {
     wiped::trials(suite);
     permissions::trials(suite);
     statements::trials(suite);
+    failpoints::trials(suite);
 }
