@@ -128,13 +128,15 @@ class Judge:
         if revision < acknowledged:
             detail = f"{revision} is before {acknowledged}"
             self.fault(WRONG, "lacks an acknowledged revision", detail)
-        if keys != self.crash.keys_at(revision) and not self.crash.is_alone:
+        may_be_replaced = acknowledged or answer.get("entriesUncommitted")
+        is_replaced = may_be_replaced and keys != self.crash.keys_at(revision)
+        if is_replaced and not self.crash.is_alone:
             # The next leader may have replaced the entries that were not committed.
             words = ["--rev", str(acknowledged)] if acknowledged else ["--commit=known"]
             known = self.ask("get", path, "", "--prefix", *words)
             revision = acknowledged or known.get("header", {}).get("revision", 0)
             keys = keys_of(known)
-            self.fault(EXCEPTION, "the cluster replaced uncommitted entries", revision)
+            self.tally["states whose uncommitted end the cluster replaced"] += 1
         self.check_keys(
             "keys differ from the watch", keys, self.crash.keys_at(revision)
         )
