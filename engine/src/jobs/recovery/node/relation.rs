@@ -185,6 +185,9 @@ impl Node {
         if let Some(relation) = self.relation_of_later_cluster(old, present) {
             return relation;
         }
+        if self.was_founded_beside(old, present) {
+            return Relation::Forked;
+        }
         if present.is_restored() {
             // People restore into a new directory while the old etcd still runs, so only the start counts.
             let is_later = present.first_start() >= Some(old.modified);
@@ -211,7 +214,8 @@ impl Node {
             && !self.is_unused(present)
             && have_conflicting_records(&old.db, &present.db, reading)
         {
-            Relation::Forked
+            // A restore with the old token keeps the ids, and a later rejoin hides that restore.
+            if present.began_after(old.modified) { Relation::Replaced } else { Relation::Forked }
         } else if !is_same_log {
             Relation::Unknown
         } else if is_behind && (old.cluster.is_none() || old.modified <= present.modified) {
@@ -291,6 +295,19 @@ impl Node {
         } else {
             None
         }
+    }
+
+    /// Whether etcd founded the cluster of `old` while the present data was out of its sight, as
+    /// on a disk that was not mounted, and clients have written to both.
+    fn was_founded_beside(&self, old: &MemberLog<'_>, present: &MemberLog<'_>) -> bool {
+        let present_began = present.first_start().into_iter().chain(present.created).min();
+        let is_founded_later = present_began.is_some() && present_began < old.first_start();
+        is_founded_later
+            && old.entries.has_entry(1)
+            && !old.is_restored()
+            && !old.has_cluster_of(present)
+            && !self.is_unused(old)
+            && !self.is_unused(present)
     }
 
     /// The relation of two logs that are equal up to the entry `shared`.
