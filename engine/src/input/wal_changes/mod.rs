@@ -24,7 +24,8 @@ pub use extent::{CoveredRange, GapCause, HistoryGap};
 pub(crate) use extent::{WalExtent, cause_of_gap};
 pub(crate) use generations::DeletedKey;
 #[cfg(feature = "search")]
-pub(crate) use parse::{named_keys, operations};
+pub(crate) use parse::named_keys;
+pub(crate) use parse::operations;
 pub use request::{Branch, Outcome};
 pub(crate) use request::{EffectOnKeys, RemovedKey, Request, Write, WriteKind};
 

@@ -115,7 +115,6 @@ pub(super) struct Parsed<'a> {
 }
 
 /// The writes in `entry`, in both branches of its transactions. This does not say whether they ran.
-#[cfg(feature = "search")]
 pub(crate) fn operations<'a>(entry: &EntryRef<'a>) -> Vec<Operation<'a>> {
     Parsed::of(entry).operations
 }

@@ -1,6 +1,7 @@
 //! Users, roles and the auth settings while entries are applied.
 
 mod change;
+mod earlier;
 mod permission;
 mod permit;
 

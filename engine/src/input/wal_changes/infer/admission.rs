@@ -8,6 +8,7 @@ use hashbrown::{HashMap, HashSet};
 use super::{
     model::{Change, Model, Origin, Step},
     paths::{PathSet, REFUSED},
+    permissions::prove_earlier_permissions,
     solve::{Contradiction, Solver},
 };
 use crate::{
@@ -93,6 +94,13 @@ impl Admission {
         let unchanged_from = model.steps.iter().rposition(changes).map_or(0, |last| last + 1);
         if unchanged_from > steps_in_db {
             return;
+        }
+        // Users and roles can also change while authentication is off.
+        let is_change = |step: &Step| matches!(step.kind, Kind::SwitchAuth | Kind::ChangeAuth);
+        let last_change = model.steps.iter().rposition(is_change);
+        if let Some(last_change) = last_change.filter(|last| *last < steps_in_db) {
+            let steps = &model.steps[..=last_change];
+            prove_earlier_permissions(auth.clone(), steps, entries, &mut self.is_permitted);
         }
         if !auth.is_enabled() {
             self.is_auth_off.pop();

@@ -16,6 +16,7 @@ mod history;
 mod key_state;
 mod model;
 mod paths;
+mod permissions;
 mod runs;
 mod solve;
 #[cfg(test)]
