@@ -269,6 +269,9 @@ fn origin_marks(change: &Change) -> String {
     if change.version_guessed {
         marks += " (version guessed)";
     }
+    if change.assumed {
+        marks += " (assumed)";
+    }
     if change.lease_ended {
         marks += " (lease ended)";
     }
@@ -392,6 +395,7 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
     for (name, is_set) in [
         ("Uncommitted", change.uncommitted),
         ("VersionGuessed", change.version_guessed),
+        ("Assumed", change.assumed),
         ("LeaseEnded", change.lease_ended),
     ] {
         pairs.extend(is_set.then(|| (name, "true".to_owned())));

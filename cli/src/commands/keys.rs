@@ -1,6 +1,8 @@
 //! `keys` and `get`: list the keys at a revision.
 
-use std::{io::IsTerminal as _, os::unix::ffi::OsStrExt as _};
+use std::{
+    cell::RefCell, collections::BTreeSet, io::IsTerminal as _, os::unix::ffi::OsStrExt as _,
+};
 
 use anyhow::Result;
 use etcdsnap_engine::{
@@ -90,11 +92,16 @@ fn run(
     };
     // Escape control characters for a terminal, but write the raw bytes to a pipe.
     let escapes = hex || std::io::stdout().is_terminal();
-    let render = |kv: KeyValue| match format {
+    let assumed = RefCell::new(BTreeSet::new());
+    let piece = |kv: KeyValue| match format {
         Format::Json => Piece::json(&kv),
         Format::Simple => Piece::text(lines(&kv, parts, escapes, hex)),
         Format::Fields => Piece::text(fields(&kv, hex)),
         Format::Table => Piece::Row(cells(&kv, hex)),
+    };
+    let render = |kv: KeyValue| {
+        assumed.borrow_mut().extend(kv.assumed.then(|| shown_key(&kv.key, hex)));
+        piece(kv)
     };
     let begin = |head: &Head| match format {
         Format::Json => {
@@ -111,6 +118,7 @@ fn run(
         list(&input.path, &options, &context.ui, render, begin)
             .inspect_err(|error| lost.after_error(error))?,
     );
+    say_assumed_keys(context, &assumed.take());
     if answered.answer.head.count == 0 {
         let (revision, state) = (options.revision, &answered.state);
         let is_explained = revision == 0 && lost.after_nothing(state);
@@ -166,4 +174,16 @@ fn cells(kv: &KeyValue, hex: bool) -> Vec<String> {
         format!("{:x}", kv.lease),
         kv.value_bytes.to_string(),
     ]
+}
+
+fn say_assumed_keys(context: &Context, keys: &BTreeSet<String>) {
+    const MAX_NAMED: usize = 20;
+    if keys.is_empty() {
+        return;
+    }
+    let named = Vec::from_iter(keys.iter().take(MAX_NAMED).map(String::as_str)).join(" ");
+    let more = if keys.len() > MAX_NAMED { " …; -w json marks all of them" } else { "" };
+    context.warn(&format!(
+        "warning: the values and revisions of these keys are assumed: {named}{more}"
+    ));
 }

@@ -186,6 +186,9 @@ fn simple(answer: &Salvaged) -> String {
         .iter()
         .map(|one| format!("{}  {} ({})", for_terminal(&one.key.0), one.revision, one.doubt));
     text += &list("unverified keys:", doubtful, keys.doubtful);
+    let missing = answer.possibly_missing.iter().map(|key| for_terminal(&key.0));
+    let title = "keys that the WAL puts, but that may be missing:";
+    text += &list(title, missing, answer.possibly_missing.len() as u64);
     for line in output::findings(&other_findings(answer)) {
         text += &finding_line(&line);
     }

@@ -47,13 +47,18 @@ pub fn owned(owned: &Owned, indent: &str) -> String {
         "" => "an unknown time".to_owned(),
         time => for_terminal(time.as_bytes()),
     };
+    listed(&format!("{} at {time}", client(&owned.author)), &owned.fields, indent)
+}
+
+/// Formats the present values of `fields` below a `title`.
+pub fn listed(title: &str, fields: &[FieldChange], indent: &str) -> String {
     let line = |field: &FieldChange| {
         let present = field.after.as_ref().map(value).unwrap_or_default();
         format!("{indent}    {}: {present}\n", path(field))
     };
-    let lines: String = owned.fields.iter().take(SHOWN).map(line).collect();
-    let text = format!("{indent}{} at {time}:\n{lines}", client(&owned.author));
-    match owned.fields.len().saturating_sub(SHOWN) {
+    let lines: String = fields.iter().take(SHOWN).map(line).collect();
+    let text = format!("{indent}{title}:\n{lines}");
+    match fields.len().saturating_sub(SHOWN) {
         0 => text,
         more => text + &format!("{indent}    and {more} more fields; use -w json to list them\n"),
     }

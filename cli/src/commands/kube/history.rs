@@ -190,7 +190,8 @@ fn entry(version: &Version) -> Option<String> {
 
 fn marks(version: &Version) -> String {
     let guessed = if version.version_guessed { " (version guessed)" } else { "" };
-    past::marks(version.from_wal.as_ref()) + guessed
+    let assumed = if version.assumed { " (assumed)" } else { "" };
+    past::marks(version.from_wal.as_ref()) + guessed + assumed
 }
 
 fn simple(version: &Version, signs: &Signs) -> String {
@@ -242,6 +243,9 @@ fn simple(version: &Version, signs: &Signs) -> String {
         text += &format!("{indent}{why}What each client last wrote:\n");
     }
     version.owned.iter().for_each(|owned| text += &fields::owned(owned, indent));
+    if !version.unowned.is_empty() {
+        text += &fields::listed("owned by no client", &version.unowned, indent);
+    }
     text
 }
 

@@ -35,6 +35,7 @@ mod judged;
 mod leftover;
 mod loose;
 mod loose_records;
+mod lost_data;
 mod merge;
 mod plan;
 mod proof;
@@ -60,6 +61,7 @@ pub use error::Error;
 pub use fate::{Fates, State, Tier};
 pub(crate) use flaw::{SectorDamageSign, keys_with_overwritten_values};
 pub use judged::{DamagedRecord, damaged_records};
+pub(crate) use lost_data::LostData;
 pub use plan::{Options, Plan, Zeros};
 pub use proof::is_continued_by;
 pub use report::{

@@ -446,6 +446,18 @@ impl Report {
             && self.buckets.iter().all(|bucket| bucket.from == BucketFrom::Tree)
     }
 
+    /// The revisions of the db that may lack records. The last range may have no end.
+    pub(crate) fn incomplete_revisions(
+        &self,
+    ) -> impl Iterator<Item = std::ops::RangeInclusive<i64>> {
+        let gaps = if self.keys_are_whole() { &[] } else { self.keys.unproven.as_slice() };
+        gaps.iter().map(|(after, before)| {
+            // A transaction may have lost its last records.
+            let last = before.revision.main - i64::from(before.revision.sub == 0);
+            after.revision.main.max(2)..=last
+        })
+    }
+
     /// Returns whether nothing in the key space is lost or doubtful.
     pub fn keys_are_whole(&self) -> bool {
         self.keys.are_none(self.records, self.source.tree)

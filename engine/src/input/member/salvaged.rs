@@ -3,18 +3,18 @@
 //! This file only holds the result. The jobs run the salvage, in `jobs/reading/salvage`.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
 use serde::{Serialize, Serializer};
 
-use super::{Committed, DbState, Opened, origin::StateOrigin, wal_state::ReplayOutcome};
+use super::{
+    Assumptions, Committed, DbState, Opened, origin::StateOrigin, wal_state::ReplayOutcome,
+};
 use crate::{
     base::{finding::Finding, source::Source},
     input::replay::Report,
-    keyspace::{mvcc::Record, schema::Revision},
 };
 
 /// What an answer from a damaged input lacks. The findings of that answer say the same in words.
@@ -44,31 +44,11 @@ pub struct Losses {
     /// Later revisions come from applying WAL entries to the incomplete db, so they may differ from
     /// those of the member.
     pub replayed_after: Option<i64>,
-    /// Raft index of the last entry that the records up to `replayed_after` contain.
-    #[serde(skip)]
-    pub(crate) db_index: Option<u64>,
     /// Set if the report of the db does not show how much of it is committed.
     #[serde(skip)]
     pub(crate) committed: Option<Committed>,
     #[serde(skip)]
-    pub(crate) guessed_version_numbers: GuessedVersionNumbers,
-}
-
-/// The records from the WAL whose versions were counted without all earlier records of their keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct GuessedVersionNumbers {
-    pub records: BTreeSet<Revision>,
-    /// Their replayed records continue a guess.
-    pub keys: BTreeSet<Vec<u8>>,
-    pub replay_start_revision: i64,
-}
-
-impl GuessedVersionNumbers {
-    fn includes(&self, key: &[u8], revision: Revision) -> bool {
-        let was_replayed = revision.main > self.replay_start_revision;
-        let counts_on_from_guessed_version = || was_replayed && self.keys.contains(key);
-        self.records.contains(&revision) || counts_on_from_guessed_version()
-    }
+    pub(crate) assumptions: Assumptions,
 }
 
 fn serialize_path_lossily<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
@@ -121,21 +101,6 @@ impl Opened {
 
     pub(crate) fn may_lack_records(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
-    }
-
-    /// Whether a salvage may have given `record` another version than the member did.
-    pub(crate) fn is_kv_version_guessed(&self, record: &Record<'_>) -> bool {
-        let Some(losses) = self.losses() else { return false };
-        if record.key.tombstone {
-            return false;
-        }
-
-        let revision = record.key.revision;
-        let was_replayed_on_incomplete_db = losses
-            .replayed_after
-            .is_some_and(|revision_of_incomplete_db| revision.main > revision_of_incomplete_db);
-        losses.guessed_version_numbers.includes(record.kv.key, revision)
-            || was_replayed_on_incomplete_db
     }
 
     /// See [`Losses::wal_only`].

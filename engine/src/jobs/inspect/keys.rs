@@ -1,6 +1,6 @@
 //! The keys that exist at a revision, and their values.
 
-use std::{io, path::Path};
+use std::{collections::HashSet, io, path::Path};
 
 pub use crate::jobs::reading::key_value::KeyValue;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     error::{Cause, Error},
     formats::pb::wire::KeyValueRef,
     input::container::{Container, Facts},
-    input::member::{self, NeededContent},
+    input::member::{self, NeededContent, Proof},
     jobs::{
         Answered, Input, Long, Sink, ask, ask_about_few, ask_without_decompressing,
         reading::{
@@ -213,11 +213,17 @@ fn list(
     let keys = index.at(space.bucket().copied(), in_db)?;
 
     let newest = if input.is_wal_only() { 0 } else { space.current_revision() };
+    let needs_proof = options.past && input.may_lack_records() && input.wal().is_some();
     if let Which::Key(key) = &options.which
-        && ![0, in_db].contains(&options.revision)
+        && options.revision != 0
+        && (options.revision != in_db || needs_proof)
     {
         let past = WalHistory::read(input, &space, &|one| one == key, progress)?;
-        let stored = if options.revision < in_db { keys.get(key)? } else { None };
+        let stored = if options.revision <= in_db { keys.get(key)? } else { None };
+        let mut stored = stored.filter(|record| input.is_proven_up_to(record, options.revision));
+        if let Some(record) = stored.as_mut().filter(|it| input.proof_of(it) != Proof::Proven) {
+            (record.kv.version, record.kv.create_revision) = (0, 0);
+        }
         let found = past.value_at(key, options.revision, stored)?;
         let head = options.head(newest, usize::from(found.is_some()));
         for record in found.iter().take(options.listed()) {
@@ -228,6 +234,17 @@ fn list(
 
     let places = range.positions_in_index(&keys)?;
     let head = options.head(newest, keys.count(places.clone()));
+    let mut assumed_keys = HashSet::new();
+    if input.losses().is_some() {
+        for record in keys.records(places.clone()).take(options.listed()) {
+            let record = record?;
+            let is_assumed = input.proof_of(&record) >= Proof::ValueAssumed;
+            assumed_keys.extend(is_assumed.then_some(record.kv.key));
+        }
+    }
+    let mut each = |head: &Head, kv: KeyValue| {
+        each(head, KeyValue { assumed: assumed_keys.contains(kv.key.as_slice()), ..kv })
+    };
     let mut records = keys.records(places).take(options.listed());
 
     let values = input.values();

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    collections::HashSet,
     path::Path,
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -19,6 +20,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
+    input::member::Proof,
     input::member::{Committed, Opened},
     jobs::{
         Answered, FromWal, Long, Sink, WalPeriod,
@@ -106,6 +108,9 @@ pub struct Version {
     /// Whether a damaged db leaves it open if this version has created the object.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub version_guessed: bool,
+    /// Whether the files do not prove the record, because its page in the db may be damaged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumed: bool,
     /// Number of fields that `fields` or `requested` leaves out.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_fields: u64,
@@ -115,6 +120,9 @@ pub struct Version {
     /// The fields that each client last wrote, if the previous version is compacted or missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub owned: Vec<Owned>,
+    /// The fields of `spec` that no client owns, if `owned` is not empty. `kubectl scale` leaves such a field.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unowned: Vec<FieldChange>,
     /// The reason why the object could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
@@ -297,6 +305,8 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn version(&self, change: &Change<'_>) -> Version {
+        let proof =
+            if change.is_stored { self.input.proof_of(&change.record) } else { Proof::Proven };
         let mut version = Version {
             object: (&change.key).into(),
             verb: self.verbs.of(change, &self.clock),
@@ -305,10 +315,12 @@ impl Reader<'_> {
             author: None,
             fields: None,
             requested: Vec::new(),
-            version_guessed: change.is_stored && self.input.is_kv_version_guessed(&change.record),
+            version_guessed: proof == Proof::VersionAssumed,
+            assumed: proof >= Proof::ValueAssumed,
             more_fields: 0,
             missing_versions: change.missing,
             owned: Vec::new(),
+            unowned: Vec::new(),
             unreadable: None,
             previous_unreadable: None,
             uncommitted: change.is_uncommitted(self.committed),
@@ -348,6 +360,10 @@ impl Reader<'_> {
         if before.is_none() && version.verb != Verb::Create {
             if change.took_effect() {
                 version.owned = owned(object.json(), self.shown, is_secret);
+                if !version.owned.is_empty() {
+                    let all = compare(None, Some(object.json().clone()), self.shown, is_secret);
+                    version.unowned = unowned_spec_fields(all.fields, &version.owned);
+                }
                 version.owned.retain(|owned| !is_copied(&owned.author, object.json()));
             }
             if version.owned.is_empty() && !change.is_stored {
@@ -361,6 +377,20 @@ impl Reader<'_> {
         let Changes { fields, more } = compare(before, after, self.shown, is_secret);
         (version.fields, version.more_fields) = (Some(fields), more);
     }
+}
+
+/// The API server fills the metadata without owning it, so only `spec` is of interest.
+fn unowned_spec_fields(mut fields: Vec<FieldChange>, owned: &[Owned]) -> Vec<FieldChange> {
+    let owned_fields = owned.iter().flat_map(|client| &client.fields);
+    let owned_paths: HashSet<&str> = owned_fields.map(|field| field.path.as_str()).collect();
+    let is_owned = |path: &str| {
+        let parents = path.match_indices(['.', '[']).map(|(end, _)| &path[..end]);
+        parents.chain([path]).any(|part| owned_paths.contains(part))
+    };
+    // A list's items are named differently here and in `managedFields`.
+    fields
+        .retain(|it| it.path.starts_with("spec.") && !it.path.contains('[') && !is_owned(&it.path));
+    fields
 }
 
 /// Returns whether to leave an object out unless it is requested, because such objects change all the time: Events,

@@ -12,7 +12,7 @@ use crate::{
     base::{finding::Finding, ids::MemberId},
     formats::pb::wire::KeyValueRef,
     input::clock::{Bounds, Clock},
-    input::member::{Committed, Opened},
+    input::member::{Committed, Opened, Proof},
     input::wal_changes::{Branch, Outcome},
     jobs::KeyName,
     keyspace::mvcc,
@@ -59,6 +59,9 @@ pub struct Change {
     /// a damaged db.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub version_guessed: bool,
+    /// Whether the files do not prove the record, because its page in the db may be damaged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumed: bool,
     /// Whether the WAL shows that the key was deleted because its lease expired or was revoked.
     /// Only the jobs that are asked for past changes set this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -227,6 +230,7 @@ impl Change {
             uncommitted: commit_status.is_uncommitted_revision(revision),
             missing_versions: 0,
             version_guessed: false,
+            assumed: false,
             lease_ended: false,
             user_of_db_record: None,
             from_wal: None,
@@ -289,7 +293,9 @@ impl ChangeDescriber<'_> {
     }
 
     fn add_details_of_db_record(&self, change: &mut Change, merged: &MergedChange<'_, '_>) {
-        change.version_guessed = self.input.is_kv_version_guessed(&merged.record);
+        let proof = self.input.proof_of(&merged.record);
+        change.version_guessed = proof == Proof::VersionAssumed;
+        change.assumed = proof >= Proof::ValueAssumed;
 
         // In a salvaged db, a record may have the revision of another request.
         let is_confirmed_by_wal = merged.wal_details.is_some();

@@ -32,6 +32,9 @@ pub struct KeyValue {
     /// Id of the lease; 0 if the key is not attached to one.
     #[serde(skip_serializing_if = "is_zero")]
     pub lease: i64,
+    /// Whether the value and the revision come from a damaged input that does not prove them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumed: bool,
     /// Length of the value in bytes, even if values are omitted.
     #[serde(skip)]
     pub value_bytes: usize,
@@ -51,6 +54,7 @@ impl KeyValue {
             version: kv.version,
             value: if includes_value { kv.value.to_vec() } else { Vec::new() },
             lease: kv.lease,
+            assumed: false,
             value_bytes: kv.value.len(),
         }
     }

@@ -70,6 +70,9 @@ impl Change {
         if self.version_guessed {
             message += " (version guessed)";
         }
+        if self.assumed {
+            message += " (assumed)";
+        }
         if self.lease_ended {
             message += " (lease ended)";
         }

@@ -1,6 +1,10 @@
 //! Says what a joined db took from which input, and what it lacks.
 
-use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    ops::RangeInclusive,
+};
 
 use serde::Serialize;
 
@@ -11,6 +15,7 @@ use super::{
 use crate::{
     base::collections::set_of,
     base::finding::{Code, Finding, Place, comma_list_up_to, counted, join_first_of_total},
+    input::member::Proof,
     keyspace::mvcc::KeyName,
     keyspace::schema::Revision,
 };
@@ -47,14 +52,19 @@ pub(crate) struct JoinReport {
     pub unverified_data: Vec<Finding>,
     /// The keys that any of the findings name, in order.
     pub unverified_keys: Vec<KeyName>,
-    /// The records from the WALs whose version is not proven.
-    pub unverified_wal_records: BTreeSet<Revision>,
+    pub unproven_records: BTreeMap<Revision, Proof>,
+    /// Whether the replay may have begun at another revision than the member had at that entry.
+    pub is_replay_start_assumed: bool,
 }
 
 impl JoinReport {
     pub(super) fn for_plan(merged: &MergedDbsAndWals<'_, '_>, plan: &DbRebuildPlan<'_>) -> Self {
-        let mut report =
-            Self { replay_start_revision: plan.wal_replay_start.revision, ..Self::default() };
+        let start = plan.wal_replay_start;
+        let mut report = Self {
+            replay_start_revision: start.revision,
+            is_replay_start_assumed: start.is_revision_guessed || !plan.missing_indexes.is_empty(),
+            ..Self::default()
+        };
         report.count_contributions(merged, plan);
         report.report_missing_writes(plan);
         report.report_damaged_buckets(plan);
@@ -95,13 +105,12 @@ impl JoinReport {
         }
 
         for item in merged.selected_records(plan) {
-            if let Some(source_copy) = item.found_in_dbs.first() {
-                self.contributions[source_copy].records += 1;
-                continue;
+            match item.found_in_dbs.first() {
+                Some(source_copy) => self.contributions[source_copy].records += 1,
+                None => self.records_only_in_wal += 1,
             }
-            self.records_only_in_wal += 1;
-            if item.unverified_reason.is_some() {
-                self.unverified_wal_records.insert(item.revision);
+            if item.proof() != Proof::Proven {
+                self.unproven_records.insert(item.revision, item.proof());
             }
         }
 

@@ -7,7 +7,7 @@ use std::{
 
 use super::family::CopySet;
 pub(super) use crate::forensics::salvage::start_of_revision as sentinel_before_txn;
-use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
+use crate::{formats::pb::wire::KeyValueRef, input::member::Proof, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
 pub(super) const FIRST_WRITE_REVISION: i64 = 2;
@@ -160,6 +160,15 @@ impl<'a> HistoryItem<'a> {
             ItemContent::NoRecord => Cow::default(),
             ItemContent::FromDb(encoded) => Cow::Borrowed(encoded),
             ItemContent::FromWal(kv) => Cow::Owned(kv.encode()),
+        }
+    }
+
+    pub fn proof(&self) -> Proof {
+        match self.unverified_reason {
+            None => Proof::Proven,
+            Some(UnverifiedReason::KeyVersionUnproven) => Proof::VersionAssumed,
+            Some(_) if self.is_in_any_db() => Proof::ValueAssumed,
+            Some(_) => Proof::Assumed,
         }
     }
 

@@ -8,7 +8,7 @@ use crate::{
     base::ids::ClusterId,
     forensics::salvage::{DamagedRecord, Doubtful, Report},
     input::member::Committed,
-    jobs::{Output, Planned, recovery::restore::DataDir},
+    jobs::{KeyName, Output, Planned, recovery::restore::DataDir},
 };
 
 /// The result of a salvage: what was saved, or would be saved, and what is lost or doubtful.
@@ -36,6 +36,9 @@ pub struct Salvaged {
     pub report: Report,
     /// Keys that may differ from those in the undamaged file, in key order.
     pub doubtful: Vec<Doubtful>,
+    /// Keys that the result lacks, although the WAL puts them in a request that may depend on lost records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub possibly_missing: Vec<KeyName>,
     /// Records that are damaged in the source and were copied unchanged.
     pub damaged_records: Vec<DamagedRecord>,
     /// Whether revisions are missing, and `include_freed` may find their records on free pages.
@@ -147,6 +150,7 @@ impl Salvaged {
             keys: KeyCounts { live: judged.live_keys, doubtful: judged.doubtful.len() as u64 },
             report: judged.report,
             doubtful: judged.doubtful,
+            possibly_missing: judged.possibly_missing,
             damaged_records: judged.damaged,
             freed_may_help: judged.freed_may_help,
             wal,

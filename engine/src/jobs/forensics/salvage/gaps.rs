@@ -22,7 +22,7 @@ pub(super) fn record_gaps(
     let db = Db::from_bytes(saved.source.bytes(), limits)?;
     let revision = KeySpace::open(&Store::new(db))?.current_revision();
 
-    let mut record = gaps_of(report, revision);
+    let mut record = gaps_of(report, revision, saved.named.is_some());
     if may_any_record_be_wrong {
         record.unverified.add([1..=revision]);
     }
@@ -41,7 +41,7 @@ pub(super) fn record_gaps(
     Ok(())
 }
 
-fn gaps_of(report: &Report, latest_revision: i64) -> SalvageRecord {
+fn gaps_of(report: &Report, latest_revision: i64, is_replay_doubtful: bool) -> SalvageRecord {
     let incomplete_buckets = report.buckets.iter().filter(|it| {
         it.from != BucketFrom::Tree && it.name != bucket::KEY && bucket::ALL.contains(&&*it.name)
     });
@@ -51,23 +51,19 @@ fn gaps_of(report: &Report, latest_revision: i64) -> SalvageRecord {
         incomplete_buckets: incomplete_buckets.map(|it| it.name.clone()).collect(),
         ..SalvageRecord::default()
     };
-    if report.keys_are_whole() {
-        return record;
-    }
-
     let after_end = latest_revision.saturating_add(1);
-    record.missing.add(report.keys.unproven.iter().map(|(after, before)| {
-        // A transaction may have lost its last records.
-        let first = after.revision.main.max(2);
-        let last = before.revision.main - i64::from(before.revision.sub == 0);
-        first..=last.min(after_end)
-    }));
+    let last_in_db = report.revision.max(report.compact_revision).max(1);
+    if report.keys_are_whole() {
+        // A damaged bucket of leases or users may have made the replay refuse a write.
+        record.missing.add(is_replay_doubtful.then_some(last_in_db.saturating_add(1)..=after_end));
+    }
+    let incomplete = report.incomplete_revisions();
+    record.missing.add(incomplete.map(|range| *range.start()..=after_end.min(*range.end())));
     let doubtful_runs = report.keys.runs.iter();
     record.unverified.add(doubtful_runs.map(|it| it.first.revision.main..=it.last.revision.main));
 
     // Without the lost keys, a transaction of the WAL may have taken the other branch.
     if !record.missing.is_empty() || !record.unverified.is_empty() {
-        let last_in_db = report.revision.max(report.compact_revision).max(1);
         record.unverified.add([last_in_db.saturating_add(1)..=latest_revision]);
     }
     record

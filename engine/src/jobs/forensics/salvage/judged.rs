@@ -1,5 +1,7 @@
 //! Verifies a saved db.
 
+use std::collections::BTreeSet;
+
 use super::{Options, log::Saved};
 use crate::{
     base::finding::{Code, Finding, Severity},
@@ -8,7 +10,7 @@ use crate::{
     forensics::salvage::{DamagedRecord, Doubt, Doubtful, Report, damaged_records, doubtful},
     formats::bolt::Db,
     jobs::reading::salvage::DbFilledFromWal,
-    keyspace::mvcc::{KeyIndex, KeySpace},
+    keyspace::mvcc::{KeyIndex, KeyName, KeySpace},
     keyspace::schema::Store,
     keyspace::snapshot::{Image, verify},
     recovery::join::JoinReport,
@@ -23,16 +25,18 @@ pub(super) struct Judged {
     pub(super) compact_revision: i64,
     pub(super) live_keys: u64,
     pub(super) doubtful: Vec<Doubtful>,
+    pub(super) possibly_missing: Vec<KeyName>,
     pub(super) damaged: Vec<DamagedRecord>,
     pub(super) freed_may_help: bool,
     pub(super) findings: Vec<Finding>,
 }
 
 impl Judged {
-    /// Verifies `saved` and determines which of its keys are doubtful.
+    /// Verifies `saved`, and determines which keys are doubtful or may be missing.
     pub(super) fn new(
         saved: &Saved,
         report: Report,
+        mut doubtfully_put_keys: BTreeSet<Vec<u8>>,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
@@ -50,6 +54,11 @@ impl Judged {
 
         let space = KeySpace::open(&Store::new(db))?;
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
+        if !doubtfully_put_keys.is_empty() {
+            index.for_each_live(|record| {
+                doubtfully_put_keys.remove(record.kv.key);
+            })?;
+        }
         let replayed = saved.named.as_ref().map(|named| |key: &[u8]| named.contains(key));
         Ok(Self {
             bytes: db.size_bytes(),
@@ -57,6 +66,7 @@ impl Judged {
             compact_revision: space.compact_revision(),
             live_keys: index.live_keys(),
             doubtful: doubtful(&index, &report, replayed.as_ref().map(|names| names as _))?,
+            possibly_missing: doubtfully_put_keys.into_iter().map(KeyName).collect(),
             damaged,
             freed_may_help: !options.include_freed && findings.iter().any(is_revision_gap),
             findings,

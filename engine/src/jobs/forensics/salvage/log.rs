@@ -5,7 +5,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::{progress::Progress, source::Source},
     error::{Error, Hint},
-    forensics::salvage::Report,
+    forensics::salvage::{LostData, Report},
     formats::bolt::{Db, patch::Patched},
     formats::wal::LoggedEntry,
     input::datadir::MemberFiles,
@@ -90,7 +90,10 @@ impl Saved {
             Some(patched) => source.overlaid(patched.offset, &patched.writes())?,
             None => source,
         };
-        let is_incomplete = replayed.report.applied > 0 && !report.keys_are_whole();
+        let lost = LostData::of(report);
+        let mut requests = applied_entries().filter_map(LoggedEntry::request);
+        let is_incomplete = replayed.report.applied > 0
+            && (!report.keys_are_whole() || requests.any(|request| lost.may_decide(&request)));
         let named = is_incomplete.then(|| Named::by(applied_entries()));
         Ok(Self {
             patches: Vec::from_iter(replayed.patched),

@@ -1,5 +1,7 @@
 //! The keys that entries of a WAL may change.
 
+use std::collections::BTreeSet;
+
 use crate::{
     formats::{pb::requestpb::KeyWrite, wal::LoggedEntry},
     input::replay::kv::Interval,
@@ -49,6 +51,29 @@ impl Named {
         let range = after.checked_sub(1).and_then(|at| self.ranges.get(at));
         range.is_some_and(|(_, end)| end.as_deref().is_none_or(|end| key < end))
     }
+}
+
+/// The keys that `entries` may have left with a value: no later request is certain to delete them.
+pub(super) fn keys_possibly_put<'e>(
+    entries: impl Iterator<Item = &'e LoggedEntry<'e>>,
+) -> BTreeSet<Vec<u8>> {
+    let mut keys = BTreeSet::new();
+    for request in entries.filter_map(LoggedEntry::request) {
+        for write in request.writes() {
+            match write {
+                KeyWrite::Put(put) => drop(keys.insert(put.key.clone())),
+                KeyWrite::Delete(_) if request.has_branches() => {}
+                KeyWrite::Delete(delete) if delete.range_end.is_empty() => {
+                    keys.remove(&delete.key);
+                }
+                KeyWrite::Delete(delete) => {
+                    let range = Interval::new(&delete.key, &delete.range_end);
+                    keys.retain(|key| !range.contains(key));
+                }
+            }
+        }
+    }
+    keys
 }
 
 #[cfg(test)]

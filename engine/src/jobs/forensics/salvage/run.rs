@@ -1,6 +1,9 @@
 //! Runs a salvage: surveys the damaged db, plans what to save, writes it once, and verifies the result.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::{
     Salvaged,
@@ -8,6 +11,7 @@ use super::{
     gaps::record_gaps,
     judged::Judged,
     log::{Saved, open_wal},
+    named::keys_possibly_put,
     place::{DbFile, Destination, Place},
 };
 use crate::{
@@ -167,7 +171,19 @@ impl Salvaging<'_> {
             // A WAL that could not be read, or has changed, may only look short or damaged.
             raft.check()?;
         }
-        let mut judged = Judged::new(&saved, report, options, progress)?;
+        let is_replay_doubtful = match &from_wal {
+            Some(WalRepair::GapsFilledFromWal(it)) => !it.merge_report.missing_data.is_empty(),
+            _ => saved.named.is_some(),
+        };
+        let doubtfully_put_keys = match (&files, saved.log.after_index) {
+            (Some((_, raft)), Some(start)) if is_replay_doubtful => {
+                let replayed = start + 1..=start.saturating_add(saved.log.entries_replayed);
+                let entries = raft.as_log().effective();
+                keys_possibly_put(entries.iter().filter(|it| replayed.contains(&it.entry.index)))
+            }
+            _ => BTreeSet::new(),
+        };
+        let mut judged = Judged::new(&saved, report, doubtfully_put_keys, options, progress)?;
         if let Some(WalRepair::GapsFilledFromWal(filled)) = &from_wal {
             judged.add_doubts(filled, options, progress)?;
         }

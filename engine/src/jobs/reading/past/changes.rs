@@ -28,6 +28,8 @@ pub(crate) struct WalChangeDetails<'a> {
     /// request.
     pub request_outcome: Outcome,
     pub user: Option<&'a [u8]>,
+    /// Whether its request has a comparison.
+    pub is_conditional: bool,
     /// Whether the end of a lease deleted the key.
     pub revokes_lease: bool,
     /// The `mod_revision` that the request required of the key.
@@ -125,6 +127,7 @@ pub(crate) struct WalHistory<'a> {
     pub(super) requests: Vec<RevisionRequest<'a>>,
     /// Whether the first part of the WAL begins with an empty store.
     pub(super) starts_from_empty_store: bool,
+    pub(super) is_db_damaged: bool,
     /// Where the WAL begins; `None` without a WAL.
     pub period: Option<WalPeriod>,
 }
@@ -146,6 +149,7 @@ impl<'a> WalHistory<'a> {
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::is_complete);
 
         let is_db_intact = !input.may_lack_records();
+        history.is_db_damaged = !is_db_intact;
         if is_db_intact {
             let applied_index = input.wal_replay().map_or(u64::MAX, |replay| replay.applied_to());
             history.drop_changes_stored_in_db(key_space.compact_revision(), applied_index);

@@ -187,6 +187,7 @@ impl<'a> ChangeCollector<'a> {
             request_outcome: outcome,
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,
+            is_conditional: request.is_conditional,
             mod_revision_required_by_txn: write.required_mod_revision,
             txn_branch: branch_if_undecided,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),

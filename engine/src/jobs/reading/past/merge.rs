@@ -66,6 +66,7 @@ pub(crate) struct ChangeMerger<'p, 'a> {
     is_also_in_db: Vec<bool>,
     position_by_revision_and_key: HashMap<(i64, &'a [u8]), usize>,
     last_position_by_key: HashMap<&'a [u8], usize>,
+    is_db_damaged: bool,
 }
 
 impl<'p, 'a> ChangeMerger<'p, 'a> {
@@ -85,12 +86,26 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
             last_position_by_key.insert(key, position);
         }
 
+        // If the db has lost the key's last record, an earlier write may have left an equal one.
+        for (position, change) in
+            wal_changes.iter().enumerate().filter(|_| wal_history.is_db_damaged)
+        {
+            let key = change.record.kv.key;
+            let is_repeated = |last: &usize| {
+                *last != position && has_same_content(&change.record, &wal_changes[*last].record)
+            };
+            if last_position_by_key.get(key).is_some_and(is_repeated) {
+                last_position_by_key.remove(key);
+            }
+        }
+
         Self {
             wal_changes,
             next_position: 0,
             is_also_in_db: vec![false; wal_changes.len()],
             position_by_revision_and_key,
             last_position_by_key,
+            is_db_damaged: wal_history.is_db_damaged,
         }
     }
 
@@ -102,11 +117,8 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
         let mut merged = Vec::new();
         for record in db_records {
             self.emit_wal_changes_before(record.key.revision.main, &mut merged);
-            merged.push(MergedChange {
-                record,
-                wal_details: self.mark_matching_wal_change(&record),
-                is_in_db: true,
-            });
+            let wal_details = self.mark_matching_wal_change(&record, &mut merged);
+            merged.push(MergedChange { record, wal_details, is_in_db: true });
         }
         merged
     }
@@ -119,11 +131,13 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
     }
 
     fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
-        while let Some(change) = self.wal_changes.get(self.next_position) {
-            if !change.sorts_before(revision) {
-                break;
-            }
+        let pending = self.wal_changes.iter().skip(self.next_position);
+        let count = pending.take_while(|change| change.sorts_before(revision)).count();
+        self.emit_wal_changes_up_to(self.next_position + count, merged);
+    }
 
+    fn emit_wal_changes_up_to(&mut self, end: usize, merged: &mut Vec<MergedChange<'p, 'a>>) {
+        for change in self.wal_changes.get(self.next_position..end).unwrap_or_default() {
             let is_only_in_wal = self.is_also_in_db.get(self.next_position) == Some(&false);
             if is_only_in_wal {
                 merged.push(MergedChange {
@@ -140,6 +154,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
     fn mark_matching_wal_change(
         &mut self,
         db_record: &Record<'a>,
+        merged: &mut Vec<MergedChange<'p, 'a>>,
     ) -> Option<&'p WalChangeDetails<'a>> {
         let are_all_wal_changes_emitted = self.next_position == self.wal_changes.len();
         if are_all_wal_changes_emitted {
@@ -155,9 +170,16 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
 
         // An equal value alone proves nothing, because a later put may have repeated it.
         let last_position = *self.last_position_by_key.get(key)?;
-        let is_unproven_match = could_have_written(self.wal_changes.get(last_position)?, db_record);
-        if is_unproven_match {
+        let last_change = self.wal_changes.get(last_position)?;
+        // Beside an intact db, an unconditional write has made this record, or was refused.
+        let took_effect = last_change.wal_details.certainly_took_effect();
+        let is_likely =
+            took_effect || (!self.is_db_damaged && !last_change.wal_details.is_conditional);
+        if is_likely && could_have_written(last_change, db_record) {
             *self.is_also_in_db.get_mut(last_position)? = true;
+            if !took_effect {
+                self.emit_wal_changes_up_to(last_position, merged);
+            }
         }
         None
     }
@@ -167,9 +189,11 @@ fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
     let PastChange { record, wal_details, .. } = change;
     let revision = db_record.key.revision.main;
 
-    let has_same_content =
-        record.key.tombstone == db_record.key.tombstone && record.kv.value == db_record.kv.value;
     let is_revision_possible = wal_details.exclusive_min_revision < revision
         && revision < wal_details.exclusive_max_revision;
-    has_same_content && wal_details.certainly_took_effect() && is_revision_possible
+    has_same_content(record, db_record) && is_revision_possible
+}
+
+fn has_same_content(one: &Record<'_>, other: &Record<'_>) -> bool {
+    one.key.tombstone == other.key.tombstone && one.kv.value == other.kv.value
 }

@@ -9,8 +9,8 @@ use crate::{
 
 impl<'a> WalHistory<'a> {
     /// Returns the record of `key` at `revision`, or `None` if the key did not exist. The caller
-    /// passes `record_kept_by_compaction` if the compaction is later than `revision`. Numbers in
-    /// the record are 0 if they are not proven.
+    /// passes a `record_in_db` that nothing has replaced up to `revision`, if it knows one. Numbers
+    /// in the record are 0 if they are not proven.
     ///
     /// # Errors
     /// If the files do not prove the answer.
@@ -18,12 +18,12 @@ impl<'a> WalHistory<'a> {
         &self,
         key: &[u8],
         revision: i64,
-        record_kept_by_compaction: Option<Record<'a>>,
+        record_in_db: Option<Record<'a>>,
     ) -> Result<Option<Record<'a>>, Error> {
         let is_unchanged_since_revision =
-            record_kept_by_compaction.is_some_and(|record| record.key.revision.main <= revision);
+            record_in_db.is_some_and(|record| record.key.revision.main <= revision);
         if is_unchanged_since_revision {
-            return Ok(record_kept_by_compaction);
+            return Ok(record_in_db);
         }
 
         self.record_from_wal(key, revision).map_err(|reason| {

@@ -6,7 +6,7 @@ use crate::{
     error::Error,
     formats::bolt::{self, ReadError},
     input::member::{DbState, Options},
-    input::replay::Base,
+    input::replay::{Base, BootError},
     jobs::Input,
     keyspace::snapshot::verify,
     recovery::diagnose::against_log,
@@ -107,8 +107,11 @@ impl InputDamage {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let did_damage_prevent_replay =
-            input.wal_replay_failure().is_some_and(|reason| reason.damage);
+        let failure = input.wal_replay_failure();
+        if matches!(failure.and_then(|reason| reason.boot()), Some(BootError::NoLog { .. })) {
+            return Ok(Some(Self::new("the WAL is missing")));
+        }
+        let did_damage_prevent_replay = failure.is_some_and(|reason| reason.damage);
         if did_damage_prevent_replay {
             return Ok(Some(Self::new("the WAL does not continue from where the db ends")));
         }

@@ -18,6 +18,7 @@ use crate::{
         Bucket, Db, Item, TxId,
         write::{BucketOptions, Options, Writer},
     },
+    input::member::{Assumptions, Proof},
     keyspace::mvcc::Record,
     keyspace::rewrite::Records,
     keyspace::schema::{Revision, Store, bucket, meta},
@@ -91,9 +92,13 @@ impl<'a> MergedHistory<'a> {
         Ok(Self { buckets, key_records, revisions_of_dropped_stale_records })
     }
 
-    pub fn truncate_after(&mut self, last: ReplayPosition) {
-        self.key_records.retain(|record| record.revision.main <= last.revision);
+    /// Removes the records whose revision or outcome is assumed.
+    pub fn drop_assumed_records(&mut self, assumptions: &Assumptions) {
+        self.key_records
+            .retain(|record| assumptions.proof_of(record.key, record.revision) != Proof::Assumed);
+    }
 
+    pub fn set_consistent_index(&mut self, last: ReplayPosition) {
         let meta_bucket = self.buckets.entry(bucket::META.into()).or_default();
         meta_bucket.insert(meta::CONSISTENT_INDEX.into(), last.index.to_be_bytes().to_vec());
     }

@@ -2,15 +2,19 @@
 
 use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive, path::Path};
 
-use super::{DbFilledFromWal, damage::InputDamage, tail::ReplayPosition};
+use super::{
+    DbFilledFromWal,
+    damage::InputDamage,
+    tail::{DoubtfulReplay, ReplayPosition},
+};
 use crate::{
     base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, comma_list_up_to, counted},
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
-    forensics::salvage::{BucketFrom, Doubt, Report},
+    forensics::salvage::{BucketFrom, Doubt, LostData, Report},
     formats::bolt::Db,
-    input::member::{Committed, Losses, SalvagedDb},
+    input::member::{Assumptions, Committed, Losses, Proof, SalvagedDb},
     input::replay,
     keyspace::mvcc::{KeyName, KeySpace, Record},
     keyspace::schema::{Store, bucket},
@@ -30,6 +34,10 @@ pub(super) struct LossTracker {
     /// Whether nothing is missing beyond what `warnings` lists.
     do_warnings_cover_all_losses: bool,
     may_compact_revision_be_stale: bool,
+    lost_data: LostData,
+    /// The state to which WAL entries were applied.
+    replay_start: Option<ReplayPosition>,
+    is_replay_start_assumed: bool,
 }
 
 impl LossTracker {
@@ -42,6 +50,9 @@ impl LossTracker {
             warnings: Vec::new(),
             do_warnings_cover_all_losses: false,
             may_compact_revision_be_stale: false,
+            lost_data: LostData::default(),
+            replay_start: None,
+            is_replay_start_assumed: false,
         }
     }
 
@@ -74,6 +85,14 @@ impl LossTracker {
         let is_from_newest_transaction = salvage_report.source.tree.is_newest();
         self.may_compact_revision_be_stale =
             !is_meta_bucket_reachable_from_root || !is_from_newest_transaction;
+
+        self.lost_data = LostData::of(salvage_report);
+        let runs = salvage_report.keys.runs.iter();
+        let suspect_runs = runs.filter(|run| matches!(run.doubt, Doubt::Zeros | Doubt::Conflict));
+        let assumptions = &mut self.losses.assumptions;
+        assumptions.suspect_records =
+            suspect_runs.map(|run| run.first.revision..=run.last.revision).collect();
+        assumptions.incomplete_revisions.add(salvage_report.incomplete_revisions());
     }
 
     /// Notes what the saved records lack, if the WAL has supplied none.
@@ -97,7 +116,12 @@ impl LossTracker {
                 salvage_report.revision
             ));
         }
+        self.is_replay_start_assumed = has_gap_at_end;
         self.warn_of_unverified_records(salvage_report);
+
+        for table in self.lost_data.tables.clone() {
+            self.warn_and_mark_incomplete(format!("the bucket {table} may lack records"));
+        }
 
         let may_lack_records = keys.hole_count > 0 || salvage_report.records.lost > 0;
         self.do_warnings_cover_all_losses = !may_lack_records;
@@ -150,6 +174,7 @@ impl LossTracker {
         self.do_warnings_cover_all_losses = true;
         self.may_compact_revision_be_stale = false;
         self.damage.reason_to_distrust_records = None;
+        self.losses.assumptions = Assumptions::default();
     }
 
     /// Notes what the WAL has supplied, and what it could not.
@@ -162,11 +187,12 @@ impl LossTracker {
         self.note_records_from_wal(merge_report.records_only_in_wal);
         self.do_warnings_cover_all_losses = true;
 
-        let guessed_version_numbers = &mut self.losses.guessed_version_numbers;
-        guessed_version_numbers.records.clone_from(&merge_report.unverified_wal_records);
-        guessed_version_numbers.keys =
+        let assumptions = &mut self.losses.assumptions;
+        assumptions.joined_records.clone_from(&merge_report.unproven_records);
+        assumptions.keys_with_assumed_versions =
             set_of(merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()));
-        guessed_version_numbers.replay_start_revision = merge_report.replay_start_revision;
+        assumptions.last_joined_revision = merge_report.replay_start_revision;
+        self.is_replay_start_assumed = merge_report.is_replay_start_assumed;
 
         for unresolved in merge_report.missing_data.iter().chain(&merge_report.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
@@ -212,33 +238,48 @@ impl LossTracker {
 
     pub fn note_replay_start(&mut self, db_revision: i64, consistent_index: u64) {
         self.losses.replayed_after = Some(db_revision);
-        self.losses.db_index = Some(consistent_index);
-    }
-
-    fn forget_replay_start(&mut self) {
-        self.losses.replayed_after = None;
-        self.losses.db_index = None;
+        self.replay_start = Some(ReplayPosition { revision: db_revision, index: consistent_index });
     }
 
     fn is_data_complete_so_far(&self) -> bool {
         self.do_warnings_cover_all_losses && self.warnings.is_empty()
     }
 
-    /// The state to which WAL entries were applied, if that may lack records.
-    pub fn replay_start_if_db_was_incomplete(&self) -> Option<ReplayPosition> {
-        if self.is_data_complete_so_far() {
-            return None;
-        }
-        Some(ReplayPosition { revision: self.losses.replayed_after?, index: self.losses.db_index? })
+    pub fn replay_on_incomplete_db(&self) -> Option<DoubtfulReplay> {
+        Some(DoubtfulReplay {
+            start: self.replay_start.filter(|_| !self.is_data_complete_so_far())?,
+            is_start_assumed: self.is_replay_start_assumed,
+            lost: self.lost_data.clone(),
+        })
     }
 
-    pub fn note_truncated_history(&mut self, last_kept: ReplayPosition) {
-        let revision_before_wal_replay = self.losses.replayed_after;
-        let is_whole_replay_dropped = revision_before_wal_replay == Some(last_kept.revision);
-        if is_whole_replay_dropped {
-            self.forget_replay_start();
+    pub fn note_end_of_proven_replay(&mut self, last_proven: Option<ReplayPosition>) {
+        self.losses.assumptions.last_proven_revision = last_proven.map(|it| it.revision);
+    }
+
+    pub fn assumptions(&self) -> &Assumptions {
+        &self.losses.assumptions
+    }
+
+    pub fn has_assumed_records(&self) -> bool {
+        let assumptions = self.assumptions();
+        assumptions.last_proven_revision.is_some()
+            || assumptions.joined_records.values().any(|proof| *proof == Proof::Assumed)
+    }
+
+    pub fn note_dropped_assumptions(&mut self, last_kept: Option<ReplayPosition>) {
+        let records = self.losses.assumptions.joined_records.values();
+        let dropped_count = records.filter(|proof| **proof == Proof::Assumed).count() as u64;
+        if dropped_count > 0 {
+            self.note_records_from_wal(self.losses.records_from_wal.saturating_sub(dropped_count));
+            let changes = counted(dropped_count, "inferred change is", "inferred changes are");
+            self.warn_and_mark_incomplete(format!(
+                "{changes} omitted from the history, because the files do not prove the revision"
+            ));
         }
 
+        let Some(last_kept) = last_kept else { return };
+        self.losses.replayed_after.take_if(|start| *start == last_kept.revision);
         self.warn_and_mark_incomplete(format!(
             "the history ends at revision {} because the outcome of WAL entry {} may depend on lost records",
             last_kept.revision,
@@ -275,7 +316,7 @@ impl LossTracker {
 
         self.losses.complete = self.is_data_complete_so_far();
         if self.losses.complete {
-            self.forget_replay_start();
+            self.losses.replayed_after = None;
         } else {
             self.warn_of_incomplete_data();
         }
@@ -294,6 +335,7 @@ impl LossTracker {
             ));
         }
 
+        self.losses.assumptions.incomplete_revisions.add(ranges.iter().cloned());
         let has_readable_db = !self.losses.wal_only;
         if has_readable_db {
             let reported_ranges = ranges.into_iter().take(Limits::default().max_findings);

@@ -6,7 +6,7 @@
 //!
 //! The rest serves [`Options::salvage`](crate::member::Options::salvage). Start reading at `open`.
 //! `damage` decides whether an input needs a salvage, `history` keeps the old versions that
-//! `filled` drops, `tail` finds where replayed revisions become unreliable, and `losses` says what
+//! `filled` drops, `tail` finds where replayed revisions cease to be proven, and `losses` says what
 //! is missing.
 
 mod damage;

@@ -10,8 +10,11 @@ use std::{
 
 use super::{
     ApplicableWal, DbFilledFromWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch,
-    WalRepair, damage::InputDamage, history::MergedHistory, losses::LossTracker,
-    tail::position_before_first_unreliable_entry,
+    WalRepair,
+    damage::InputDamage,
+    history::MergedHistory,
+    losses::LossTracker,
+    tail::{ReplayPosition, position_before_first_unreliable_entry},
 };
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
@@ -144,14 +147,18 @@ fn build_replacement_db_if_needed(
         return Ok(None);
     }
 
-    // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
-    let lists_changes_by_revision = salvage.reading.wanted_key_history.is_some();
-    if lists_changes_by_revision {
-        let recovered =
-            add_data_from_wal(salvage, salvaged_db_file.try_clone()?, &report, wal, losses)?;
-        drop_unreliable_revisions(salvage, recovered, &salvaged_db_file, losses).map(Some)
+    let recovered =
+        add_data_from_wal(salvage, salvaged_db_file.try_clone()?, &report, wal, losses)?;
+    let last_proven = find_end_of_proven_replay(salvage, &recovered, losses)?;
+    losses.note_end_of_proven_replay(last_proven);
+
+    // These jobs need exact revisions. Other jobs gain more from the newest values.
+    let asks_about_revisions =
+        salvage.reading.wanted_key_history.is_some() || salvage.reading.moment.is_some();
+    if asks_about_revisions && losses.has_assumed_records() {
+        drop_assumed_records(salvage, recovered, last_proven, &salvaged_db_file, losses).map(Some)
     } else {
-        add_data_from_wal(salvage, salvaged_db_file, &report, wal, losses).map(Some)
+        Ok(Some(recovered))
     }
 }
 
@@ -295,45 +302,55 @@ fn add_back_salvaged_key_history(
     Ok(recovered)
 }
 
-/// Ends the data before the first replayed entry after which its revisions may differ from the
+/// Returns the state before the first replayed entry after which the revisions may differ from the
 /// member's.
-fn drop_unreliable_revisions(
+fn find_end_of_proven_replay(
+    salvage: &SalvageContext<'_>,
+    recovered: &RecoveredData,
+    losses: &LossTracker,
+) -> Result<Option<ReplayPosition>, Error> {
+    let Some((replay, wal)) = losses.replay_on_incomplete_db().zip(salvage.wal) else {
+        return Ok(None);
+    };
+
+    let mut applied_entries = wal.raft_files.as_log().effective();
+    if let Some(report) = &recovered.replay {
+        applied_entries.retain(|logged| logged.entry.index <= report.applied_to());
+    }
+
+    let db = Db::from_bytes(recovered.db_file.bytes(), salvage.limits)?;
+    position_before_first_unreliable_entry(db, &replay, &applied_entries, salvage.progress)
+}
+
+/// Leaves gaps in place of the guesses. A search of the WAL still lists their entries.
+fn drop_assumed_records(
     salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
+    last_proven: Option<ReplayPosition>,
     salvaged_db_file: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
-    let Some(replay_start) = losses.replay_start_if_db_was_incomplete() else {
-        return Ok(recovered);
-    };
-    let Some(wal) = salvage.wal else { return Ok(recovered) };
 
-    let mut applied_entries = wal.raft_files.as_log().effective();
-    if let Some(replay) = &recovered.replay {
-        applied_entries.retain(|logged| logged.entry.index <= replay.applied_to());
-    }
-
+    // A replayed compaction may have removed versions that the remaining history needs.
     let db = Db::from_bytes(recovered.db_file.bytes(), limits)?;
-    let Some(last_reliable) =
-        position_before_first_unreliable_entry(db, replay_start, &applied_entries, progress)?
-    else {
-        return Ok(recovered);
-    };
-
-    // A replayed compaction may have removed versions that the truncated history needs.
     let db_with_old_versions = Db::from_bytes(salvaged_db_file.bytes(), limits)?;
     let mut history = MergedHistory::merge(db, db_with_old_versions, progress)?;
-    history.truncate_after(last_reliable);
+    history.drop_assumed_records(losses.assumptions());
+    if let Some(last_proven) = last_proven {
+        history.set_consistent_index(last_proven);
+    }
+
     let db_file = write_history_as_db(salvage, &history)?;
-    let reliable_wal = MemberWal { last_index_to_apply: Some(last_reliable.index), ..wal };
-    let truncated = attach_report_of_already_applied_wal(salvage, db_file, Some(reliable_wal))?;
+    let last_index_to_apply = last_proven.map(|position| position.index);
+    let proven_wal = salvage.wal.map(|wal| MemberWal { last_index_to_apply, ..wal });
+    let proven = attach_report_of_already_applied_wal(salvage, db_file, proven_wal)?;
 
     recovered.db_file.require_readable_and_unchanged()?;
     salvaged_db_file.require_readable_and_unchanged()?;
 
-    losses.note_truncated_history(last_reliable);
-    Ok(truncated)
+    losses.note_dropped_assumptions(last_proven);
+    Ok(proven)
 }
 
 fn write_history_as_db(

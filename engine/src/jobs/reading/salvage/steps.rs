@@ -6,7 +6,7 @@ use super::{
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
-    forensics::salvage::{self, Plan, Report, Survey, Zeros},
+    forensics::salvage::{self, LostData, Plan, Report, Survey, Zeros},
     input::{member, replay},
     jobs::Input,
     keyspace::snapshot::{Image, Trailer},
@@ -90,8 +90,7 @@ impl<'s> SalvageContext<'s> {
         wal_alignment: Option<&Result<ApplicableWal<'_>, WalMismatch>>,
     ) -> Result<Option<WalRepair>, Error> {
         let Some(wal) = self.wal else { return Ok(None) };
-        let has_all_key_records = report.keys_are_whole();
-        if has_all_key_records {
+        if LostData::of(report).is_empty() {
             return Ok(None);
         }
 
@@ -102,6 +101,10 @@ impl<'s> SalvageContext<'s> {
                 db: rebuilt.into_source(),
                 replay: Box::new(replay),
             }));
+        }
+
+        if report.keys_are_whole() {
+            return Ok(None);
         }
 
         let is_consistent_index_lost =

@@ -1,11 +1,13 @@
 //! Finds the WAL entry from which a replay on an incomplete db gives unreliable revisions.
 //!
 //! A request that wrote on the member can do nothing here, because the key that it compares or
-//! deletes is lost. Every later change then gets a revision that is too low.
+//! deletes is lost, or its lease or its user. Every later change then gets a revision that is too
+//! low. The opposite can happen too.
 
 use crate::{
     base::progress::Progress,
     error::Error,
+    forensics::salvage::LostData,
     formats::bolt::Db,
     formats::{pb::requestpb::KeyWrite, wal::LoggedEntry},
     input::replay::kv::Interval,
@@ -21,14 +23,23 @@ pub(super) struct ReplayPosition {
     pub index: u64,
 }
 
-/// Returns the state before the first of `entries` that can write but has no revision in `db`, or
-/// `None` if all have one. They were applied to `db` after `replay_start`.
+/// A replay on a db that may lack records.
+pub(super) struct DoubtfulReplay {
+    pub start: ReplayPosition,
+    /// Whether the member may have had another revision at that entry.
+    pub is_start_assumed: bool,
+    pub lost: LostData,
+}
+
+/// Returns the state before the first of `entries` that depends on lost data, or that can write but
+/// has no revision in `db`. Returns `None` if there is none. `replay` has applied them to `db`.
 pub(super) fn position_before_first_unreliable_entry(
     db: Db<'_>,
-    replay_start: ReplayPosition,
+    replay: &DoubtfulReplay,
     entries: &[LoggedEntry<'_>],
     progress: &dyn Progress,
 ) -> Result<Option<ReplayPosition>, Error> {
+    let replay_start = replay.start;
     let mut replayed_records =
         first_record_of_each_revision_after(db, replay_start.revision, progress)?.into_iter();
     let mut last_matched_revision = replay_start.revision;
@@ -45,7 +56,10 @@ pub(super) fn position_before_first_unreliable_entry(
             (revokes_lease && record.key.tombstone)
                 || request.writes().any(|write| could_produce_record(&write, record))
         };
-        let Some(record) = replayed_records.next().filter(matches_request) else {
+        let is_independent = !replay.is_start_assumed && !replay.lost.may_decide(&request);
+        let Some(record) =
+            replayed_records.next().filter(|it| is_independent && matches_request(it))
+        else {
             let previous_index = logged.entry.index - 1;
             return Ok(Some(ReplayPosition {
                 revision: last_matched_revision,
