@@ -101,6 +101,9 @@ pub struct PutBack {
     /// If a key's lease no longer exists, write the key without a lease. The key then never expires.
     #[arg(long)]
     pub detach_leases: bool,
+    /// With --from-wal, also write the values of unconditional puts that etcd may have refused.
+    #[arg(long)]
+    pub include_unproven: bool,
     /// Accept a JSON dump in which no key has a value.
     #[arg(long)]
     pub allow_empty_values: bool,

@@ -36,7 +36,7 @@ pub struct Lost<'l> {
 }
 
 impl Lost<'_> {
-    /// For an answer without the keys. Returns whether it has found their deletion.
+    /// For an answer without the keys. Returns whether it has found that they existed.
     pub fn after_nothing(&self, state: &StateRead) -> bool {
         if state.report.is_some() {
             return self.search();
@@ -74,7 +74,8 @@ impl Lost<'_> {
     }
 
     fn search(&self) -> bool {
-        self.find().inspect(|found| self.say(found)).is_some()
+        let found = self.find().inspect(|found| self.say(found));
+        found.is_some_and(|found| found.is_proven || found.has_values)
     }
 
     fn find(&self) -> Option<Deletion> {
@@ -88,6 +89,10 @@ impl Lost<'_> {
     fn say(&self, found: &Deletion) {
         let first_index = found.run.as_ref().map_or(found.index, |run| run.first_index);
         self.context.warn(&describe(found));
+        if !found.has_values {
+            self.context.warn("note: the WAL no longer contains the old values; `etcdsnap put-back` can restore them from an older backup");
+            return;
+        }
         if let Some(run) = &found.run {
             for (count, which) in [
                 (run.keys_without_value, "whose value is no longer in the WAL"),
@@ -131,6 +136,9 @@ impl Lost<'_> {
         // `put-back` refuses Kubernetes objects.
         let line = match take(self.path, before, &self.context.ui) {
             Ok(taken) if taken.answer.objects().next().is_some() => self.for_objects(&taken.answer),
+            Ok(taken) if taken.answer.is_all_uncertain() => {
+                return self.context.warn("note: the files do not prove that etcd accepted these values. `etcdsnap history --past` shows them, and `etcdsnap put-back` can restore the keys from an older backup");
+            }
             _ => self.for_keys(&before.which, moment),
         };
         match line {
@@ -180,9 +188,9 @@ fn describe(found: &Deletion) -> String {
         (Which::Prefix(prefix), _) => format!("keys below {}", shown_key(prefix, false)),
         (Which::Key(key), _) => shown_key(key, false),
     };
-    format!(
-        "note: entry {last_index} of the WAL deleted {what} {time}; the WAL still contains the values"
-    )
+    let verb = if found.is_proven { "deleted" } else { "may have deleted" };
+    let values = if found.has_values { "; the WAL still contains the values" } else { "" };
+    format!("note: entry {last_index} of the WAL {verb} {what} {time}{values}")
 }
 
 /// The arguments with which a `kube` command prints the objects of `taken` for kubectl. Returns `None` if a command line

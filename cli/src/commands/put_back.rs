@@ -46,6 +46,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         "a JSON dump has only one revision: omit --rev, --at and --before"
     );
     options.allow_empty_values = args.allow_empty_values;
+    options.include_unproven = args.include_unproven;
     options.revision = input::select_revision(
         context,
         &args.path,
@@ -80,7 +81,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     }
     if taken.revision.is_none() && !is_dump {
         say(
-            "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted, and a put without a condition is treated as successful unless the db shows otherwise",
+            "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted",
         );
     }
     let (mut keys, mut quota_warning) = (Vec::new(), None);
@@ -190,7 +191,7 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
         _ => (
             "skipped",
-            "the WAL does not show whether the last conditional write to this key succeeded; specify both a backup and --wal-dir to resolve this",
+            "the WAL does not show whether the last write to this key succeeded; specify both a backup and --wal-dir to resolve this",
         ),
     }
 }

@@ -2,17 +2,20 @@
 
 use std::{collections::HashSet, path::Path};
 
+use rayon::prelude::*;
+
 use crate::{
     base::progress::Progress,
     error::Error,
     input::clock::Bounds,
     input::member::{NeededContent, Opened, Options, WalFacts},
-    input::wal_changes::{EffectOnKeys, Outcome, WalChanges, Write, WriteKind},
+    input::replay::kv::Interval,
+    input::wal_changes::{EffectOnKeys, Outcome, WalChanges, Write, WriteKind, operations},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
 };
 
-/// A deletion of keys whose values the WAL still has.
+/// A deletion of keys in the WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Deletion {
@@ -24,6 +27,10 @@ pub struct Deletion {
     pub keys: Which,
     /// Whether the WAL has all entries since the first, and so gives the exact state before this one.
     pub is_replayable: bool,
+    /// Whether the files prove that the entry deleted one of the keys. Otherwise etcd may have refused it, or found no such key.
+    pub is_proven: bool,
+    /// Whether the WAL still has the value of a deleted key.
+    pub has_values: bool,
     /// Whether a later entry may have written the deleted key again.
     pub is_put_again: bool,
     /// For a prefix, the deletions that end with this entry.
@@ -98,16 +105,19 @@ pub fn deletion(
         Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
     let found = ask(path, &reading.without_hash_check(), progress, |input| {
         let Some(report) = input.report() else { return Ok(None) };
-        if !wal_may_put(input, which) {
+        if !wal_names(input, which) {
             return Ok(None);
         }
 
         let wal = WalChanges::read(input, progress)?;
+        let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
         let last = wal.deleted_keys().iter().rev().find_map(|deleted| {
             let index = deleted.deleted_by.filter(|index| *index <= report.applied_to())?;
-            (deleted.value.is_some() && which.has(deleted.key)).then_some((index, deleted))
+            which.has(deleted.key).then_some((index, deleted))
         });
-        let Some((index, deleted)) = last else { return Ok(None) };
+        let Some((index, deleted)) = last else {
+            return Ok(possible_deletion(&wal, which, report.applied_to()));
+        };
         let key = deleted.key;
         let request =
             wal.requests().rfind(|it| it.index == index && it.outcome != Outcome::Overruled);
@@ -119,12 +129,17 @@ pub fn deletion(
         };
         let is_one_entry = run.as_ref().is_none_or(|run| run.first_index == index);
         let prefix = range.filter(|_| is_one_entry).map(|range| Which::Prefix(range.key.to_vec()));
-        let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
+        let has_values = match &run {
+            Some(run) => run.keys_without_value < run.keys,
+            None => deleted.value.is_some(),
+        };
         Ok(Some(Deletion {
             index,
             written: wal.write_time_bounds(index),
             keys: prefix.unwrap_or_else(|| which.clone()),
             is_replayable,
+            is_proven: deleted.is_proven,
+            has_values,
             is_put_again: deleted.is_put_again,
             run,
         }))
@@ -132,21 +147,46 @@ pub fn deletion(
     Ok(found?.answer)
 }
 
-/// Searches the bytes of the WAL, which is much faster than inferring what its requests did.
-fn wal_may_put(input: &Opened, which: &Which) -> bool {
-    let mut needle = Vec::new();
-    match which {
-        // In a request, the length comes before the key. So longer keys rarely match.
-        Which::Key(key) => {
-            prost::encoding::encode_varint(key.len() as u64, &mut needle);
-            needle.extend(key);
-        }
-        Which::Prefix(prefix) => needle.extend(prefix),
-    }
+/// Finds the last request that may have deleted keys which are older than the WAL.
+fn possible_deletion(wal: &WalChanges<'_>, which: &Which, last_index: u64) -> Option<Deletion> {
+    let may_delete = |write: &Write<'_>| {
+        let is_open = match write.kind {
+            WriteKind::Delete => write.effect == EffectOnKeys::Unknown,
+            WriteKind::DeleteRange => write.may_remove_others,
+            WriteKind::Put | WriteKind::RevokeLease => false,
+        };
+        is_open && overlaps(which, write.key, write.range_end)
+    };
+    let request = wal.requests().rfind(|request| {
+        request.index <= last_index
+            && request.outcome != Outcome::Overruled
+            && request.writes.iter().any(may_delete)
+    })?;
 
-    let files = input.as_originally_opened().raft_files();
-    let mut segments = files.into_iter().flat_map(|files| files.segments());
-    segments.any(|segment| memchr::memmem::find(segment.bytes, &needle).is_some())
+    Some(Deletion {
+        index: request.index,
+        written: request.write_time_bounds,
+        keys: which.clone(),
+        is_replayable: false,
+        is_proven: false,
+        has_values: false,
+        is_put_again: false,
+        run: None,
+    })
+}
+
+/// Whether a request writes one of the keys. This is much faster than inferring what it did.
+fn wal_names(input: &Opened, which: &Which) -> bool {
+    let Some(files) = input.as_originally_opened().raft_files() else { return false };
+    files.as_log().entries.par_iter().any(|logged| {
+        let mut writes = operations(&logged.entry).into_iter();
+        writes.any(|it| it.kind != WriteKind::RevokeLease && overlaps(which, it.key, it.range_end))
+    })
+}
+
+fn overlaps(which: &Which, key: &[u8], range_end: &[u8]) -> bool {
+    let (Which::Key(first) | Which::Prefix(first)) = which;
+    which.has(key) || Interval::new(key, range_end).contains(first)
 }
 
 fn is_prefix(key: &[u8], end: &[u8]) -> bool {

@@ -1,5 +1,5 @@
-//! Takes keys from a WAL whose beginning is purged. A conditional write counts only if the files
-//! prove its outcome.
+//! Takes keys from a WAL whose beginning is purged. A write counts only if the files prove its
+//! outcome.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::{
     formats::pb::kvpb::PutRequest,
     input::member,
     input::replay::{BootError, Commit, kv::Interval},
-    input::wal_changes::{Branch, EffectOnKeys, Request, WalChanges, Write, WriteKind},
+    input::wal_changes::{Branch, EffectOnKeys, Outcome, Request, WalChanges, Write, WriteKind},
     jobs::Input,
 };
 
@@ -52,7 +52,7 @@ pub(super) fn taken(
     for request in entries.iter().filter_map(|logged| wal.at(logged.segment, logged.offset)) {
         for write in &request.writes {
             if write.kind != WriteKind::Put || options.which.has(write.key) {
-                apply(&mut keys, write, effect_of(&request, write));
+                apply(&mut keys, write, effect_of(&request, write, options));
             }
         }
     }
@@ -64,12 +64,16 @@ pub(super) fn taken(
     Ok(Some(Taken { puts, uncertain, ..Taken::default() }))
 }
 
-/// A request without a condition counts as applied, unless the files show that etcd refused it.
-fn effect_of(request: &Request<'_>, write: &Write<'_>) -> EffectOnKeys {
+fn effect_of(request: &Request<'_>, write: &Write<'_>, options: &Options) -> EffectOnKeys {
     let is_on_failure = write.branch == Some(Branch::Failure)
         || write.nested.is_some_and(|nested| nested.branch == Branch::Failure);
+    let is_unconditional = !request.is_conditional && !is_on_failure;
+    // If etcd has executed a deletion, the keys are absent afterwards, whether they existed or not.
+    let was_executed = request.outcome == Outcome::Applied && write.kind != WriteKind::Put;
     match write.effect {
-        EffectOnKeys::Unknown if !request.is_conditional && !is_on_failure => EffectOnKeys::Changed,
+        EffectOnKeys::Unknown if is_unconditional && (was_executed || options.include_unproven) => {
+            EffectOnKeys::Changed
+        }
         effect => effect,
     }
 }

@@ -58,6 +58,8 @@ pub struct Options {
     pub overwrite: bool,
     /// Whether a key whose lease has ended goes back without one.
     pub detach_leases: bool,
+    /// Whether a write without a condition counts although a log without its beginning does not prove that etcd accepted it.
+    pub include_unproven: bool,
     /// Whether to accept a JSON dump in which no key has a value.
     pub allow_empty_values: bool,
     /// Whether to only read from the server.
@@ -160,6 +162,11 @@ impl Taken {
     /// Whether the input has none of the keys.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.uncertain.is_empty()
+    }
+
+    /// Whether all of the keys would be skipped as [`Outcome::Uncertain`].
+    pub fn is_all_uncertain(&self) -> bool {
+        self.puts.is_empty() && !self.uncertain.is_empty()
     }
 
     /// A rounded ID may be that of another client's lease, so the server is never asked about it.
