@@ -52,6 +52,11 @@ impl<'a> Stored<'a> {
     }
 }
 
+/// Whether `value` has the prefix that KEP-6264 proposes for compressed objects.
+pub(super) fn is_compressed(value: &[u8]) -> bool {
+    value.starts_with(b"\0k8s")
+}
+
 impl<'a> Encrypted<'a> {
     /// Splits an encrypted value into its parts. Returns `None` if `value` is not encrypted.
     pub fn parse(value: &'a [u8]) -> Option<Self> {

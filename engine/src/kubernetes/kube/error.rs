@@ -22,6 +22,9 @@ pub enum Error {
     /// The value has no format in which API servers store objects.
     #[error("not a Kubernetes object")]
     NotObject,
+    /// The value is compressed in a format of newer API servers.
+    #[error("compressed in an encoding that etcdsnap does not support")]
+    UnsupportedEncoding,
     /// The value begins like an object but cannot be decoded.
     #[error("damaged {format} at byte {offset}: {found}")]
     Damaged {

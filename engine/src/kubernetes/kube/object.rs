@@ -49,6 +49,9 @@ impl Object {
             Stored::Json(text) => json::parse(text)?,
             Stored::Cbor(item) => cbor::parse(item)?,
             Stored::Encrypted(encrypted) => return Err(encrypted.into()),
+            Stored::Other(_) if super::envelope::is_compressed(value) => {
+                return Err(Error::UnsupportedEncoding);
+            }
             Stored::Other(_) => return Err(Error::NotObject),
         };
         crd::to_v1(&mut json);
@@ -161,4 +164,28 @@ pub(super) fn not_too_long(value: &[u8]) -> Result<(), Error> {
 
 fn text<'a>(json: &'a Value, name: &str) -> &'a str {
     json.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_with_nanoseconds_is_rounded_down() {
+        let field =
+            |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+        let mut time = Vec::new();
+        prost::encoding::int64::encode(1, &1_500_000_000, &mut time);
+        prost::encoding::int32::encode(2, &923_456_789, &mut time);
+        let kind = [field(1, b"v1"), field(2, b"ConfigMap")].concat();
+        let value = [b"k8s\0".to_vec(), field(1, &kind), field(2, &field(1, &field(8, &time)))];
+
+        let object = Object::decode(&value.concat()).unwrap();
+        assert_eq!(object.text_at("/metadata/creationTimestamp"), Some("2017-07-14T02:40:00Z"));
+    }
+
+    #[test]
+    fn a_compressed_value_is_unsupported_and_not_broken() {
+        assert_eq!(Object::decode(b"\0k8s\x01").err(), Some(Error::UnsupportedEncoding));
+    }
 }

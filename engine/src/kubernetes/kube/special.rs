@@ -48,8 +48,7 @@ fn time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Er
         Kind::MicroTime if nanos < 1_000_000_000 => {
             Some(format!("{:.6}", time.plus(Duration::from_micros(nanos / 1000))).into())
         }
-        // Kubernetes stores whole seconds.
-        Kind::Time if nanos == 0 => Some(time.to_string().into()),
+        Kind::Time if nanos < 1_000_000_000 => Some(time.to_string().into()),
         _ => None,
     })
 }

@@ -87,6 +87,9 @@ struct Place<'p> {
 impl Place<'_> {
     fn value(&self, value: &[u8]) -> Search {
         match (Stored::of(value), not_too_long(value)) {
+            (Stored::Other(_), _) if super::envelope::is_compressed(value) => {
+                Ok(Flaw::doubt(format!("not checked: {}", Error::UnsupportedEncoding)))
+            }
             (Stored::Encrypted(_) | Stored::Other(_), _) => self.no_object(),
             (Stored::Protobuf(message), _) => {
                 self.protobuf(Reader::new(value, value.len() - message.len()))
