@@ -16,6 +16,8 @@ pub enum ProcessExit {
     OutOfMemory,
     /// systemd has ended it, because it took too long to start or to stop.
     Timeout,
+    /// Another command of its unit has failed, such as `ExecStartPre`.
+    OtherCommand(String),
 }
 
 impl ProcessExit {
@@ -36,13 +38,27 @@ impl ProcessExit {
                 return Self::of_unit_result(result.trim_matches(['\'', '.']));
             }
 
-            let (_, details) = line.split_once("process exited, code=")?;
+            let (which, details) = line.split_once(" process exited, code=")?;
+            if which.ends_with("Control") {
+                return Some(Self::OtherCommand(String::new()));
+            }
             let (code, status) = details.split_once(", status=")?;
             let number = status.split('/').next()?.parse().ok()?;
             Some(match code {
                 "exited" => Self::Code(number),
                 _ => Self::Signal { number, memory_limit_bytes },
             })
+        })
+    }
+
+    /// Finds the command that has failed in the `ExecStartPre` property of a unit.
+    pub(super) fn of_commands_before_start(property: &str) -> Option<Self> {
+        property.lines().find_map(|command| {
+            let field = |name: &str| command.split(" ; ").find_map(|it| it.strip_prefix(name));
+            let has_failed = field("ignore_errors=")? == "no"
+                && field("code=")? != "(null)"
+                && !field("status=")?.starts_with('0');
+            has_failed.then_some(Self::OtherCommand(field("argv[]=")?.to_owned()))
         })
     }
 
@@ -65,6 +81,12 @@ impl ProcessExit {
 impl fmt::Display for ProcessExit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
+            Self::OtherCommand(ref command) if command.is_empty() => f.write_str(
+                "was held up by a failure of another command in its unit, such as ExecStartPre",
+            ),
+            Self::OtherCommand(ref command) => {
+                write!(f, "was not started, because ExecStartPre has failed: {command}")
+            }
             Self::Code(code) => write!(f, "has exited with code {code}"),
             Self::Signal { number: 9, memory_limit_bytes: Some(limit) } => write!(
                 f,
@@ -100,6 +122,22 @@ mod tests {
             journal += &format!("etcd.service: {line}\n");
             assert_eq!(ProcessExit::in_journal(&journal, None), expected, "{line}");
         }
+    }
+
+    #[test]
+    fn a_failed_command_before_the_start_is_not_etcd() {
+        let command = |words: &str, end: &str| {
+            format!("{{ path=/bin/x ; argv[]={words} ; ignore_errors=no ; pid=7 ; {end} }}\n")
+        };
+        let property = command("/bin/true", "code=exited ; status=0")
+            + &command("/bin/test -d /data", "code=exited ; status=1")
+            + &command("/bin/later", "code=(null) ; status=0/0");
+        let failed = ProcessExit::OtherCommand("/bin/test -d /data".into());
+        assert_eq!(ProcessExit::of_commands_before_start(&property), Some(failed));
+
+        let journal = "etcd.service: Control process exited, code=exited, status=1/FAILURE";
+        let unnamed = ProcessExit::OtherCommand(String::new());
+        assert_eq!(ProcessExit::in_journal(journal, None), Some(unnamed));
     }
 
     #[test]

@@ -191,6 +191,10 @@ pub fn has_ended(unit: &str) -> Result<bool> {
 
 /// How the program of `unit` has failed, unless it has started successfully since.
 pub fn last_exit(unit: &str) -> Result<Option<ProcessExit>> {
+    if let Some(failed) = ProcessExit::of_commands_before_start(&show(unit, "ExecStartPre")?) {
+        return Ok(Some(failed));
+    }
+
     let limits = show(unit, "MemoryMax,MemoryLimit")?;
     let memory_limit_bytes =
         limits.lines().filter_map(|limit| limit.parse().ok()).find(|limit| *limit < u64::MAX);
