@@ -250,7 +250,7 @@ catalogue! {
         "Review the keys listed in the finding. If you need them, copy them from this input manually after the recovery.", [Diff]),
     /// The db appears to have been copied while etcd was writing to it.
     HotCopy("hot-copy", Member, [Warning],
-        "The pages of the db come from different points in time. This happens when the file is copied while etcd is writing to it. Such a copy cannot be repaired.",
+        "The db has well-formed pages that do not fit together. This happens when the file is copied while etcd is writing to it. Such a copy cannot be repaired.",
         "Take a snapshot from the running etcd instead, or stop etcd and copy the files again.", [SnapshotFromServer]),
     /// A prefix that you passed does not match any key.
     IdlePrefix("idle-prefix", Restore, [Warning],
@@ -342,7 +342,7 @@ catalogue! {
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The WAL segment that follows a full segment is missing.
     NextSegmentMissing("next-segment-missing", Member, [Warning],
-        "The last WAL segment is full. When that happens, etcd continues in a new segment, but that segment was not found. All writes in the new segment are missing.",
+        "The last WAL segment is full. When that happens, etcd continues in a new segment, but that segment was not found. Unless etcd was killed before it could begin that segment, all writes in it are missing.",
         "Look for the next segment in the sequence. If these files are a copy, look in the original data dir. If you cannot find the segment, recover from another member.", [DiagnoseAll]),
     /// Too few voting members were found to form a quorum.
     NoMajority("no-majority", Cluster, [Warning, Note],

@@ -190,6 +190,14 @@ fn is_left_by_server(path: &Path) -> bool {
         || (is_in_snap && is_named_like_etcd_temporary_db(path))
 }
 
+/// Whether etcd gives `path` to a db that a leader sends, during or after the download.
+pub(crate) fn is_db_from_leader(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_download = name.strip_prefix("tmp").is_some_and(|rest| rest.parse::<u64>().is_ok());
+    let is_in_snap = path.parent().is_some_and(|parent| parent.ends_with("snap"));
+    is_in_snap && (is_download || name.ends_with(".snap.db"))
+}
+
 /// Whether etcd gives the name of `path` to a copy of its db, or to a db that a leader sent.
 pub(crate) fn is_named_like_etcd_temporary_db(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -12,10 +12,11 @@ use crate::{
     base::limits::Limits,
     base::progress::{Interrupted, Progress, Silent},
     base::source::Access,
+    base::source::Source,
     formats::bolt::Db,
     formats::wal::{Log, LoggedEntry, Segment, SegmentName},
     input::datadir,
-    input::inventory::{Entry, EntryKind, Inventory},
+    input::inventory::{Entry, EntryKind, Inventory, is_db_from_leader},
     input::replay::matching::differences::find_wal_writes_missing_from_db,
     keyspace::mvcc::{self, KeySpace},
     keyspace::schema::{MetaRecords, Store},
@@ -74,10 +75,21 @@ impl Opened {
         }
 
         // The opened db is a received one if the state begins with that.
-        let is_not_opened_db = |path: &Path| path != self.paths.db;
+        let is_extra = |path: &Path| path != self.paths.db && !self.is_unfinished_download(path);
         Inventory::new(&self.unpack_settings, progress)
-            .only(&is_not_opened_db)
+            .only(&is_extra)
             .list_files_unused_by_etcd(files, self.root_dir())
+    }
+
+    /// Whether `path` is the beginning of a leader's db. The leader sends that again.
+    fn is_unfinished_download(&self, path: &Path) -> bool {
+        let is_cut_off = |file: Source| {
+            let db = Image::without_trailer(file.bytes()).db(Limits::default());
+            db.is_ok_and(|db| db.bytes_in_file() < db.size_bytes())
+        };
+        is_db_from_leader(path)
+            && path.extension().is_none()
+            && self.open_member_file(path, Access::default()).is_ok_and(is_cut_off)
     }
 
     /// The directory that the caller means by the path of this member.

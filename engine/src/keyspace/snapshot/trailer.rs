@@ -61,7 +61,7 @@ impl<'a> Image<'a> {
         Self::at_mark(bytes).unwrap_or_else(|| Self::by_length(bytes))
     }
 
-    /// Splits a member's db by its length alone, as etcd does. In a data dir, the database is followed by space that
+    /// Splits a member's db, which only has a digest if it is a copy of a snapshot. In a data dir, the database is followed by space that
     /// bbolt has allocated, which contains zeros or old pages. Other bytes at the end do not matter to a server.
     pub fn of_member(bytes: &'a [u8]) -> Self {
         let split = Self::by_length(bytes);
@@ -69,8 +69,18 @@ impl<'a> Image<'a> {
             Trailer::Odd { extra } => {
                 Self { trailer: Trailer::Absent, behind: extra as u64, ..split }
             }
+            // A db that has lost a part of its unused space can have the length of a snapshot.
+            Trailer::Present(_)
+                if Self::at_mark(bytes).is_none() && split.has_space_after_mark() =>
+            {
+                Self { trailer: Trailer::Absent, behind: TRAILER as u64, ..split }
+            }
             Trailer::Present(_) | Trailer::Absent => split,
         }
+    }
+
+    fn has_space_after_mark(&self) -> bool {
+        self.db(Limits::default()).is_ok_and(|db| db.size_bytes() < self.database.len() as u64)
     }
 
     /// Treats all of `database` as a database without a digest.

@@ -148,12 +148,15 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
         verdict: Verdict::Empty,
         recovery_methods: Vec::new(),
     };
-    diagnosis.add_note(
-        Code::Empty,
-        "nothing was ever stored here: the db has no records, and the WAL has no entries",
-    );
+    let lacks_wal = evidence.opened.member_files().is_some_and(|files| files.segments.is_empty());
+    let message = if lacks_wal {
+        "the db has no records"
+    } else {
+        "nothing was ever stored here: the db has no records, and the WAL has no entries"
+    };
+    diagnosis.add_note(Code::Empty, message);
 
-    if evidence.opened.member_files().is_some_and(|files| files.segments.is_empty()) {
+    if lacks_wal {
         let message = "no WAL was found. This is normal if etcd never joined a cluster, but a WAL \
             with entries may exist in a separate directory";
         diagnosis.add_note(Code::WalMissing, message);
@@ -237,11 +240,26 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
 
     if diagnosis.verdict == Verdict::SalvageOnly {
         diagnosis.recovery_methods.clear();
-        // A plain copy of a db in use has a valid meta but pages of several transactions.
+    }
+    if diagnosis.verdict == Verdict::SalvageOnly && has_pages_of_other_transactions(verification) {
         let message = "the files may have been copied while etcd was running. If so, take a \
             snapshot instead, or recopy them after etcd has stopped";
         diagnosis.add_warning(Verdict::SalvageOnly, Code::HotCopy, message);
     }
+}
+
+/// A plain copy of a db in use has well-formed pages that do not fit together. A page of zeros or
+/// of random bytes points to the disk instead.
+fn has_pages_of_other_transactions(verification: &Verification) -> bool {
+    let has = |code: Code| verification.findings.iter().any(|finding| finding.code == code);
+    let misplaced_page_codes = [
+        Code::KeyOrder,
+        Code::MultipleReferences,
+        Code::ReachableFreed,
+        Code::LeafDepth,
+        Code::Cycle,
+    ];
+    misplaced_page_codes.into_iter().any(has) || (has(Code::PageType) && !has(Code::PageId))
 }
 
 fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {

@@ -210,6 +210,16 @@ fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProble
     if wal.segments == 0 {
         return outcome_unknown("there is no WAL, so etcd would start as a new member");
     }
+    if wal.summary.as_ref().is_some_and(|it| it.is_v2() && it.v2_writes > 0) {
+        let why = "there is no db, and the WAL only has requests of the v2 API, as from etcd 2";
+        return Some(StartProblem { outcome: StartOutcome::Unsupported, why: why.to_owned() });
+    }
+    if was_first_start_interrupted(opened) {
+        return outcome_unknown(
+            "the first start was interrupted before the members were committed. If etcd does not \
+             serve, move the data dir away and start it again",
+        );
+    }
     if has_renamed_member_or_wal_dir(opened) {
         return outcome_unknown("the files do not have the names that etcd expects");
     }
@@ -226,6 +236,17 @@ fn find_wal_problem(opened: &Opened, etcd_release: Server) -> Option<StartProble
         return start_fails("the WAL contains a record of 10 MiB or more");
     }
     None
+}
+
+/// etcd takes any WAL for that of a member that knows its cluster.
+fn was_first_start_interrupted(opened: &Opened) -> bool {
+    let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
+    let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
+    matches!(wal.end, LogEnd::Clean(_))
+        && wal.hard_state.commit() == 0
+        && wal.segments.first().is_some_and(|name| name.index == 0)
+        && db_index.unwrap_or_default() == 0
+        && opened.db_state() == Some(DbState::Sound)
 }
 
 fn find_db_wal_mismatch(opened: &Opened, etcd_release: Server) -> Option<StartProblem> {

@@ -1,12 +1,18 @@
 //! Findings about the end of a WAL that has no damage. Later writes may still be missing.
 
+use std::{
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
 use super::{
     Verdict, builder::DiagnosisBuilder, machine::undersized_next_segment,
     unusable_db::wal_summary_if_db_is_absent,
 };
 use crate::{
     base::finding::{Code, Finding, Severity, counted},
-    formats::wal::{At as WalPosition, LogEnd, SEGMENT_BYTES},
+    formats::wal::{At as WalPosition, LogEnd, SEGMENT_BYTES, records},
     input::member::Opened,
 };
 
@@ -28,6 +34,7 @@ pub(crate) fn truncated_wal_warning(opened: &Opened) -> Option<Finding> {
 pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     match opened.wal().and_then(|wal| wal.end.as_ref()) {
         Some(LogEnd::Torn(position)) => report_torn_write(opened, position, diagnosis),
+        Some(LogEnd::Clean(_)) if has_begun_next_segment(opened) => {}
         Some(LogEnd::Clean(position)) if position.offset >= SEGMENT_BYTES => {
             report_missing_next_segment(opened, position, diagnosis)
         }
@@ -36,6 +43,36 @@ pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder
         }
         Some(LogEnd::Damaged(..)) | None => {}
     }
+}
+
+/// The files that etcd allocates in advance for its next segment.
+fn spare_segments(opened: &Opened) -> impl Iterator<Item = PathBuf> {
+    let wal_dirs = opened.member_files().map(|files| &files.wal_dir).into_iter();
+    wal_dirs.flat_map(|dir| ["0.tmp", "1.tmp"].map(|name| dir.join(name)))
+}
+
+/// Whether etcd stopped while it changed segments: a spare one already continues the checksum of
+/// the last record. etcd renames that file before it writes another entry.
+fn has_begun_next_segment(opened: &Opened) -> bool {
+    const HEADER_BYTES: u64 = 4096;
+    let first_checksum = |path: PathBuf| {
+        let mut header = Vec::new();
+        File::open(path).ok()?.take(HEADER_BYTES).read_to_end(&mut header).ok()?;
+        Some(records(&header).next()?.ok()?.crc)
+    };
+    let last_checksum =
+        || Some(records(opened.raft_files()?.segments().last()?.bytes).last()?.ok()?.crc);
+
+    spare_segments(opened).filter_map(first_checksum).any(|first| Some(first) == last_checksum())
+}
+
+/// etcd allocates a new spare segment after each change, so an older one suggests that no change
+/// was finished. A copy may have other times, so this is no proof.
+fn may_have_stopped_before_next_segment(opened: &Opened) -> bool {
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    let last_segment = opened.member_files().and_then(|files| files.segments.last());
+    let newest_spare = spare_segments(opened).filter_map(|path| modified(&path)).max();
+    newest_spare.is_some() && newest_spare < last_segment.and_then(|(_, path)| modified(path))
 }
 
 fn report_missing_next_segment(
@@ -51,6 +88,16 @@ fn report_missing_next_segment(
             next_segment.display()
         );
         diagnosis.add_warning(Verdict::Recoverable, Code::DiskFull, message);
+        return;
+    }
+
+    if may_have_stopped_before_next_segment(opened) {
+        let message = format!(
+            "the last WAL segment is full (it ends at {wal_end}), and no segment follows. Either \
+             etcd was killed while it changed segments and nothing is lost, or the next segment \
+             is missing. Unless you know of another segment, start etcd on these files"
+        );
+        diagnosis.warn_without_changing_verdict(Code::TornWal, message);
         return;
     }
 
@@ -87,8 +134,9 @@ fn check_for_truncation_after_last_record(
     {
         let message = format!(
             "the last WAL segment ends with a complete record at {wal_end}, but etcd allocates \
-             {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes \
-             are missing. Compare the size with the original"
+             {SEGMENT_BYTES} bytes for each segment. If etcd was killed while it changed segments, \
+             nothing is lost. If this is an incomplete copy, later writes are missing. Compare \
+             the size with the original"
         );
         diagnosis.warn_without_changing_verdict(Code::TornWal, message);
     }

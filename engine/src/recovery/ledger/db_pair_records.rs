@@ -1,7 +1,7 @@
 //! Decides what it means that the records of two dbs differ: damage, lost writes, or a diverged
 //! timeline.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     db_pair::OldAndNewDb,
@@ -198,7 +198,7 @@ impl OldAndNewDb<'_> {
         revision: i64,
         reason: LossCheckOutcome,
     ) -> Result<LedgerLine, Error> {
-        let mut written_keys = BTreeSet::new();
+        let mut last_records = BTreeMap::new();
         let mut transaction_count = 0;
         let mut last_counted_revision = revision;
         for item in self.old_db.raw_records() {
@@ -208,13 +208,27 @@ impl OldAndNewDb<'_> {
                 continue;
             }
 
-            written_keys.insert(record.kv.key);
+            last_records.insert(record.kv.key, record);
             // One transaction writes several records with the same revision.
             let starts_new_transaction = record_revision != last_counted_revision;
             if starts_new_transaction {
                 last_counted_revision = record_revision;
                 transaction_count += 1;
             }
+        }
+
+        let new_keys = self.new_db.latest_key_index(self.new_db_evidence.progress)?;
+        let mut changed_keys = BTreeSet::new();
+        for (key, old) in last_records {
+            let is_unchanged = match new_keys.get(key)? {
+                None => old.key.tombstone,
+                Some(new) => {
+                    let content =
+                        KeyValueRef { value: old.kv.value, lease: old.kv.lease, ..new.kv };
+                    !old.key.tombstone && self.old_db.kv_equals(content, self.new_db, new.kv)
+                }
+            };
+            changed_keys.extend((!is_unchanged).then_some(key));
         }
 
         let mut lost_lease_and_auth_changes =
@@ -231,7 +245,7 @@ impl OldAndNewDb<'_> {
             revisions: Some((revision.saturating_add(1), self.old_db.revision)),
             writes: is_count_complete.then_some(transaction_count),
             ..LedgerLine::new(reason)
-                .with_affected_keys(&written_keys)
+                .with_affected_keys(&changed_keys)
                 .with_affected_leases_and_auth(&lost_lease_and_auth_changes)
         })
     }

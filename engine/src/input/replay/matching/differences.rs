@@ -78,7 +78,12 @@ pub fn find_wal_writes_missing_from_db(
         found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
     let suspects =
         parallel::filter_map(&records, |it| writes.has_only_other_values(it).then_some(it));
-    let suspects = || suspects.iter().copied();
+    // A client that creates its missing keys at each start fails on every restored one.
+    let written_keys = LazyCell::new(|| keys_meant_to_be_overwritten(&entries));
+    let suspects = || {
+        let all = suspects.iter().copied();
+        all.filter(|it| log.restored().is_none() || written_keys.contains(it.kv.key))
+    };
     let early = || writes.named(&writes.early(suspects(), &pins, &entries), &entries);
     if findings.is_empty()
         && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
@@ -100,6 +105,20 @@ pub fn find_wal_writes_missing_from_db(
         findings = lost.map_or(findings, |lost| vec![lost]);
     }
     Ok(ComparedWrites { findings, first_entry_with_stored_value })
+}
+
+/// The keys that `entries` put without a condition, or in place of a certain revision.
+fn keys_meant_to_be_overwritten(entries: &[LoggedEntry<'_>]) -> HashSet<Vec<u8>> {
+    let mut keys = HashSet::new();
+    for request in entries.iter().filter_map(LoggedEntry::request) {
+        let updates =
+            request.operations().filter(|it| !request.has_branches() || it.demands() > Some(0));
+        keys.extend(updates.filter_map(|operation| match operation.change {
+            KeyWrite::Put(put) => Some(put.key.clone()),
+            KeyWrite::Delete(_) => None,
+        }));
+    }
+    keys
 }
 
 /// The newest records of a db, and the entries that may have written them.

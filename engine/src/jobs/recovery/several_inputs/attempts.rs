@@ -5,6 +5,7 @@ use std::path::Path;
 use super::{BackupFolder, Examiner, Preference, Slot, UserStatedFacts, earlier};
 use crate::{
     error::Error,
+    input::inventory::is_db_from_leader,
     input::member::restored_cluster,
     input::{archive::real_path, datadir},
     recovery::diagnose::cluster::{Examined, Recovery, RecoveryOutcome},
@@ -50,11 +51,12 @@ fn may_have_derived_id(member: &Examined) -> bool {
 impl Examiner<'_> {
     /// Examines the inputs and builds their best state. `user_settings` has what the user has said about the cluster.
     ///
-    /// It then tries again with more inputs, if any may help: first the backups inside the data dirs, and then the copies of members in the
+    /// It then tries again with more inputs, if any may help: first the dbs that a leader has sent, then the backups inside the data dirs, and then the copies of members in the
     /// folders. They are kept if all can be read, and the new state lacks nothing, is the first one, or has a higher revision.
     pub fn find_best_state(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
         let mut best = self.attempt(user_settings)?;
-        for find_inputs in [Self::backups_in_data_dirs, Self::needed_copies] {
+        for find_inputs in [Self::dbs_from_leader, Self::backups_in_data_dirs, Self::needed_copies]
+        {
             let (more_inputs, old_count) = (find_inputs(self, &best), self.slots.len());
             if more_inputs.is_empty() {
                 continue;
@@ -178,6 +180,20 @@ impl Examiner<'_> {
             }
         }
         Ok(confirmed)
+    }
+
+    /// If the `best` attempt so far may lack writes, returns the newer dbs that members have received, but not yet used.
+    fn dbs_from_leader(&self, best: &Attempt) -> Vec<Slot> {
+        let (examined, _) = best;
+        let is_given =
+            |path: &Path| self.slots.iter().any(|slot| real_path(&slot.path) == real_path(path));
+        let mut dbs = Vec::new();
+        for (slot, member) in self.slots.iter().zip(examined).filter(|_| !is_whole(best)) {
+            let paths = member.facts.strays.iter().map(|file| &file.path);
+            let received = paths.filter(|path| is_db_from_leader(path) && !is_given(path));
+            dbs.extend(received.map(|path| slot.inner(path.clone())));
+        }
+        dbs
     }
 
     /// If the `best` attempt so far may lack writes, returns a further input for each given data dir that has backups inside it: the folder

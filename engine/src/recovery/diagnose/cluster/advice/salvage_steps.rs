@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::finding::{Code, counted},
+    recovery::diagnose::Verdict,
     recovery::diagnose::cluster::{
         choice::final_checks::CheckedRecoveryDecision, comparison::given::RecoverySettings,
     },
@@ -25,7 +26,7 @@ pub(super) fn salvage_step(
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let Some(salvage) = &checked.newer_recovery_with_missing_data else {
-        return salvage_hot_copy_without_wal_step(gathered, user_options);
+        return salvage_db_without_wal_step(gathered, user_options);
     };
 
     let unverified = match salvage.doubtful_keys.len() {
@@ -60,17 +61,20 @@ pub(super) fn salvage_step(
     ))
 }
 
-/// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to
-/// it, and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
+/// Returns the salvage step if the only input is a data dir whose db opens but is damaged,
+/// and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
-fn salvage_hot_copy_without_wal_step(
+fn salvage_db_without_wal_step(
     gathered: &Gathered<'_>,
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let [input] = gathered.facts else { return None };
     let has_no_wal_to_identify_member = input.is_data_dir() && input.member.is_none();
-    let was_copied_while_etcd_wrote = input.has(Code::HotCopy);
-    if !(has_no_wal_to_identify_member && was_copied_while_etcd_wrote) {
+    let cannot_open_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::BigEndian]
+        .map(|it| input.has(it));
+    let has_readable_pages =
+        input.verdict() == Some(Verdict::SalvageOnly) && !cannot_open_db.contains(&true);
+    if !(has_no_wal_to_identify_member && has_readable_pages) {
         return None;
     }
 

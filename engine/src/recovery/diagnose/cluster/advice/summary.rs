@@ -368,7 +368,10 @@ fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
             "the inputs differ, and etcdsnap cannot determine which is correct"
         }
         Kinship::One if gathered.facts.iter().all(Facts::never_stored_data) => {
-            "nothing was ever stored here"
+            match gathered.facts.iter().any(|input| input.has(Code::WalMissing)) {
+                true => "no db has a record, and a WAL is missing",
+                false => "nothing was ever stored here",
+            }
         }
         Kinship::One => "none of the inputs contains intact data",
     }

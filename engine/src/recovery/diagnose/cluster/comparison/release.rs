@@ -84,11 +84,11 @@ impl Examined {
             return Some(ServerStart::untested(untested_version));
         }
 
-        let version = match self.release_that_wrote_files() {
-            Some(release) => release.to_string(),
-            None => self.etcd_version()?,
-        };
-        Some(ServerStart::on_data_dir(opened, findings, Server::of_version(&version)?))
+        // A new member's WAL may be too short to show its release, but its cluster is never newer.
+        let by_files = self.release_that_wrote_files().map(|release| release.to_string());
+        let versions = [by_files, self.etcd_version()].into_iter().flatten();
+        let release = versions.filter_map(|version| Server::of_version(&version)).max()?;
+        Some(ServerStart::on_data_dir(opened, findings, release))
     }
 
     /// Returns a finding if the `requested_release` of etcd will not start on this data dir, or may
