@@ -19,9 +19,16 @@ from outage_life import Programs, lone_member
 from servers import decoded, encoded
 
 WRONG, ALARM, EXCEPTION = "wrong answer", "false alarm", "exception"
+EXPLAINED = "explained alarm"
 # These warnings are true of a member with authentication, and of one member of several.
 TRUE_OF_AUTH = {"auth-enabled"}
 TRUE_OF_ONE = {"members-dropped", "no-majority"}
+# These are true of a follower that has not used the db from its leader yet, and of a
+# change of the membership that is not committed.
+TRUE_AFTER = {
+    "catch-up": {"received-db", "snapshot-newer", "verdict recoverable"},
+    "membership": {"membership-pending", "verdict recoverable"},
+}
 HISTORIES = ("/a/0", "/c/1")
 
 
@@ -81,6 +88,19 @@ class Judge:
     def fault(self, group: str, kind: str, detail: object) -> None:
         self.faults.append(Fault(f"{group}: {kind}", self.command, str(detail)[:900]))
 
+    def alarm(self, kind: str, detail: object) -> None:
+        """In two situations, the files themselves justify a refusal or a warning."""
+        step = self.crash.step
+        reads_others = any(str(it) in self.command for it in self.dirs[1:])
+        if step.trigger in ("founding", "joining") and not reads_others:
+            self.fault(EXPLAINED, "the member has not finished its first start", detail)
+        elif step.point == "walCutAfterTruncate" and (
+            "torn-wal" in kind or "doubts" in kind
+        ):
+            self.fault(EXPLAINED, "a copy without its last segment looks alike", detail)
+        else:
+            self.fault(ALARM, kind, detail)
+
     def lines(self, *words: str | Path) -> list[Json]:
         line = [str(it) for it in (self.program, *words, "-w", "json")]
         ran = subprocess.run(
@@ -96,7 +116,7 @@ class Judge:
         """Runs a command that must answer if etcd could use the files."""
         lines = self.lines(*words)
         if not lines and self.crash.is_lossless:
-            self.fault(ALARM, f"{words[0]} gives no answer", self.stderr)
+            self.alarm(f"{words[0]} gives no answer", self.stderr)
         return lines[-1] if lines else {}
 
     def ask_calmly(self, command: str, dirs: list[Path], *words: str | Path) -> Json:
@@ -106,12 +126,13 @@ class Judge:
         true = TRUE_OF_AUTH if self.crash.shape.has_auth else set()
         if not self.crash.is_alone and len(dirs) == 1:
             true = true | TRUE_OF_ONE
+        true = true | TRUE_AFTER.get(self.crash.step.trigger, set())
         if self.crash.step.trigger == "founding":
             true = true | {"verdict empty"}
         said = {k: v for k, v in worries(answer).items() if k not in true}
         if self.crash.is_lossless and (self.code or said):
             kind = f"{command} exits with {self.code} [{', '.join(sorted(said))}]"
-            self.fault(ALARM, kind, "; ".join(said.values()) or self.stderr)
+            self.alarm(kind, "; ".join(said.values()) or self.stderr)
         return answer
 
     def check_keys(self, kind: str, said: Keys, true: Keys) -> None:
@@ -146,7 +167,7 @@ class Judge:
         for member in self.ask_calmly("doctor", [self.dir]).get("members", []):
             outcome = (member.get("start") or {}).get("outcome")
             if outcome == UNKNOWN and self.crash.is_lossless:
-                self.fault(ALARM, "doctor doubts the start", member["start"])
+                self.alarm("doctor doubts the start", member["start"])
             elif (
                 outcome not in (None, UNKNOWN)
                 and (outcome == "starts") != self.crash.has_restarted
@@ -159,7 +180,12 @@ class Judge:
         peer = lone_member(data).peer
         flags = ["--name=cp1", f"--initial-cluster=cp1={peer}"]
         flags += [f"--initial-advertise-peer-urls={peer}", f"--data-dir={data}"]
-        self.ask_calmly("recover", [self.dir], *flags)
+        answer = self.ask_calmly("recover", [self.dir], *flags)
+        if any(self.dir.glob("member/snap/*.snap.db")) and answer.get("recovery"):
+            # A db from the leader can be ahead of the member's own data.
+            revision = answer["recovery"]["revision"]
+            if revision > max((it.revision for it in keys.values()), default=0):
+                keys = self.crash.keys_at(revision)
         if data.exists():
             served = served_from(self.etcd, data)
             self.tally["recovered members started"] += 1

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from failpoint_cluster import Cluster
-from failpoint_judge import ALARM, EXCEPTION, WRONG, Judge
+from failpoint_judge import ALARM, EXCEPTION, EXPLAINED, WRONG, Judge
 from failpoint_load import FAILURES
 from failpoint_record import RECORD
 from incident_judge import Fault
@@ -106,7 +106,7 @@ def print_summary(result: Result, limit: int | None) -> bool:
     print()
     missed = print_tally(result.tally, GOALS)
     print(f"{len(result.points):6} points reached")
-    for group in (WRONG, ALARM, EXCEPTION):
+    for group in (WRONG, ALARM, EXPLAINED, EXCEPTION):
         print(f"{len(result.of_group(group)):6} {group}s")
         for kind, count in Counter(
             it.kind for it in result.of_group(group)
@@ -170,7 +170,7 @@ def main() -> int:
             total.add(result)
     has_passed = print_summary(total, None if options.verbose else EXAMPLES)
     is_strict = options.mode == "kept" and options.strict
-    return 0 if has_passed and not (is_strict and total.faults) else 1
+    return 0 if has_passed and not (is_strict and total.of_group(EXCEPTION)) else 1
 
 
 if __name__ == "__main__":

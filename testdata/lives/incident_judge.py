@@ -123,7 +123,7 @@ class Judge:
         if [it for it in listed if it[1] not in lost] != expected:
             self.fault("wrong entries", f"{len(listed)} of {len(self.entries)} listed")
             return
-        form = self.evidence.name
+        form = "damaged" if self.evidence.is_damaged else self.evidence.name
         for line, entry in zip(lines, (self.truth.entries[it] for it in listed)):
             outcome, revision = line.get("outcome") or UNKNOWN, line.get("revision")
             has_outcome = self.check_outcome(entry, outcome)
@@ -180,7 +180,7 @@ class Judge:
         """Returns the true changes among the rows of `log` or `history`."""
         shown, proven = set(), []
         for row in rows:
-            if self.is_tentative(row) or "type" not in row:
+            if self.is_tentative(row) or "type" not in row or row.get("assumed"):
                 continue
             if row.get("revision") is None or row.get("outcome") == UNKNOWN:
                 shown.update(self.check_unproven(row.get("key", key), row))
@@ -244,6 +244,12 @@ class Judge:
             rows = lines + lines[-1].get(UNPROVEN, [])
             self.check_omissions(lines[-1], self.check_rows(rows))
 
+    def judge_log_of_db(self) -> None:
+        """Without `--past`, rows may be missing, but none may be wrong."""
+        for row in self.ask("log", "-w", "json"):
+            if "type" in row and not row.get("assumed") and not self.is_tentative(row):
+                self.check_change(row["key"], row)
+
     def judge_history(self, key: str) -> None:
         for answer in self.ask("history", key, "--past", "-w", "json"):
             rows = answer["changes"] + answer.get(UNPROVEN, [])
@@ -288,6 +294,8 @@ class Judge:
         self.judge_log()
         if not self.evidence.has_db:
             return
+        if self.evidence.is_damaged:
+            self.judge_log_of_db()
         for key, revision in self.moments(prefix, SAMPLES):
             self.judge_history(key)
             self.judge_get(key, revision)
@@ -302,6 +310,8 @@ def fits(row: Json, change: Change) -> bool:
         "version": change.version,
         "createRevision": change.create_revision,
     }
+    if row.get("versionGuessed"):
+        del stated["version"], stated["createRevision"]
     has_lease = int(row.get("lease") or "0", 16) in (0, change.lease)
     return has_lease and all(row.get(k) in (None, v) for k, v in stated.items())
 

@@ -10,6 +10,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
+import incident_damage
 import incident_gaps
 import incident_kubernetes
 import incident_plain
@@ -27,11 +28,13 @@ GOALS = {
     "kubernetes": {"outcomes killed-purged": 0.95, "clients still named": 0.90},
     "plain": {"outcomes killed-complete": 0.95},
     "gaps": {},
+    "damage": {},
 }
 RECORDERS = {
     "kubernetes": incident_kubernetes,
     "plain": incident_plain,
     "gaps": incident_gaps,
+    "damage": incident_damage,
 }
 # The shares of one recording vary with its timing, so a run of few seeds gets a margin.
 ENOUGH_SEEDS, MARGIN = 3, 0.10

@@ -39,6 +39,10 @@ pub fn trials(suite: &mut Suite) {
             judge(dir, "plain", seeds)
         });
     }
+    suite.add("incidents::a_lost_page_makes_no_row_wrong", needs(), |dir| {
+        link_peers(dir)?;
+        judge(dir, "damage", if is_long() { 1..=12 } else { 1..=1 })
+    });
     suite.add("incidents::every_change_is_listed_or_in_a_named_gap", needs(), |dir| {
         link_peers(dir)?;
         judge(dir, "gaps", if is_long() { 2..=10 } else { 2..=2 })
