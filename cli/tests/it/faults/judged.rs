@@ -220,6 +220,6 @@ fn every_answer_reports_uncommitted_entries() {
     }
     let shown = String::from_utf8(said(&["verify", path]).1).unwrap();
     assert!(shown.contains("(1 possibly uncommitted)"), "{shown}");
-    let members = json(&["report", path, other, "-o", out, "-w", "json", "-q"])["members"].clone();
+    let members = json(&["report", path, other, "-o", page, "-w", "json", "-q"])["members"].clone();
     assert_eq!(members[1]["entriesUncommitted"], 1, "{members}");
 }

@@ -93,17 +93,13 @@ fn without_a_db_no_command_presents_an_empty_store() {
 }
 
 #[test]
-fn a_version_that_differs_from_the_members_is_marked() {
+fn a_change_that_is_only_likely_is_omitted() {
     let dir = case("wrong-client-named");
     // This page has version 3 of a key whose creation is older than the WAL.
     zero_page(dir.path(), 2);
 
     let text = shown(dir.path(), "log data --salvage", 1);
-    let marked = Vec::from_iter(text.lines().filter(|line| line.ends_with("(version guessed)")));
-    assert!(
-        matches!(marked[..], [row] if row.starts_with("520/0") && row.contains("version 2")),
-        "{text}"
-    );
+    assert!(!text.contains("520/0") && text.contains("1 inferred change is omitted"), "{text}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 pub mod attribution;
 pub mod coverage;
 pub mod damaged_member;
+pub mod guesses;
 pub mod looks;
 pub mod past;
 pub mod redacting;

@@ -235,7 +235,7 @@ fn doctor_reports_a_damaged_db_and_a_torn_meta() {
     let (exit, found) = doctor(&[&dir.path().join("data")]);
     assert_eq!((exit, &found["verdict"]), (Some(1), &"salvage-only".into()), "{found}");
     assert_eq!(found["recoverFrom"], Value::Null);
-    assert!(codes(&found).contains(&"hot-copy"), "{found}");
+    assert!(!codes(&found).contains(&"hot-copy"), "{found}");
 }
 
 #[test]

@@ -146,6 +146,17 @@ fn a_given_bump_that_fits_worse_is_not_settled() {
 }
 
 #[test]
+fn a_failed_creation_of_a_restored_key_gets_no_note() {
+    let dir = night(0, &[swap("/obj/099", 0, "<default>")]);
+    let dir = dir.path();
+    shown(dir, "recover m lastweek.db --restored-with-bump 0 --output s.db", 0);
+    let db = fs::read(dir.join("s.db")).unwrap();
+    fs::write(dir.join("m/member/snap/db"), &db[..db.len() - 32]).unwrap();
+    let told = shown(dir, "verify m --verbose", 0);
+    assert!(!told.contains("write-not-in-db"), "{told}");
+}
+
+#[test]
 fn a_changed_value_of_the_first_entry_is_named() {
     let dir = night(0, &[swap("/obj/001", 3, "<first>"), put("a", "1"), put("b", "1")]);
     let dir = dir.path();

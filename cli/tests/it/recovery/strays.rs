@@ -126,7 +126,7 @@ fn a_partly_received_db_is_not_the_first_concern_if_others_have_its_data() {
         found["next"][0]["command"].as_str().unwrap().to_owned()
     };
     assert_eq!(first(&["n1", "n2", "n3"]), "systemctl start etcd");
-    assert_eq!(first(&["n1"]), format!("etcdsnap doctor {} {}", text(&at("n1")), text(&received)));
+    assert_eq!(json(&["doctor", text(&at("n1")), "-w", "json"])["recoverFrom"], text(&received));
 }
 
 /// The member was killed after it had received the leader's db, but before its log named the file.
@@ -138,10 +138,7 @@ fn a_newer_db_that_no_log_names_is_not_removed() {
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(said.contains("Do not remove it until a running member has its data"), "{said}");
     let received = data.join("member/snap/0000000000000156.snap.db");
-    let both = [text(&data), text(&received)];
-    assert_eq!(next(&data)[0].1, format!("etcdsnap doctor {}", both.join(" ")));
-    let chosen = json(&["doctor", both[0], both[1], "-w", "json"])["recoverFrom"].clone();
-    assert_eq!(chosen, both[1]);
+    assert_eq!(json(&["doctor", text(&data), "-w", "json"])["recoverFrom"], text(&received));
 }
 
 #[test]
