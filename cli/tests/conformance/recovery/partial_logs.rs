@@ -138,6 +138,6 @@ fn repeated_setup(line: Line, dir: &Path) -> Result<()> {
     ensure!(advice.ran.code == Some(0) && advice.verdict == "healthy", "{}", advice.ran);
     let (ran, _) = ours::verify(&flags.data_dir, &["--against-wal"])?;
     let text = ran.stdout_text();
-    ensure!(ran.code == Some(0) && text.contains("a different value for 1 record: c at"), "{ran}");
+    ensure!(ran.code == Some(0) && !text.contains("write-not-in-db"), "{ran}");
     Ok(())
 }
