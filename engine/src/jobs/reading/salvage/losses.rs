@@ -267,6 +267,23 @@ impl LossTracker {
             || assumptions.joined_records.values().any(|proof| *proof == Proof::Assumed)
     }
 
+    /// Once the result of `replay` is written to a db, all of it looks committed.
+    pub fn keep_commit_status(
+        &mut self,
+        replay: &replay::Report,
+        last_kept: Option<ReplayPosition>,
+    ) {
+        let last_index = last_kept.map_or(replay.applied_to(), |position| position.index);
+        let dropped_count = replay.applied_to().saturating_sub(last_index);
+        let entries_uncommitted = replay.entries_uncommitted().saturating_sub(dropped_count);
+        if entries_uncommitted > 0 {
+            let revision_committed = Some(replay.revision_committed);
+            self.losses
+                .committed
+                .get_or_insert(Committed { entries_uncommitted, revision_committed });
+        }
+    }
+
     pub fn note_dropped_assumptions(&mut self, last_kept: Option<ReplayPosition>) {
         let records = self.losses.assumptions.joined_records.values();
         let dropped_count = records.filter(|proof| **proof == Proof::Assumed).count() as u64;

@@ -349,6 +349,9 @@ fn drop_assumed_records(
     recovered.db_file.require_readable_and_unchanged()?;
     salvaged_db_file.require_readable_and_unchanged()?;
 
+    if let Some(replay) = &recovered.replay {
+        losses.keep_commit_status(replay, last_proven);
+    }
     losses.note_dropped_assumptions(last_proven);
     Ok(proven)
 }
