@@ -79,6 +79,10 @@ impl Entries {
         let signed = applied.iter().map(|entry| entry.signed);
         let processes = Processes::new(Some(log), signed, known, &leases);
         applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));
+        // Entries and revisions are matched from their ends, so these must belong together.
+        if opened.losses().is_some_and(|losses| losses.assumptions.is_consistent_index_assumed) {
+            applied.clear();
+        }
 
         // A lost entry may have repeated the content of an earlier one.
         let newest_first = applied.iter().rev().zip((0..=applied_to).rev());

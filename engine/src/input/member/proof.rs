@@ -35,6 +35,8 @@ pub(crate) struct Assumptions {
     pub suspect_records: Vec<RangeInclusive<Revision>>,
     /// Later revisions come from a replay that depends on lost records.
     pub last_proven_revision: Option<i64>,
+    /// Whether the last revision of the db may belong to another WAL entry than its consistent index.
+    pub is_consistent_index_assumed: bool,
     /// The revisions that may lack records.
     pub incomplete_revisions: RevisionRanges,
 }

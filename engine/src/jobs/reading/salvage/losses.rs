@@ -37,7 +37,6 @@ pub(super) struct LossTracker {
     lost_data: LostData,
     /// The state to which WAL entries were applied.
     replay_start: Option<ReplayPosition>,
-    is_replay_start_assumed: bool,
 }
 
 impl LossTracker {
@@ -52,7 +51,6 @@ impl LossTracker {
             may_compact_revision_be_stale: false,
             lost_data: LostData::default(),
             replay_start: None,
-            is_replay_start_assumed: false,
         }
     }
 
@@ -116,7 +114,7 @@ impl LossTracker {
                 salvage_report.revision
             ));
         }
-        self.is_replay_start_assumed = has_gap_at_end;
+        self.losses.assumptions.is_consistent_index_assumed = has_gap_at_end;
         self.warn_of_unverified_records(salvage_report);
 
         for table in self.lost_data.tables.clone() {
@@ -192,7 +190,7 @@ impl LossTracker {
         assumptions.keys_with_assumed_versions =
             set_of(merge_report.unverified_keys.iter().map(|KeyName(key)| key.clone()));
         assumptions.last_joined_revision = merge_report.replay_start_revision;
-        self.is_replay_start_assumed = merge_report.is_replay_start_assumed;
+        assumptions.is_consistent_index_assumed = merge_report.is_replay_start_assumed;
 
         for unresolved in merge_report.missing_data.iter().chain(&merge_report.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
@@ -248,7 +246,7 @@ impl LossTracker {
     pub fn replay_on_incomplete_db(&self) -> Option<DoubtfulReplay> {
         Some(DoubtfulReplay {
             start: self.replay_start.filter(|_| !self.is_data_complete_so_far())?,
-            is_start_assumed: self.is_replay_start_assumed,
+            is_start_assumed: self.assumptions().is_consistent_index_assumed,
             lost: self.lost_data.clone(),
         })
     }
