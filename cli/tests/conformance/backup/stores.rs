@@ -42,7 +42,12 @@ pub fn trials(suite: &mut Suite) {
         empty_in_azure,
     );
     let needs = Needs { stores: true, ..Needs::default() };
-    suite.add("stores::empty_variables_count_as_unset_for_google", needs, empty_for_google);
+    // This client needs the system's CA certificates, which a minimal root lacks.
+    suite.for_gate().add(
+        "stores::empty_variables_count_as_unset_for_google",
+        needs,
+        empty_for_google,
+    );
     suite.for_gate().add(
         "stores::a_shelf_in_files",
         Needs { stores: true, ..Needs::default() },
