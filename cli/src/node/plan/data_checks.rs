@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::jobs::node::{OldDir, Relation};
+use etcdsnap_engine::{
+    jobs::node::{OldDir, Relation},
+    shell,
+};
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
@@ -152,6 +155,23 @@ impl NodeAdviser<'_> {
         !node.data.has_db || !node.data.has_log || was_db_replaced_under_etcd
     }
 
+    /// A db that was only renamed can get its name back while etcd keeps serving.
+    fn advise_renaming_db_back(&self, state: NodeState) -> Option<NodeAdvice> {
+        let node = self.node;
+        let db = node.settings.data_dir.join("member/snap/db");
+        let renamed = node.other_dir_used_by_etcd().filter(|file| file.is_file)?;
+        if node.data.has_db || !node.data.is_running || renamed.path.parent() != db.parent() {
+            return None;
+        }
+
+        let cause = format!(
+            "etcd is using {}, but will not find it after a restart",
+            renamed.path.display()
+        );
+        let command = format!("mv -n {} {}", shell::quote(&renamed.path), shell::quote(&db));
+        Some(NodeAdvice::new(state, cause, NextStep::Shell(command)))
+    }
+
     fn advise_on_vanished_files(&self) -> NodeAdvice {
         let node = self.node;
         let state = NodeState::NoData;
@@ -162,6 +182,9 @@ impl NodeAdviser<'_> {
         } else {
             "etcd is still serving requests, but its files are gone"
         };
+        if let Some(advice) = self.advise_renaming_db_back(state) {
+            return advice;
+        }
         if !node.is_only_voter() {
             return self.advise_rejoin(state, cause);
         }
