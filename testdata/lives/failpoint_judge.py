@@ -4,7 +4,7 @@ import json
 import re
 import shlex
 import subprocess
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,11 +23,13 @@ EXPLAINED = "explained alarm"
 # These warnings are true of a member with authentication, and of one member of several.
 TRUE_OF_AUTH = {"auth-enabled"}
 TRUE_OF_ONE = {"members-dropped", "no-majority"}
-# These are true of a follower that has not used the db from its leader yet, and of a
-# change of the membership that is not committed.
-TRUE_AFTER = {
-    "catch-up": {"received-db", "snapshot-newer", "verdict recoverable"},
-    "membership": {"membership-pending", "verdict recoverable"},
+# These describe an operation that the crash has interrupted, and claim no loss.
+UNFINISHED = {
+    "received-db",
+    "snapshot-newer",
+    "membership-pending",
+    "missing-member",
+    "snapfile-damaged",
 }
 HISTORIES = ("/a/0", "/c/1")
 
@@ -126,11 +128,13 @@ class Judge:
         true = TRUE_OF_AUTH if self.crash.shape.has_auth else set()
         if not self.crash.is_alone and len(dirs) == 1:
             true = true | TRUE_OF_ONE
-        true = true | TRUE_AFTER.get(self.crash.step.trigger, set())
         if self.crash.step.trigger == "founding":
             true = true | {"verdict empty"}
         said = {k: v for k, v in worries(answer).items() if k not in true}
-        if self.crash.is_lossless and (self.code or said):
+        causes = set(said) - {"verdict recoverable"}
+        if self.code == 0 and causes and causes <= UNFINISHED:
+            self.fault(EXPLAINED, "a warning names an unfinished operation", said)
+        elif self.crash.is_lossless and (self.code or said):
             kind = f"{command} exits with {self.code} [{', '.join(sorted(said))}]"
             self.alarm(kind, "; ".join(said.values()) or self.stderr)
         return answer
@@ -250,15 +254,18 @@ class Judge:
 
     def check_rows(self, rows: list[Json], changes: list[Change]) -> set[Change]:
         """Returns the changes that the rows list, as facts or otherwise."""
-        by_place = {(it.revision, it.key): it for it in changes}
+        # A transaction can put a key and then delete it.
+        by_place = defaultdict(list)
+        for change in changes:
+            by_place[change.revision, change.key].append(change)
         shown = set()
         for row in rows:
             is_claimed = self.is_claimed(row)
             self.tally["rows stated as facts all"] += 1
             self.tally["rows stated as facts known"] += is_claimed
             if is_claimed and row.get("revision") is not None:
-                true = by_place.get((row["revision"], decoded(row["keyBase64"])))
-                fitting = [true] if true and fits(row, true) else []
+                true = by_place[row["revision"], decoded(row["keyBase64"])]
+                fitting = [it for it in true if fits(row, it)]
             else:
                 fitting = [it for it in changes if may_stand_for(row, it)]
             # A request to delete may have found no key.
