@@ -39,10 +39,13 @@ pub fn trials(suite: &mut Suite) {
             judge(dir, "plain", seeds)
         });
     }
-    suite.add("incidents::a_lost_page_makes_no_row_wrong", needs(), |dir| {
-        link_peers(dir)?;
-        judge(dir, "damage", if is_long() { 1..=12 } else { 1..=1 })
-    });
+    // Each run damages other pages, so it looks for new faults. The gate has recorded cases.
+    if is_long() {
+        suite.add("incidents::a_lost_page_makes_no_row_wrong", needs(), |dir| {
+            link_peers(dir)?;
+            judge(dir, "damage", 1..=12)
+        });
+    }
     suite.add("incidents::every_change_is_listed_or_in_a_named_gap", needs(), |dir| {
         link_peers(dir)?;
         judge(dir, "gaps", if is_long() { 2..=10 } else { 2..=2 })
