@@ -19,6 +19,7 @@ use crate::{
     base::progress::{Interrupted, Progress},
     forensics::salvage::SalvagedCommit,
     formats::pb::{requestpb::AlarmAction, wire::EntryRef},
+    input::member::Proof,
     keyspace::schema::{auth, bucket},
 };
 
@@ -121,6 +122,14 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         plan: &DbRebuildPlan<'_>,
     ) -> impl Iterator<Item = &HistoryItem<'a>> {
         plan.records.history_positions.iter().map(|position| &self.history[*position])
+    }
+
+    /// A proven transaction may still have deleted other keys than those that seem to exist.
+    pub fn proof_of(&self, item: &HistoryItem<'_>) -> Proof {
+        let is_guessed_tombstone = item.tombstone
+            && !item.is_in_any_db()
+            && self.revisions_with_guessed_tombstones.binary_search(&item.revision.main).is_ok();
+        if is_guessed_tombstone { Proof::Assumed } else { item.proof() }
     }
 
     /// If so, the WAL has nothing to add to the records of `plan`.

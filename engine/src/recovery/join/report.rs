@@ -109,8 +109,9 @@ impl JoinReport {
                 Some(source_copy) => self.contributions[source_copy].records += 1,
                 None => self.records_only_in_wal += 1,
             }
-            if item.proof() != Proof::Proven {
-                self.unproven_records.insert(item.revision, item.proof());
+            let proof = merged.proof_of(item);
+            if proof != Proof::Proven {
+                self.unproven_records.insert(item.revision, proof);
             }
         }
 
