@@ -1,8 +1,8 @@
 //! Finds the WAL entry from which a replay on an incomplete db gives unreliable revisions.
 //!
-//! A request that wrote on the member can do nothing here, because the key that it compares or
-//! deletes is lost, or its lease or its user. Every later change then gets a revision that is too
-//! low. The opposite can happen too.
+//! A request that changed keys on the member can do nothing in the replay, because a key, lease or
+//! user that it needs is lost. Every later change then gets a revision that is too low. If the
+//! replay accepts a request that the member refused, the later revisions are too high.
 
 use crate::{
     base::progress::Progress,
