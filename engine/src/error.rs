@@ -484,8 +484,6 @@ fn of_archive(error: &archive::Error) -> ErrorKind {
 fn of_bolt(error: &bolt::Error) -> ErrorKind {
     match error {
         bolt::Error::NotBolt { .. } | bolt::Error::TooSmall { .. } => ErrorKind::NotEtcd,
-        #[expect(deprecated, reason = "deprecated functions return it")]
-        bolt::Error::Interrupted => ErrorKind::Interrupted,
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }

@@ -149,10 +149,3 @@ pub use keyspace::{mvcc, rewrite, schema, snapshot, status_hash, synthetic};
 #[cfg(feature = "kube")]
 pub use kubernetes::{kube, manifest, yaml};
 pub use recovery::{diagnose, repair, restore, start_command};
-
-// The released names of these modules.
-#[doc(no_inline)]
-pub use self::{
-    large_file as bulk, repair as mend, serve as api, start_command as start,
-    status_hash as content,
-};

@@ -305,7 +305,4 @@ pub struct Carve {
     /// Whether to check a snapshot's checksum.
     #[command(flatten)]
     pub hashing: super::Hashing,
-    /// Accepted for compatibility; has no effect, because only the db file has free pages.
-    #[arg(long, hide = true)]
-    pub no_wal: bool,
 }

@@ -50,9 +50,6 @@ pub struct Inputs {
 pub struct File {
     /// A data dir, member dir, db file or snapshot.
     pub path: PathBuf,
-    /// Accepted for compatibility; has no effect, because pages are always those of the db file.
-    #[arg(long, hide = true)]
-    pub no_wal: bool,
 }
 
 /// Selects the state of a data dir to read.

@@ -151,9 +151,6 @@ pub struct Redact {
     /// Verify the input and show what would be written, without writing it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Accepted for compatibility; has no effect, because only the db file is copied.
-    #[arg(long, hide = true)]
-    pub no_wal: bool,
 }
 
 pub(super) fn label(text: &str) -> Result<(String, String), &'static str> {

@@ -1,8 +1,8 @@
 //! Service Auth: signs users in, and lists users and roles.
 
 use etcdsnap_engine::{
-    api::{Served, access},
     pb::rpcpb::{AuthenticateRequest, AuthenticateResponse, Nothing},
+    serve::{Served, access},
 };
 use tonic::Status;
 

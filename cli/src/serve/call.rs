@@ -7,8 +7,8 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    api::{Error, Served, access::Check},
     pb::rpcpb::Nothing,
+    serve::{Error, Served, access::Check},
 };
 use tokio::sync::{
     oneshot,

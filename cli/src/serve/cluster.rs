@@ -1,6 +1,6 @@
 //! Service Cluster: lists members.
 
-use etcdsnap_engine::{api::access, pb::rpcpb::Nothing};
+use etcdsnap_engine::{pb::rpcpb::Nothing, serve::access};
 
 use super::{
     call::{Api, Call, Reply},

@@ -1,8 +1,8 @@
 //! gRPC's own service Health, which load balancers and some clients ask.
 
 use etcdsnap_engine::{
-    api::access,
     pb::rpcpb::{HealthResponse, Nothing},
+    serve::access,
 };
 use tokio::sync::mpsc;
 

@@ -1,8 +1,8 @@
 //! Service KV: keys.
 
 use etcdsnap_engine::{
-    api::{Served, access},
     pb::{kvpb::RangeRequest, rpcpb::RangeStreamResponse},
+    serve::{Served, access},
 };
 use tokio::sync::mpsc;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use etcdsnap_engine::{
-    api::{Served, access},
     pb::rpcpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, Nothing},
+    serve::{Served, access},
 };
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;

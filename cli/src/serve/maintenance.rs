@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use etcdsnap_engine::{
-    api::{Served, access},
     pb::rpcpb::{Nothing, SnapshotResponse},
     progress::Silent,
+    serve::{Served, access},
 };
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;

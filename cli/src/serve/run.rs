@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
-use etcdsnap_engine::api::Served;
+use etcdsnap_engine::serve::Served;
 use tokio::{runtime::Runtime, sync::watch, task::JoinHandle};
 use tonic::transport::{Error, Server};
 

@@ -1,6 +1,6 @@
 //! Translates errors of the engine to gRPC.
 
-use etcdsnap_engine::api::Error;
+use etcdsnap_engine::serve::Error;
 use tonic::{Code, Status};
 
 /// Returns the status with which etcd refuses the same request.

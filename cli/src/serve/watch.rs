@@ -11,8 +11,8 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    api::{Error, Watched, access},
     pb::rpcpb::{ResponseHeader, WatchAsk, WatchCreateRequest, WatchRequest, WatchResponse},
+    serve::{Error, Watched, access},
 };
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;

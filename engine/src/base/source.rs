@@ -26,7 +26,6 @@ use std::time::SystemTime;
 
 use crate::base::os::{self, FileTypeExt as _, MetadataExt as _};
 
-mod deprecated;
 mod error;
 #[cfg(not(target_os = "linux"))]
 #[path = "source/without_maps.rs"]
@@ -40,8 +39,6 @@ pub(crate) use guard::{
     read_single_pages, will_need,
 };
 pub(crate) use pieces::Pieces;
-#[expect(deprecated, reason = "it was released")]
-pub use shortage::memory_shortage;
 pub(crate) use shortage::note_shortage;
 
 /// The bytes of a file that is opened read-only and never locked, or bytes in memory.
@@ -614,11 +611,6 @@ mod guard {
     /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This is only a hint.
     pub fn read_in_blocks(bytes: &[u8], is_wanted: bool) {
         advise(bytes, if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage });
-    }
-
-    /// Tells the kernel that `bytes` will be read from first to last. This is only a hint.
-    pub fn read_in_order(bytes: &[u8]) {
-        advise(bytes, Advice::Sequential);
     }
 
     /// Tells the kernel whether a fault in `bytes` should read nothing but its own page. This is only a hint.

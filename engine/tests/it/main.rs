@@ -43,7 +43,6 @@ mod rbac;
 mod readable;
 mod reader;
 mod redact;
-mod released;
 mod released_programs;
 mod replay;
 mod report;

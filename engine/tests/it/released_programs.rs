@@ -1,11 +1,5 @@
 //! Compiles the documented programs of the last release against today's engine. Guards against an embedder's program that no longer
 //! compiles after an upgrade. If one of them breaks, this test binary does not build.
-#![allow(
-    dead_code,
-    deprecated,
-    clippy::all,
-    reason = "the programs are compiled as they were released"
-)]
 
 use std::{fs, path::Path};
 
@@ -16,6 +10,7 @@ const PROGRAMS: &str = "released/8bd0ec4/programs";
 // The path is relative to the directory of this file.
 #[path = "../../../testdata/released/8bd0ec4/programs"]
 #[rustfmt::skip]
+#[expect(dead_code, reason = "the programs are only compiled")]
 mod programs {
     mod crate_docs;
     mod diff;

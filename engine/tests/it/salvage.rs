@@ -139,7 +139,7 @@ fn an_undamaged_file_is_saved_completely_and_without_doubts() {
         assert!(report.is_whole(), "{name}: {report:#?}");
         let hash = |bytes: &[u8]| {
             let db = Db::from_bytes(bytes, Limits::default()).unwrap();
-            etcdsnap_engine::content::status_hash(&db, &Silent).unwrap()
+            etcdsnap_engine::status_hash::status_hash(&db, &Silent).unwrap()
         };
         assert_eq!(hash(&bytes), hash(&out), "{name}");
         let db = Db::from_bytes(&out, Limits::default()).unwrap();

@@ -4,7 +4,6 @@
 use std::{fs, path::Path};
 
 use etcdsnap_engine::{
-    api::{Error, Served, Watched, access},
     jobs::{
         keys::{self, KeyValue},
         log,
@@ -19,6 +18,7 @@ use etcdsnap_engine::{
         txnpb::{Request, Txn},
     },
     progress::Silent,
+    serve::{Error, Served, Watched, access},
 };
 use prost::Message as _;
 

@@ -46,9 +46,6 @@ fn assert_each_job_reports_its_own_shortage() {
         assert!(diagnosed.is_err_and(|error| error.is_out_of_memory()), "{paths:?}");
     }
     assert!(verify::verify(&new, &Default::default(), &Silent).unwrap_err().is_out_of_memory());
-    #[expect(deprecated, reason = "released programs still call it")]
-    let of_process = etcdsnap_engine::source::memory_shortage();
-    assert!(of_process.unwrap().contains("new.db"));
 
     assert!(recover::find(&[old], &Default::default(), &Silent, &PlainWords).is_ok());
     let other = case("view-skips-page-check");

@@ -15,7 +15,7 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    bulk::ReadBack,
+    large_file::ReadBack,
     limits::Limits,
     progress::{Progress, Step},
     restore::{Error, Options, Plan, Prepared, Target},

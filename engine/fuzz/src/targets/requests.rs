@@ -3,11 +3,11 @@
 use std::fs;
 
 use etcdsnap_engine::{
-    api::{Served, Watched},
     bolt::write::FreelistKind,
     jobs::serve::{Options, serve},
     pb::{kvpb, requestpb, rpcpb, txnpb},
     progress::Silent,
+    serve::{Served, Watched},
 };
 use prost::Message as _;
 

@@ -40,8 +40,6 @@ pub fn load(_: &[u8]) {}
 
 pub fn read_in_blocks(_: &[u8], _: bool) {}
 
-pub fn read_in_order(_: &[u8]) {}
-
 pub fn read_single_pages(_: &[u8], _: bool) {}
 
 pub fn evict(_: &[u8]) {}

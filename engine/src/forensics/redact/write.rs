@@ -58,10 +58,6 @@ pub enum Error {
         /// The first finding in the copy.
         finding: Box<Finding>,
     },
-    /// The original changed while it was read. The engine leaves this check to its caller.
-    #[deprecated(note = "call `Source::check` before `Staged::publish`")]
-    #[error("the copy was not kept")]
-    Unsettled(#[source] io::Error),
 }
 
 bolt::from_read_error!(Error);

@@ -20,7 +20,6 @@ mod adjacent;
 mod buckets;
 mod carve;
 mod commits;
-mod deprecated;
 mod doubtful;
 mod earlier;
 mod error;
@@ -54,8 +53,6 @@ mod write;
 
 pub use carve::{Carved, Carver, Certainty, Origin};
 pub(crate) use commits::{SalvagedBucket, SalvagedCommit};
-#[expect(deprecated, reason = "released paths stay")]
-pub use deprecated::{CutRecord, Salvage};
 pub use doubtful::{Doubtful, doubtful};
 pub use error::Error;
 pub use fate::{Fates, State, Tier};

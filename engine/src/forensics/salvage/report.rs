@@ -1,5 +1,4 @@
 //! The report of a salvage: where the data was found, and what is lost or doubtful.
-#![expect(deprecated, reason = "a deprecated field of the report has a deprecated type")]
 
 use std::fmt;
 
@@ -40,90 +39,6 @@ pub struct Report {
     /// that a watcher gets an error instead of silently missing changes.
     #[serde(skip)]
     pub compaction: i64,
-    /// Page size in bytes.
-    #[deprecated(note = "use `source.page_size`")]
-    #[serde(skip)]
-    pub page_size: usize,
-    /// How the page size was determined.
-    #[deprecated(note = "use `source.sizing`")]
-    #[serde(skip)]
-    pub sizing: Sizing,
-    /// Number of valid meta pages.
-    #[deprecated(note = "use `source.metas`")]
-    #[serde(skip)]
-    pub metas: usize,
-    /// The main tree.
-    #[deprecated(note = "use `source.tree`")]
-    #[serde(skip)]
-    pub tree: Tree,
-    /// The tree that helped to fill gaps.
-    #[deprecated(note = "use `source.older_tree`")]
-    #[serde(skip)]
-    pub older_tree: Option<Tree>,
-    /// Unreadable pages, in page order.
-    #[deprecated(note = "use `pages.lost`")]
-    #[serde(skip)]
-    pub lost_pages: Vec<LostPages>,
-    /// Pages whose header has another page number, and that number.
-    #[deprecated(note = "use `pages.misnamed`")]
-    #[serde(skip)]
-    pub misnamed: Vec<(PageId, u64)>,
-    /// Number of pages whose use is unknown.
-    #[deprecated(note = "use `pages.unknown`")]
-    #[serde(skip)]
-    pub unknown_pages: u64,
-    /// Number of leaves in the tree of the bucket `key`.
-    #[deprecated(note = "`records.tree` counts their records")]
-    #[serde(skip)]
-    pub tree_leaves: u64,
-    /// Number of its leaves that were recognised by their content and used.
-    #[deprecated(note = "`records.found` counts their records")]
-    #[serde(skip)]
-    pub found_leaves: u64,
-    /// Records from the tree.
-    #[deprecated(note = "use `records.tree`")]
-    #[serde(skip)]
-    pub tree_records: u64,
-    /// Records from leaves that no tree reaches.
-    #[deprecated(note = "use `records.found`")]
-    #[serde(skip)]
-    pub found_records: u64,
-    /// Records on free pages that were not saved.
-    #[deprecated(note = "use `records.superseded`")]
-    #[serde(skip)]
-    pub superseded: u64,
-    /// The first damaged records of the tree.
-    #[deprecated(note = "use `keys.lost_records`")]
-    #[serde(skip)]
-    pub cut: Vec<super::CutRecord>,
-    /// Number of all such records.
-    #[deprecated(note = "use `records.lost`")]
-    #[serde(skip)]
-    pub cut_records: u64,
-    /// The first places where the history may have holes.
-    #[deprecated(note = "use `keys.holes`")]
-    #[serde(skip)]
-    pub holes: Vec<Hole>,
-    /// Number of all such places.
-    #[deprecated(note = "use `keys.hole_count`")]
-    #[serde(skip)]
-    pub hole_count: u64,
-    /// Keys whose newest record is older than this are doubtful.
-    #[deprecated(note = "use `keys.doubt_below`")]
-    #[serde(skip)]
-    pub doubt_below: Option<RecordKey>,
-    /// Whether records at or below the compaction revision may be missing.
-    #[deprecated(note = "use `keys.missing_below_mark`")]
-    #[serde(skip)]
-    pub missing_below_mark: bool,
-    /// Doubtful records, in revision order.
-    #[deprecated(note = "use `keys.runs`")]
-    #[serde(skip)]
-    pub runs: Vec<Run>,
-    /// Whether the consistent index and the term are those of the newest commit.
-    #[deprecated(note = "use `Survey::without_keys`")]
-    #[serde(skip)]
-    pub index_certain: bool,
 }
 
 /// Records of bucket `key`.
@@ -433,7 +348,6 @@ impl Report {
             compact_revision: compaction,
             ..self
         }
-        .with_deprecated_fields()
     }
 
     /// Returns whether nothing is lost or doubtful.

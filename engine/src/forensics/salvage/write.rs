@@ -84,15 +84,16 @@ impl Plan<'_> {
         self.buckets.push(keys);
         self.buckets.stable_sort_by(|one, other| one.name.cmp(&other.name));
         let compact_revision = self.compact_revision();
-        let planned = self.report_so_far();
         Report {
             records: merged.records,
             keys: merged.losses,
             revision: merged.last.map_or(0, |key| key.revision.main),
             compaction: compaction.unwrap_or(compact_revision),
-            ..planned
+            compact_revision,
+            source: self.source,
+            buckets: self.buckets,
+            pages: self.losses,
         }
-        .with_deprecated_fields()
     }
 
     /// Returns the origin of the records in the bucket `key`.

@@ -205,12 +205,6 @@ pub enum Error {
         /// The element.
         index: usize,
     },
-    /// The caller stopped the operation. Only deprecated functions report it in this way.
-    #[deprecated(
-        note = "match `ReadError::Interrupted` or the `Interrupted` variant of the returned error"
-    )]
-    #[error("interrupted")]
-    Interrupted,
 }
 
 impl Error {
@@ -231,8 +225,6 @@ impl Error {
     pub fn place(&self) -> Place {
         match self {
             Error::TooSmall { .. } | Error::NotBolt { .. } | Error::BothMetas { .. } => Place::File,
-            #[expect(deprecated, reason = "deprecated functions return it")]
-            Error::Interrupted => Place::File,
             Error::BigEndian { offset } => Place::Offset(*offset),
             Error::PageSize { slot, .. } => Place::Page(u64::from(*slot)),
             Error::OutOfBounds { page, .. }
@@ -275,19 +267,12 @@ impl Error {
             Error::BucketValue { .. }
             | Error::InlinePage { .. }
             | Error::PairAmongBuckets { .. } => Code::Bucket,
-            #[expect(deprecated, reason = "deprecated functions return it")]
-            Error::Interrupted => Code::DbUnreadable,
         }
     }
 
     /// Whether this is a damaged bbolt file, as opposed to another kind of file or one that this machine cannot read.
     pub fn is_damage(&self) -> bool {
-        match self {
-            Error::TooSmall { .. } | Error::NotBolt { .. } | Error::BigEndian { .. } => false,
-            #[expect(deprecated, reason = "deprecated functions return it")]
-            Error::Interrupted => false,
-            _ => true,
-        }
+        !matches!(self, Error::TooSmall { .. } | Error::NotBolt { .. } | Error::BigEndian { .. })
     }
 }
 

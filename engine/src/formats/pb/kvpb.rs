@@ -1,8 +1,5 @@
 //! Package etcdserverpb: requests for keys, as in the raft log (`api/etcdserverpb/rpc.proto`).
 
-#[expect(deprecated, reason = "released paths stay")]
-pub use super::deprecated::{Request, RequestOp, TxnRequest};
-
 /// A read. The log only contains reads inside transactions and those that must be ordered.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RangeRequest {

@@ -8,7 +8,6 @@
 //! decoding rules matter.
 
 pub mod authpb;
-mod deprecated;
 pub mod entry;
 pub mod etcdserverpb;
 pub mod kvpb;

@@ -23,9 +23,6 @@ pub struct Foreign {
     pub advice: Advice,
     /// The first words, if it is a text file.
     pub says: Option<String>,
-    /// The command that unpacks it, to be followed by the path. Empty if there is no command of that form.
-    #[deprecated(note = "use `advice` or `sentence`")]
-    pub unpack: &'static str,
     class: Class,
 }
 
@@ -56,9 +53,8 @@ pub enum Advice {
 }
 
 impl Foreign {
-    #[expect(deprecated, reason = "programs still read the field")]
     fn new(name: &'static str, advice: Advice) -> Self {
-        Self { name, advice, says: None, unpack: advice.before_path(), class: Class::Other }
+        Self { name, advice, says: None, class: Class::Other }
     }
 
     fn of_class(class: Class, name: &'static str, advice: Advice) -> Self {

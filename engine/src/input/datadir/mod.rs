@@ -3,7 +3,6 @@
 //! Files are recognised by their content, not by their names.
 
 mod adjacent;
-mod deprecated;
 mod foreign;
 mod identity;
 mod member;

@@ -194,17 +194,6 @@ pub enum BootError {
         "the db already contained data when etcd created this WAL, so the db cannot be rebuilt from the WAL alone"
     )]
     NewLog,
-    /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.
-    #[deprecated(note = "a damaged WAL is no longer an error; see `Boot::broken`")]
-    #[error("the WAL is damaged at {at}: {damage}; entries up to {good_to} are good")]
-    Damaged {
-        /// The place of the damage.
-        at: crate::formats::wal::At,
-        /// The kind of damage.
-        damage: crate::formats::wal::Damage,
-        /// Index of the last intact entry.
-        good_to: u64,
-    },
 }
 
 /// Describes how a server would start.

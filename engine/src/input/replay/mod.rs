@@ -11,7 +11,6 @@ pub mod auth;
 mod base;
 mod boot;
 mod deltas;
-mod deprecated;
 mod error;
 mod files;
 mod from_start;

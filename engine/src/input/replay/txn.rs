@@ -3,8 +3,6 @@
 //! Conditions and checks see the state before the transaction, even in nested transactions. See [`Reads`] for a
 //! difference between members. Source: etcd `server/etcdserver/{apply,server}.go`, `server/etcdserver/txn/txn.go`.
 
-#[expect(deprecated, reason = "released paths stay")]
-pub use super::deprecated::{as_replayed, check_put};
 use super::{
     Line, Refusal,
     error::Error,

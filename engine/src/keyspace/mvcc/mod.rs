@@ -7,7 +7,6 @@ pub(crate) mod abridged;
 mod bump;
 mod by_key;
 mod cut;
-mod deprecated;
 mod diff;
 mod error;
 mod hash;
@@ -27,8 +26,6 @@ mod view;
 pub(crate) use abridged::ValueEncoding;
 pub(crate) use bump::{REVISION_BUMP_UNIT, bump_past};
 pub use cut::{Cut, CutSummary, Decision, LeaseOrphans, Orphan, Part, Prefixes};
-#[expect(deprecated, reason = "released paths stay")]
-pub use deprecated::Fate;
 pub use diff::{Change, Diff, DiffCounts, Difference, Side};
 pub use error::Error;
 pub use hash::{HashKv, hash_kv};

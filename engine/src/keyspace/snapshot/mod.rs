@@ -7,7 +7,6 @@
 mod causes;
 mod checks;
 mod compact;
-mod deprecated;
 mod error;
 mod marks;
 mod original;
@@ -23,8 +22,6 @@ pub use checks::{Check, CheckStatus, Verification};
 pub(crate) use checks::{RECORD_CHECKS, Statuses};
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};
 pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
-#[expect(deprecated, reason = "released paths stay")]
-pub use deprecated::verify_with_scratch;
 pub use error::Error;
 pub(crate) use original::FullSnapshotFacts;
 pub(crate) use repairs::accept_repairs;
@@ -36,6 +33,4 @@ pub use status::{Status, status};
 pub(crate) use trailer::TRAILER;
 pub use trailer::{Image, Trailer};
 pub use verify::{Depth, verify};
-pub(crate) use verify::{
-    has_right_digest, pages_detail, verify_records, verify_spilling, verify_with_read_passes,
-};
+pub(crate) use verify::{has_right_digest, pages_detail, verify_records, verify_with_read_passes};

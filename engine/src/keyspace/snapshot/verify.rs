@@ -40,30 +40,17 @@ pub fn verify(
     limits: Limits,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    verify_spilling(image, limits, None, progress)
-}
-
-/// Like [`verify`]. If there is a `scratch` file, memory use does not grow with the number of keys. The file is
-/// overwritten with 28 bytes per record. If that fails, the check works without it.
-///
-/// # Errors
-/// Those of [`verify`].
-pub fn verify_spilling(
-    image: &Image<'_>,
-    limits: Limits,
-    scratch: Option<&File>,
-    progress: &dyn Progress,
-) -> Result<Verification, ReadError> {
     verify_with_read_passes(
         Passes::Several,
         image,
         limits,
-        ScanStorage { scratch, obsolete_record_collector: None },
+        ScanStorage { scratch: None, obsolete_record_collector: None },
         progress,
     )
 }
 
-/// Like [`verify_spilling`]. With [`Passes::One`], the caller does not read the pages again.
+/// Like [`verify`]. With [`Passes::One`], the caller does not read the pages again. With a scratch
+/// file, which is overwritten with 28 bytes per record, memory use does not grow with the keys.
 pub(crate) fn verify_with_read_passes(
     passes: Passes,
     image: &Image<'_>,

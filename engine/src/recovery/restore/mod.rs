@@ -11,7 +11,6 @@
 mod copy;
 mod db;
 mod defaults;
-mod deprecated;
 mod error;
 mod execute;
 pub mod identity;

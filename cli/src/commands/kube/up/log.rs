@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use etcdsnap_engine::api::Error;
+use etcdsnap_engine::serve::Error;
 
 use super::calls::SOCKET;
 

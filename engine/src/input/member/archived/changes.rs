@@ -67,10 +67,6 @@ pub(crate) struct MergedKeyHistory {
     pub unfiltered_state: Option<Arc<Opened>>,
 }
 
-// `Clock` contains this, and is released with both traits. It never reads `unfiltered_state`.
-impl std::panic::UnwindSafe for MergedKeyHistory {}
-impl std::panic::RefUnwindSafe for MergedKeyHistory {}
-
 impl ArchivePosition {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
     /// base is.
