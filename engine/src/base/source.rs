@@ -293,11 +293,6 @@ impl Source {
         self.check_by(Opened::check)
     }
 
-    /// Fails if the file has changed or a read from it has failed. See [`Source::check`].
-    pub(crate) fn require_readable_and_unchanged(&self) -> Result<(), Error> {
-        self.check()
-    }
-
     /// Like [`Source::check`] once that has passed, but only fails if the bytes may have changed
     /// since. Loaded bytes cannot, and a mapped file may lose its name or get another mode.
     pub(crate) fn check_contents(&self) -> Result<(), Error> {

@@ -91,7 +91,7 @@ impl<'p> Reader<'p> {
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
-        let reading = Options { builds_key_index_eagerly: true, ..reading.keeping_open() };
+        let reading = reading.keeping_open().with_job(|job| job.builds_key_index_eagerly = true);
         // The first query checks the checksum during its scan.
         let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
         ask(path.as_ref(), &opening, progress, |_| Ok(()))?;

@@ -193,7 +193,8 @@ fn report_unreadable_input(path: &Path, error: Error) -> InputReport {
     let error = anyhow::Error::from(error);
     say_error(&error);
 
-    let verified = Answered::unread(path, Verified::unreadable(path, sentence(&error)));
+    let verified =
+        Answered::with_only_input_path(path, Verified::unreadable(path, sentence(&error)));
     InputReport { verified, backup_series: None, exit: fail_code(&error), read_error }
 }
 

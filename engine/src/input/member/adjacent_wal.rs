@@ -19,7 +19,7 @@ use crate::{
 impl Options {
     /// The same for a job about a member's keys, whichever of its paths the caller has named.
     pub(crate) fn with_adjacent_wal(&self) -> Self {
-        Self { applies_adjacent_wal: true, ..self.clone() }
+        self.with_job(|job| job.applies_adjacent_wal = true)
     }
 
     /// The same for a job that describes the file at `path`, as etcdutl does.
@@ -30,7 +30,7 @@ impl Options {
 
     /// The directory to open instead of `path`, if any.
     pub(super) fn dir_with_adjacent_wal(&self, path: &Path) -> Option<PathBuf> {
-        let is_wanted = self.applies_adjacent_wal && !self.no_wal && self.wal_dir.is_none();
+        let is_wanted = self.job.applies_adjacent_wal && !self.no_wal && self.wal_dir.is_none();
         if is_wanted { dir_with_wal_of(path) } else { None }
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn open_db_with_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let options = &Options { applies_adjacent_wal: false, ..options.clone() };
+    let options = &options.with_job(|job| job.applies_adjacent_wal = false);
     let member = open(dir, options, progress);
     if options.requires_wal() {
         return member;
@@ -59,7 +59,7 @@ pub(super) fn open_db_with_wal(
         Ok(member) => {
             let Some(failure) = member.wal_replay_failure() else { return Ok(member) };
             // The files of a running server may only seem not to fit together.
-            member.check_files_unchanged()?;
+            member.check()?;
             failure.to_string()
         }
         Err(error) if matches!(error, Error::Interrupted(_)) || error.has_file_changed() => {

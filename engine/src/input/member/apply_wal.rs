@@ -277,7 +277,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
         let may_replay_hide_revision_gap =
             || !self.does_caller_check_records && self.will_replay_compact(db_file.as_ref());
         let scope = if can_wal_replace_damaged_db || may_replay_hide_revision_gap() {
-            CheckScope::PagesAndRecords(self.options.record_check_depth())
+            CheckScope::PagesAndRecords(self.options.depth)
         } else {
             CheckScope::PagesOnly
         };

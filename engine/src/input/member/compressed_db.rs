@@ -92,7 +92,7 @@ impl Opened {
         }
 
         // What was verified must be what was decompressed.
-        self.check_db_file_unchanged()?;
+        self.check_state()?;
         self.db_bytes = decompressed?.db_bytes;
         self.still_compressed_db = None;
         self.read_cache = ReadCache::default();

@@ -33,7 +33,7 @@ pub(super) fn open_member(
     };
 
     let db_file = db_file
-        .map(|file| correct_records_before_replay(file, &options.record_corrections_from_wal))
+        .map(|file| correct_records_before_replay(file, &options.job.record_corrections_from_wal))
         .transpose()?;
     let input = DbAndWal {
         located,

@@ -94,7 +94,7 @@ pub(super) fn prefer_file_changed_error(error: Error, db_file: Option<&Source>) 
         return error;
     }
 
-    match db_file.require_readable_and_unchanged() {
+    match db_file.check() {
         Ok(()) => error,
         Err(source) => {
             let path = db_file.path().unwrap_or(Path::new("")).to_path_buf();

@@ -41,7 +41,7 @@ pub(super) fn open_chain_with_highest_wanted_revision(
     opened.revision_times_from_file_names =
         current_chains.flat_map(revision_times_from_file_names).collect();
 
-    let omits_later_revisions_on_request = options.requested_delta_revision().is_some();
+    let omits_later_revisions_on_request = options.to.is_some();
     let warn_above_revision = if omits_later_revisions_on_request {
         i64::MAX
     } else {
@@ -88,9 +88,7 @@ pub(super) fn open_chain(
 
 fn requested_delta_revision_or_max(options: &Options) -> i64 {
     const NO_LIMIT: i64 = i64::MAX;
-    options
-        .requested_delta_revision()
-        .map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
+    options.to.map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
 }
 
 fn open_full_snapshot(
@@ -99,7 +97,7 @@ fn open_full_snapshot(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let must_unpack_to_apply_deltas = !chain.deltas.is_empty();
-    let needed_content = match options.needed_content.parts_to_scan_instead_of_unpacking() {
+    let needed_content = match options.job.needed_content.parts_to_scan_instead_of_unpacking() {
         Some(parts_to_scan) if !must_unpack_to_apply_deltas => {
             NeededContent::scan_of(parts_to_scan)
         }
@@ -107,7 +105,10 @@ fn open_full_snapshot(
     };
 
     let no_target_revision = None;
-    let snapshot_options = Options { to: no_target_revision, needed_content, ..options.clone() };
+    let snapshot_options = Options {
+        to: no_target_revision,
+        ..options.with_job(|job| job.needed_content = needed_content)
+    };
     open_file(Located::file(&chain.full_snapshot.path), &snapshot_options, progress)
 }
 
@@ -271,7 +272,7 @@ fn report_if_target_revision_missed(opened: &mut Opened, chain: &DeltaChain, opt
         }
     }
 
-    if options.requested_delta_revision().is_some()
+    if options.to.is_some()
         && let Some(reached_revision) = reached_revision
         && reached_revision != target_revision
     {

@@ -45,7 +45,7 @@ impl InputKey {
             applies_adjacent_wal: options.dir_with_adjacent_wal(path).is_some(),
             wal_dir: options.wal_dir.clone(),
             salvages: options.salvage,
-            salvages_key_history: options.salvage && options.wanted_key_history.is_some(),
+            salvages_key_history: options.salvage && options.job.wanted_key_history.is_some(),
         }
     }
 }
@@ -80,12 +80,14 @@ pub(crate) fn get_cached_or_open_with<E>(
     options: &Options,
     open: &dyn Fn(&Options) -> Result<Opened, E>,
 ) -> Result<Arc<Opened>, E> {
-    let Some(kept_inputs) = &options.open_input_cache else { return open(options).map(Arc::new) };
+    let Some(kept_inputs) = &options.job.open_input_cache else {
+        return open(options).map(Arc::new);
+    };
     let key = InputKey::new(path, options);
-    let parts_to_scan = options.needed_content.parts_to_scan_instead_of_unpacking();
+    let parts_to_scan = options.job.needed_content.parts_to_scan_instead_of_unpacking();
 
     let mut widened_options = None;
-    if let Some(kept) = kept_inputs.find(&key, options.record_check_depth()) {
+    if let Some(kept) = kept_inputs.find(&key, options.depth) {
         if has_needed_content(&kept, parts_to_scan) && is_up_to_date(&kept) {
             return Ok(kept);
         }
@@ -104,11 +106,7 @@ pub(crate) fn get_cached_or_open_with<E>(
     // After a shortage, the state may lack a file, and the next job would not know why.
     let may_have_skipped_files_for_lack_of_memory = MemoryWatch::current().shortage().is_some();
     if !may_have_skipped_files_for_lack_of_memory {
-        let input = KeptInput {
-            key,
-            checked_depth: options.record_check_depth(),
-            opened: Arc::clone(&opened),
-        };
+        let input = KeptInput { key, checked_depth: options.depth, opened: Arc::clone(&opened) };
         kept_inputs.lock().push(input);
     }
     Ok(opened)
@@ -124,14 +122,14 @@ fn is_up_to_date(opened: &Opened) -> bool {
     let is_directory_that_may_grow =
         !opened.has_member_dir() && opened.paths.path != opened.paths.db;
     !is_directory_that_may_grow
-        && opened.check_files_unchanged().is_ok()
+        && opened.check().is_ok()
         && opened.unpacked().is_none_or(|unpacked| unpacked.archive.check().is_ok())
 }
 
 impl Options {
     /// Whether an earlier job has left the intact compressed snapshot at `path` open.
     pub(crate) fn is_open_and_still_compressed(&self, path: &Path) -> bool {
-        let Some(kept_inputs) = &self.open_input_cache else { return false };
+        let Some(kept_inputs) = &self.job.open_input_cache else { return false };
         let inputs = kept_inputs.lock();
         inputs.iter().any(|input| {
             input.opened.paths.path == path && input.opened.still_compressed_db.is_some()

@@ -57,7 +57,7 @@ impl InputKind {
         options: &Options,
     ) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
-        if let Some(chain) = &options.preselected_delta_chain {
+        if let Some(chain) = &options.job.preselected_delta_chain {
             return Ok(Self::SnapshotWithDeltas(Arc::clone(chain)));
         }
         if let Some(chain) = chain_ending_with_delta(path, unpacking) {

@@ -48,7 +48,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
     opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
     opened.unpack_settings = unpacking.clone();
-    opened.time_to_revision_warnings.clone_from(&options.time_to_revision_warnings);
+    opened.time_to_revision_warnings.clone_from(&options.job.time_to_revision_warnings);
     Ok(opened)
 }
 
@@ -124,8 +124,8 @@ fn open_file_or_else_object_store_prefix(
 
 fn warn_of_later_deltas_or_wal_chunks(opened: &mut Opened, path: &Path, options: &Options) {
     // In a backup directory, the later files have their own turn.
-    let has_caller_chosen_last_file = options.preselected_delta_chain.is_some()
-        || options.last_index_or_delta_revision().is_some();
+    let has_caller_chosen_last_file =
+        options.job.preselected_delta_chain.is_some() || options.to.is_some();
     if has_caller_chosen_last_file {
         return;
     }

@@ -56,24 +56,30 @@ pub struct Options {
     /// [`open`](super::open()) follows it in a continuous archive.
     /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
+    pub(crate) job: JobState,
+}
+
+/// What a job adds to the options of its caller.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JobState {
     /// Whether the path of a member's `snap/db` stands for that member, if its WAL is beside it.
-    pub(crate) applies_adjacent_wal: bool,
+    pub applies_adjacent_wal: bool,
     /// What was uncertain when a time became the revision of `moment`.
-    pub(crate) time_to_revision_warnings: Vec<Finding>,
+    pub time_to_revision_warnings: Vec<Finding>,
     /// For a continuous archive: the changes that the job lists.
-    pub(crate) wanted_key_history: Option<WantedChanges>,
+    pub wanted_key_history: Option<WantedChanges>,
     /// Whether the job searches the WAL for changes that the db no longer has.
-    pub(crate) searches_wal_history: bool,
+    pub searches_wal_history: bool,
     /// What the job needs of a compressed or packed backup.
-    pub(crate) needed_content: NeededContent,
+    pub needed_content: NeededContent,
     /// The records of a member's db that get another value.
-    pub(crate) record_corrections_from_wal: RecordCorrections,
+    pub record_corrections_from_wal: RecordCorrections,
     /// The chain to read instead of the path, which is its full snapshot.
-    pub(crate) preselected_delta_chain: Option<Arc<DeltaChain>>,
+    pub preselected_delta_chain: Option<Arc<DeltaChain>>,
     /// The inputs that stay open between jobs.
-    pub(crate) open_input_cache: Option<Arc<KeptInputs>>,
+    pub open_input_cache: Option<Arc<KeptInputs>>,
     /// Whether the first query about keys builds the index for all later ones.
-    pub(crate) builds_key_index_eagerly: bool,
+    pub builds_key_index_eagerly: bool,
 }
 
 /// What a job needs of a compressed or packed backup.
@@ -90,6 +96,12 @@ pub(crate) enum NeededContent {
     /// The same if the index of a compressed snapshot lists one of these keys, and otherwise its
     /// pages.
     ScanIfAnyKeyIsLive(&'static [&'static [u8]], StreamingScanNeeds, Option<PathBuf>),
+}
+
+impl Default for NeededContent {
+    fn default() -> Self {
+        Self::DB_UNPACKED_IN_TEMP_DIR
+    }
 }
 
 impl NeededContent {
@@ -152,16 +164,15 @@ impl Options {
             salvage: false,
             skip_hash_check: false,
             moment: None,
-            applies_adjacent_wal: false,
-            time_to_revision_warnings: Vec::new(),
-            wanted_key_history: None,
-            searches_wal_history: false,
-            needed_content: NeededContent::DB_UNPACKED_IN_TEMP_DIR,
-            record_corrections_from_wal: RecordCorrections::new(),
-            preselected_delta_chain: None,
-            open_input_cache: None,
-            builds_key_index_eagerly: false,
+            job: JobState::default(),
         }
+    }
+
+    /// The same with a changed [`JobState`].
+    pub(crate) fn with_job(&self, change: impl FnOnce(&mut JobState)) -> Self {
+        let mut options = self.clone();
+        change(&mut options.job);
+        options
     }
 
     /// The same, but reading jobs leave their input open for the next job with these options.
@@ -169,7 +180,7 @@ impl Options {
     /// the options about the log afterwards.
     #[must_use]
     pub fn keeping_open(&self) -> Self {
-        Self { open_input_cache: Some(Arc::default()), ..self.clone() }
+        self.with_job(|job| job.open_input_cache = Some(Arc::default()))
     }
 
     /// The same for a job that must see the damage of an input, and never its salvaged data.
@@ -185,9 +196,9 @@ impl Options {
     /// The same for a job that writes. It must not turn a file that stays open into its output.
     pub(crate) fn for_job_that_writes_files(&self) -> Self {
         let mut options = self.without_salvage();
-        let will_input_be_reused = self.open_input_cache.is_some();
+        let will_input_be_reused = self.job.open_input_cache.is_some();
         if will_input_be_reused {
-            options.needed_content.forbid_moving_unpacked_file_to_output();
+            options.job.needed_content.forbid_moving_unpacked_file_to_output();
         }
         options
     }
@@ -208,7 +219,7 @@ impl Options {
         let will_patch_pages = self.requires_wal();
         let needed_content =
             if will_patch_pages { NeededContent::DB_UNPACKED_IN_TEMP_DIR } else { requested };
-        Self { needed_content, ..self.clone() }
+        self.with_job(|job| job.needed_content = needed_content)
     }
 
     /// The same for a job that needs only these parts of a compressed snapshot.
@@ -223,14 +234,14 @@ impl Options {
         Self { moment: self.moment.or(requested), ..self.clone() }
     }
 
-    pub(crate) fn searching_wal_history_if(self, searches_past: bool) -> Self {
-        Self { searches_wal_history: self.searches_wal_history || searches_past, ..self }
+    pub(crate) fn searching_wal_history_if(&self, searches_past: bool) -> Self {
+        self.with_job(|job| job.searches_wal_history |= searches_past)
     }
 
     /// The same for a job that lists changes, also those that a compaction has removed from the
     /// member.
     pub(crate) fn with_changes(&self, changes: WantedChanges) -> Self {
-        Self { wanted_key_history: Some(changes), ..self.clone() }
+        self.with_job(|job| job.wanted_key_history = Some(changes))
     }
 
     /// Opens the raft files among `files`, which may be in an archive.
@@ -246,25 +257,11 @@ impl Options {
 
     /// Whether one of the options needs a member's log.
     pub(crate) fn requires_wal(&self) -> bool {
-        self.has_wal_only_option() || self.last_index_or_delta_revision().is_some()
+        self.has_wal_only_option() || self.to.is_some()
     }
 
     pub(super) fn has_wal_only_option(&self) -> bool {
         let has_uncommitted_entry_policy = self.commit != Commit::default();
         self.from_wal || self.wal_dir.is_some() || has_uncommitted_entry_policy
-    }
-
-    /// See [`Options::to`].
-    pub(crate) fn last_index_or_delta_revision(&self) -> Option<u64> {
-        self.to
-    }
-
-    /// What [`Options::to`] means for a chain of deltas.
-    pub(super) fn requested_delta_revision(&self) -> Option<u64> {
-        self.to
-    }
-
-    pub(super) fn record_check_depth(&self) -> Depth {
-        self.depth
     }
 }

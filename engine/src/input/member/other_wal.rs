@@ -94,7 +94,7 @@ impl Opened {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        self.check_files_unchanged()?;
+        self.check()?;
 
         let file_before_replay = self.meta_before_replay();
         let located = as_standalone_db(self.paths);

@@ -52,9 +52,7 @@ impl Opened {
                 .open_member_file(path, access)
                 .map_err(|source| Error::Open { path: path.clone(), source })?;
             let contents = read_revision_and_key_count(db_file.bytes(), progress);
-            db_file
-                .require_readable_and_unchanged()
-                .map_err(|source| Error::changed_while_read(path, source))?;
+            db_file.check().map_err(|source| Error::changed_while_read(path, source))?;
 
             let is_newer = contents.is_some_and(|(revision, _)| revision > member_revision);
             dbs_from_leader.push(ReceivedDb {

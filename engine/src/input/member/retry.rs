@@ -45,7 +45,7 @@ pub(crate) fn query_with_retry_if_files_change<Input: AsRef<Opened>, T>(
     retry_while_files_change(|is_last_attempt| {
         let result = open().and_then(|input| {
             let answer = query(&input);
-            input.as_ref().check_files_unchanged()?;
+            input.as_ref().check()?;
             Ok((input, answer))
         });
 

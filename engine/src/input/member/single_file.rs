@@ -96,13 +96,13 @@ fn unpack_if_packed(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
-    let output_dir = options.needed_content.output_dir_if_any();
+    let output_dir = options.job.needed_content.output_dir_if_any();
     let unpacking = &options.unpacking.spooling_stdin_to(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
 
-    let parts_to_scan = match &options.needed_content {
+    let parts_to_scan = match &options.job.needed_content {
         NeededContent::ScanIfAnyKeyIsLive(keys, parts, _) => {
             lists_any_key(&archive, keys)?.then_some(*parts)
         }

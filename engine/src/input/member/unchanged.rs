@@ -13,18 +13,13 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check(&self) -> Result<(), Error> {
-        self.check_files_unchanged()
-    }
-
-    pub(crate) fn check_files_unchanged(&self) -> Result<(), Error> {
         // Jobs add the revisions to their answers after this check, so it must cover them.
         self.finish_lazy_reads();
 
         let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
-        let original_db_unchanged =
-            self.origin.db_before_rebuild().map_or(Ok(()), Source::require_readable_and_unchanged);
+        let original_db_unchanged = self.origin.db_before_rebuild().map_or(Ok(()), Source::check);
 
-        self.check_db_file_unchanged()?;
+        self.check_state()?;
         original_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
     }
 
@@ -38,13 +33,7 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
-        self.check_db_file_unchanged()
-    }
-
-    pub(crate) fn check_db_file_unchanged(&self) -> Result<(), Error> {
-        self.db_bytes
-            .require_readable_and_unchanged()
-            .map_err(|source| self.file_changed_error(source))?;
+        self.db_bytes.check().map_err(|source| self.file_changed_error(source))?;
         self.check_compressed_snapshot_unchanged()
     }
 

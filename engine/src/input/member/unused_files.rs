@@ -238,8 +238,7 @@ fn inspect_unused_segment(
     let kind =
         is_plain_segment.then(|| compare_segment_with_member(path, file.bytes(), member_raft_log));
 
-    file.require_readable_and_unchanged()
-        .map_err(|source| Error::changed_while_read(path, source))?;
+    file.check().map_err(|source| Error::changed_while_read(path, source))?;
     Ok(kind)
 }
 

@@ -138,7 +138,7 @@ fn compact_input(
     let revisions = input.revisions()?;
     if options.dry_run {
         planned.check()?;
-        input.settle()?;
+        input.check()?;
     }
     Ok(Compacted {
         output: Output { kept_backup, ..output },
@@ -190,7 +190,7 @@ fn write(
         (Some(verification), Some(mut stream)) => {
             let written = snapshot::compact_stream(&rewrite, &mut stream, progress);
             let written = written.map_err(|error| Error::new(error).at(target.given()))?;
-            input.settle()?;
+            input.check()?;
             Ok((written, verification))
         }
         (Some(verification), None) if options.dry_run => {

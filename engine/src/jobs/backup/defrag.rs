@@ -111,7 +111,7 @@ fn copy_db(
     };
     let (meta, _) = MetaRecords::read(&Store::new(db))?;
     let revision = input.revisions()?.current;
-    input.settle()?;
+    input.check()?;
     Ok(Defragmented {
         dry_run: options.dry_run,
         path: input.located().db.clone(),

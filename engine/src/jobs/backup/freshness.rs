@@ -117,7 +117,7 @@ fn taken(verified: &Verified, reading: &member::Options) -> Option<(Time, &'stat
     {
         return Some((stated.answer, "manifest"));
     }
-    let delta = reading.preselected_delta_chain.as_ref().and_then(|chain| chain.deltas.last());
+    let delta = reading.job.preselected_delta_chain.as_ref().and_then(|chain| chain.deltas.last());
     let link = FullOrDeltaSnapshotName::parse(delta.map_or(path, |delta| &delta.path));
     let named = link
         .map(|link| Time::from_seconds(link.created))

@@ -144,7 +144,7 @@ pub fn verify_jobs(
             options.time_limit_for_next_input(started.elapsed(), input_paths.len() - inputs_done);
 
         let mut result = delta_chain.and_then(|delta_chain| {
-            input_options.each.reading.preselected_delta_chain = delta_chain;
+            input_options.each.reading.job.preselected_delta_chain = delta_chain;
             let checkpoint = match &mut state_file {
                 Some(state_file) => state_file.checkpoint_for(&path)?,
                 None => None,

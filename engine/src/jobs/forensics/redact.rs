@@ -123,7 +123,7 @@ fn redact_input(
     let image = input.image();
     let copy = if options.dry_run {
         let copy = redact_nothing(&image, progress).map_err(explain)?;
-        input.settle()?;
+        input.check()?;
         copy
     } else {
         let staged = redact_file(&image, &options.keys, out, options.access, progress);

@@ -224,14 +224,9 @@ pub(crate) fn ask_both<T>(
                 "both sides of the comparison are the same: specify a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
-        let both = member::Options {
-            time_to_revision_warnings: [
-                &first.time_to_revision_warnings[..],
-                &second.time_to_revision_warnings,
-            ]
-            .concat(),
-            ..first.clone()
-        };
+        let both = first.with_job(|job| {
+            job.time_to_revision_warnings.extend_from_slice(&second.job.time_to_revision_warnings);
+        });
         let asked = ask(before, &both, progress, |input| {
             let compare = || scan(input, before, progress, |side| question([side, side]));
             (!input.is_continuous_archive()).then(compare).transpose()

@@ -112,7 +112,7 @@ pub fn log<T: Send, S: Sink<T>>(
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let state = StateRead {
-            time_warnings: reading.time_to_revision_warnings.clone(),
+            time_warnings: reading.job.time_to_revision_warnings.clone(),
             ..StateRead::of(input)
         };
         let findings = [state.findings(), since.findings.clone()].concat();

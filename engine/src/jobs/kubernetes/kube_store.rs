@@ -353,6 +353,6 @@ pub(super) fn with_store<T>(
         layout.prefixes.add(PREFIX);
     }
     let answer = question(&Store { input, space: &space, view: &view, layout: &layout })?;
-    newest.iter().try_for_each(Input::settle)?;
+    newest.iter().try_for_each(Input::check)?;
     Ok((answer, layout.coverage))
 }

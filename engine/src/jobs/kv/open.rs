@@ -44,7 +44,7 @@ impl IndexedInput {
             };
 
             let state = StateRead {
-                time_warnings: reading.time_to_revision_warnings.clone(),
+                time_warnings: reading.job.time_to_revision_warnings.clone(),
                 ..StateRead::of(input)
             };
             Ok(Self {

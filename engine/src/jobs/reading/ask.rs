@@ -82,7 +82,7 @@ pub struct StateRead {
     pub(crate) applied_entry_count: Option<u64>,
     pub(crate) time_warnings: Vec<Finding>,
     pub(crate) wal_findings: Vec<Finding>,
-    pub(crate) is_continuous_archive: bool,
+    pub(crate) is_continuous: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
     pub kube: super::coverage::Coverage,
@@ -121,13 +121,13 @@ impl StateRead {
             applied_entry_count: input.applied_entry_count(),
             time_warnings: input.time_to_revision_warnings.clone(),
             wal_findings: wal_findings(input),
-            is_continuous_archive: input.is_continuous_archive(),
+            is_continuous: input.is_continuous_archive(),
         }
     }
 
     /// Whether the state comes from a continuous archive, which may lie in a tar or zip archive.
     pub fn is_continuous(&self) -> bool {
-        self.is_continuous_archive
+        self.is_continuous
     }
 
     /// Why the state may not be the one that the caller wants: WAL entries that are or may be
@@ -142,10 +142,6 @@ impl StateRead {
             }
         }
         findings
-    }
-
-    pub(crate) fn is_wal_applied(&self) -> bool {
-        self.report.is_some()
     }
 
     pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
@@ -208,16 +204,12 @@ impl<T> Answered<T> {
         Self { answer, committed: input.committed(), state: StateRead::of(input) }
     }
 
-    /// Creates an answer about an input at `path` that could not be read.
-    pub fn unread(path: &Path, answer: T) -> Self {
-        Self::with_only_input_path(path, answer)
-    }
-
     fn with_answer<U>(self, answer: U) -> Answered<U> {
         Answered { answer, committed: self.committed, state: self.state }
     }
 
-    pub(crate) fn with_only_input_path(path: &Path, answer: T) -> Self {
+    /// Creates an answer for which no db was opened at `path`.
+    pub fn with_only_input_path(path: &Path, answer: T) -> Self {
         let state = StateRead { path: path.to_path_buf(), ..StateRead::default() };
         Self { answer, committed: Committed::default(), state }
     }
@@ -303,7 +295,7 @@ fn salvage_and_run_query(
     let mut attempt = || -> Result<_, Error> {
         let input = Input(get_cached_or_open_with(path, options, &open)?);
         let answer = query(&input);
-        input.require_unchanged_since_opening()?;
+        input.check()?;
         Ok((input, answer))
     };
 
@@ -430,12 +422,12 @@ pub(crate) fn ask_without_decompressing<T>(
 }
 
 fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
-    let must_warn_about_requested_time = !options.time_to_revision_warnings.is_empty();
+    let must_warn_about_requested_time = !options.job.time_to_revision_warnings.is_empty();
     if options.requires_wal() || options.salvage || must_warn_about_requested_time {
         return true;
     }
 
-    match &options.preselected_delta_chain {
+    match &options.job.preselected_delta_chain {
         Some(delta_chain) => !delta_chain.deltas.is_empty(),
         None => may_have_deltas_or_wal_chunks(path),
     }
@@ -452,7 +444,7 @@ fn add_input_description<T>(
 
     let mut answered = Answered::of(input, answer);
     // An input that stays open still has the warnings of an earlier query.
-    answered.state.time_warnings.clone_from(&options.time_to_revision_warnings);
+    answered.state.time_warnings.clone_from(&options.job.time_to_revision_warnings);
     Ok(answered)
 }
 

@@ -42,12 +42,12 @@ impl HistoryCoverage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A continuous archive has no compacted history, and reports its gaps as findings.
-        let is_requested = reading.searches_wal_history || reading.salvage;
+        let is_requested = reading.job.searches_wal_history || reading.salvage;
         if !is_requested || opened.is_continuous_archive() {
             return Ok(None);
         }
 
-        let wal = if reading.searches_wal_history {
+        let wal = if reading.job.searches_wal_history {
             WalChanges::extent_of(opened, progress)?
         } else {
             None

@@ -51,8 +51,8 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<Arc<Versions>, Error> {
         let earlier_queries = self.read_cache.count_key_query();
-        let expects_more_queries =
-            reading.builds_key_index_eagerly || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
+        let expects_more_queries = reading.job.builds_key_index_eagerly
+            || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
         if expects_more_queries {
             // The damaged record may be later than the revision of this query.
             let may_not_affect_this_query = |error: &Error| error.kind() == ErrorKind::Damage;

@@ -20,7 +20,6 @@ use crate::{
         self, Db, Passes,
         check::{Regular, check_during},
     },
-    input::archive,
     input::container::Manifest,
     input::datadir::{self, Located, MemberFiles, RaftIdentity},
     input::member::{self, DbState, Opened, Options},
@@ -29,7 +28,7 @@ use crate::{
     keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
     keyspace::snapshot::accept_repairs,
-    recovery::diagnose::{cluster::Again, find_logical_damage, truncated_wal_warning},
+    recovery::diagnose::{find_logical_damage, truncated_wal_warning},
 };
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
@@ -96,39 +95,6 @@ impl Input {
         })
     }
 
-    /// Opens `path` again, up to another entry or with another member's WAL, as a comparison of
-    /// several members requires.
-    ///
-    /// # Errors
-    /// As [`member::open`] and [`Opened::continued`].
-    pub fn open_again(
-        path: &Path,
-        replay_request: &Again,
-        options: &Options,
-        progress: &dyn Progress,
-    ) -> Result<Opened, Error> {
-        let other_members_wal = replay_request.lent.as_ref();
-        let applies_own_wal_first = other_members_wal.is_some_and(|wal| wal.after_own);
-        let is_backup_file = || archive::is_file(path);
-        let first_wal_dir = match other_members_wal {
-            Some(wal) if !applies_own_wal_first => Some(wal.wal_dir.clone()),
-            _ if is_backup_file() => None,
-            _ => options.wal_dir.clone(),
-        };
-
-        let last_index_to_apply = replay_request.to;
-        let options =
-            Options { wal_dir: first_wal_dir, to: last_index_to_apply, ..options.clone() };
-        let opened = Self::open(path, &options, progress)?.into_opened();
-
-        match other_members_wal {
-            Some(wal) if applies_own_wal_first => opened
-                .continued(&wal.wal_dir, &options, progress)
-                .map_err(|error| explain_open_error(path, error)),
-            _ => Ok(opened),
-        }
-    }
-
     /// Returns the opened files.
     pub fn into_opened(self) -> Opened {
         Arc::into_inner(self.0).expect("a question only borrows an input that stays open")
@@ -152,7 +118,7 @@ impl Input {
             return Err(self.wal_not_applied_error(reason));
         }
 
-        self.db_even_if_wal_is_unapplied()
+        self.file_db()
     }
 
     fn require_fully_unpacked(&self) -> Result<(), Error> {
@@ -174,10 +140,6 @@ impl Input {
     /// If the file does not exist, is not a database that can be opened, or its archive has lost a
     /// part of it.
     pub fn file_db(&self) -> Result<Db<'_>, Error> {
-        self.db_even_if_wal_is_unapplied()
-    }
-
-    pub(crate) fn db_even_if_wal_is_unapplied(&self) -> Result<Db<'_>, Error> {
         self.require_fully_unpacked()?;
 
         if self.db_state() == Some(DbState::Missing)
@@ -481,7 +443,7 @@ impl Input {
         })
     }
 
-    /// Returns the current and the compacted revision. After [`Input::settle`], this does not read
+    /// Returns the current and the compacted revision. After [`Input::check`], this does not read
     /// a sound file again.
     pub(crate) fn revisions(&self) -> Result<member::RevisionBounds, Error> {
         if let Some(known) = self.known_revisions() {
@@ -514,29 +476,16 @@ impl Input {
     ///
     /// # Errors
     /// If a file changed or a byte could not be read.
-    pub fn settle(&self) -> Result<(), Error> {
-        self.require_unchanged_since_opening()
+    pub fn check(&self) -> Result<(), Error> {
+        self.0.check().map_err(|error| explain_open_error(&self.located().db, error))
     }
 
-    /// See [`Input::settle`].
-    pub(crate) fn require_unchanged_since_opening(&self) -> Result<(), Error> {
-        self.check_files_unchanged().map_err(|error| explain_open_error(&self.located().db, error))
-    }
-
-    /// Publishes a file that was made from this input, after [`Input::settle`].
+    /// Publishes a file that was made from this input, after [`Input::check`].
     ///
     /// # Errors
-    /// As [`Input::settle`] and `Staged::publish`.
+    /// As [`Input::check`] and `Staged::publish`.
     pub fn publish<T>(&self, staged: Staged<T>, progress: &dyn Progress) -> Result<T, Error> {
-        self.publish_output_if_unchanged(staged, progress)
-    }
-
-    pub(crate) fn publish_output_if_unchanged<T>(
-        &self,
-        staged: Staged<T>,
-        progress: &dyn Progress,
-    ) -> Result<T, Error> {
-        self.require_unchanged_since_opening()?;
+        self.check()?;
         Ok(staged.publish(progress)?)
     }
 }

@@ -323,7 +323,7 @@ pub(crate) fn restore_opened_input(
     let mut warnings = startup_advisor.warnings(plan, staged.outcome())?;
     warnings.extend(verification.repair_findings().cloned());
 
-    input.require_unchanged_since_opening()?;
+    input.check()?;
     let outcome = staged.publish(progress)?;
 
     let finished = FinishedRestore { outcome, verification, warnings };

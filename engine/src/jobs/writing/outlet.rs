@@ -129,7 +129,7 @@ impl<'o> SnapshotDestination<'o> {
         let out = &self.output.path;
         let settled = |filled: Result<_, snapshot::Error>| {
             let filled = filled.map_err(|error| Error::new(error).at(out))?;
-            input.settle().map(|()| filled)
+            input.check().map(|()| filled)
         };
         match &self.place {
             Place::Target(target) => {

@@ -46,7 +46,7 @@ pub(crate) fn verified_with(
     let verified =
         verify_with_read_passes(Passes::Several, image, Limits::default(), storage, progress);
     let mut verification = verified.map_err(|error| input.explain(error))?;
-    input.settle()?;
+    input.check()?;
     verification.findings.retain(is_no_note);
     if verification.is_usable() {
         input.note_repairs(&verification.findings);

@@ -203,7 +203,7 @@ fn compare_with_complete_wal(
 ) -> Result<WalComparisonOutcome, AgainstError> {
     let rebuilt = opened.rebuild_from_wal(replay.applied_to(), options, progress)?;
     let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
-    rebuilt.check_files_unchanged()?;
+    rebuilt.check()?;
     let mut comparison = comparison?;
 
     if let Some(comparison) = &mut comparison

@@ -41,7 +41,7 @@ pub(super) fn compare_records_with_wal_prefix(
     }
 
     let common_records = compare_common_records(opened, &rebuilt);
-    rebuilt.check_files_unchanged()?;
+    rebuilt.check()?;
     Ok(common_records?)
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn find_logical_damage(
     let mut wal_comparison = against_log(opened, options, progress)?;
 
     let is_data_dir = opened.located().member.is_some() && opened.member_files().is_some();
-    let are_later_entries_unwanted = options.last_index_or_delta_revision().is_some();
+    let are_later_entries_unwanted = options.to.is_some();
     if !is_data_dir || are_later_entries_unwanted {
         return Ok(wal_comparison);
     }

@@ -63,6 +63,7 @@ fn correct_values_from_damaged_wal(
         let Some(with_repaired_value) = changed.with_repaired_value else { continue };
         repairs.push(repair_finding(&changed.key, changed.revision_key, wal_part));
         options
+            .job
             .record_corrections_from_wal
             .push((changed.revision_key.encode().to_vec(), with_repaired_value));
     }
@@ -85,6 +86,7 @@ fn correct_values_from_retained_wal_entries(
         let wal_part = format!("entry {}", correction.entry);
         repairs.push(repair_finding(&correction.key, revision_key, &wal_part));
         options
+            .job
             .record_corrections_from_wal
             .push((revision_key.encode().to_vec(), correction.record));
     }

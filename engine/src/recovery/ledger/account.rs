@@ -318,9 +318,7 @@ fn ensure_damaged_dbs_unchanged(
         if let Ok(opened) = input.opened
             && let Some(db_file) = &files.damaged_db
         {
-            db_file
-                .require_readable_and_unchanged()
-                .map_err(|change| opened.file_changed_error(change))?;
+            db_file.check().map_err(|change| opened.file_changed_error(change))?;
         }
     }
     Ok(())

@@ -208,7 +208,7 @@ impl DataLossLedger {
 
         // If the files changed, another error may only be a consequence of that.
         if let Ok(opened) = input.opened {
-            opened.check_files_unchanged()?;
+            opened.check()?;
         }
         result_unless_files_changed
     }

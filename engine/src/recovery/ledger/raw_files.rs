@@ -101,7 +101,7 @@ impl UnusedFileChecker<'_> {
         }
 
         content
-            .require_readable_and_unchanged()
+            .check()
             .map_err(|change| member::Error::Moved { path: path.clone(), source: change })?;
         Ok(())
     }

@@ -61,9 +61,7 @@ impl DataLossLedger {
             self.add_report(&input.path, ReportedFileKind::Db, report);
         }
 
-        db_file
-            .require_readable_and_unchanged()
-            .map_err(|change| opened.file_changed_error(change))?;
+        db_file.check().map_err(|change| opened.file_changed_error(change))?;
         Ok(())
     }
 
@@ -116,9 +114,7 @@ impl DataLossLedger {
                 && previous.members == evidence.recovered_db.members;
             is_from_same_raft_log && previous.applied_index > consistent_index
         });
-        db_file
-            .require_readable_and_unchanged()
-            .map_err(|change| opened.file_changed_error(change))?;
+        db_file.check().map_err(|change| opened.file_changed_error(change))?;
 
         // etcd would refuse to start on such a raft snapshot.
         let raft_snapshot_shows_stale_index = replay.raft_snapshot_index_ahead_of_db().is_some();

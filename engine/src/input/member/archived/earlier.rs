@@ -104,7 +104,7 @@ fn compare_end_of_timeline(
         last_snapshot_of_timeline.replay(ReplayGoal::LAST_ARCHIVED_ENTRY, options, progress)?;
     let keys = count_missing_keys(&final_state, selected, progress)
         .map_err(|error| last_snapshot_of_timeline.replay_error(error))?;
-    final_state.check_files_unchanged()?;
+    final_state.check()?;
 
     let is_damaged = position.damage.is_some();
     let description = format!(

@@ -91,7 +91,7 @@ pub(super) fn merge_key_history_of_bases(
 
     let first_txid = TxId(1);
     let (temp_file, _summary) = writer.finish()?.seal(first_txid)?;
-    newest_state.check_files_unchanged()?;
+    newest_state.check()?;
     let history_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
     position.revision_times = history_writer.revision_times.into();
@@ -305,7 +305,7 @@ impl<'j> KeyHistoryWriter<'j> {
 
         self.last_written_revision = self.last_written_revision.max(keyspace.current_revision());
         self.revision_times.extend_from_slice(&position.revision_times);
-        state.check_files_unchanged()
+        state.check()
     }
 
     fn live_keys_deleted_by(

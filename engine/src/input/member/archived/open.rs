@@ -51,7 +51,7 @@ pub(in crate::input::member) fn open_point_in_time(
     remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &archiver_runs));
     let wal_decision = WalDecision::decide(&mut replayed, goal, &archiver_runs, options)?;
 
-    if let Some(mut wanted_history) = options.wanted_key_history.clone() {
+    if let Some(mut wanted_history) = options.job.wanted_key_history.clone() {
         let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
         if may_wal_txns_read_any_key {
             wanted_history.key_filter = None;
@@ -95,7 +95,7 @@ fn read_archiver_clock_jumps(
     let misordered_runs_message = describe_misordered_runs(archiver_runs);
     remarks.extend(misordered_runs_message.map(clock_warning));
 
-    let changes_since = options.wanted_key_history.as_ref().and_then(|changes| changes.since);
+    let changes_since = options.job.wanted_key_history.as_ref().and_then(|changes| changes.since);
     let Some(requested_time) = changes_since.or(goal.time()) else {
         return Ok(ArchiverClockJumps::default());
     };

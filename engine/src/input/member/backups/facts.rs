@@ -156,7 +156,7 @@ impl BackupFacts {
         let Ok(opened) = opened else { return };
         let Ok(db) = opened.database() else { return };
         let mut updated_facts = self.clone();
-        if updated_facts.add_db(db).is_ok() && opened.check_files_unchanged().is_ok() {
+        if updated_facts.add_db(db).is_ok() && opened.check().is_ok() {
             *self = updated_facts;
         }
     }
@@ -228,7 +228,7 @@ impl BackupFacts {
             are_all_current &= !is_overwritten;
         }
 
-        opened.check_files_unchanged().ok()?;
+        opened.check().ok()?;
         Some(are_all_current)
     }
 }

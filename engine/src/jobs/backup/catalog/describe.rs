@@ -74,7 +74,7 @@ pub(in crate::jobs) fn read_item(
     let mut facts = facts_of_name(item);
     facts.add_db(input.file_db()?)?;
     facts.wal_owner = input.wal().and_then(|wal| wal.metadata?.node_id).map(MemberId);
-    input.settle()?;
+    input.check()?;
     Ok(facts)
 }
 

@@ -84,7 +84,7 @@ pub(in crate::jobs) struct Item {
 impl Item {
     /// The options `reading`, extended so that opening this backup also applies its delta snapshots.
     pub fn reading(&self, reading: &member::Options) -> member::Options {
-        member::Options { preselected_delta_chain: self.chain.clone(), ..reading.clone() }
+        reading.with_job(|job| job.preselected_delta_chain.clone_from(&self.chain))
     }
 
     /// The delta snapshots of etcd-backup-restore that follow this full snapshot. Other backups have none.

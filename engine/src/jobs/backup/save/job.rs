@@ -211,7 +211,7 @@ impl<'o> SaveJob<'o> {
             if is_output_size_known {
                 required_space.check()?;
             }
-            input.require_unchanged_since_opening()?;
+            input.check()?;
         }
 
         let input_description = StateRead::of(input);
@@ -225,7 +225,7 @@ impl<'o> SaveJob<'o> {
             revision,
             suspect: self.reason_to_distrust_backup,
             keys: verification.live_keys.unwrap_or_default(),
-            wal_applied: input_description.is_wal_applied(),
+            wal_applied: input_description.report.is_some(),
             entries_replayed: input_description.entries_applied().unwrap_or_default(),
             committed: input.committed(),
             v2: input.read_v2_summary(),

@@ -157,7 +157,7 @@ impl SnapshotWriter<'_> {
         let mut temporary_file = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let compacted =
             snapshot::compact_stream(&Rewrite::new(self.db), &mut temporary_file, self.progress)?;
-        self.input.require_unchanged_since_opening()?;
+        self.input.check()?;
 
         let source = temporary_file.source(path, reading.access).map_err(archive_error_at(path))?;
         Ok(CompactedCopy { input: Input::from_source(path, source), digest: compacted.digest })
@@ -194,8 +194,7 @@ impl SnapshotWriter<'_> {
         let (staged_file, verification) = write_while_verifying(self.progress, write, || {
             self.verify_input(verification_spill_file)
         })?;
-        let (compacted, file_digest) =
-            self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
+        let (compacted, file_digest) = self.input.publish(staged_file?, self.progress)?;
 
         Ok((
             WrittenSnapshot::uncompressed(compacted.bytes, compacted.digest, file_digest),
@@ -227,8 +226,7 @@ impl SnapshotWriter<'_> {
         let (staged_file, verification) = write_while_verifying(self.progress, write, || {
             self.verify_input(verification_spill_file)
         })?;
-        let (copy, file_digest) =
-            self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
+        let (copy, file_digest) = self.input.publish(staged_file?, self.progress)?;
 
         // A copy that reuses the trailer is not hashed, because it equals the input.
         let input_file_digest = verification.file_digest;

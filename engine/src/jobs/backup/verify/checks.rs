@@ -125,7 +125,7 @@ impl InputVerifier<'_> {
         if let Some(reason) = unopenable_db_beside_wal(input) {
             return Ok(checks_of_unopenable_db(Some(reason)));
         }
-        let _openable_db = input.db_even_if_wal_is_unapplied()?;
+        let _openable_db = input.file_db()?;
 
         let scratch_file = scratch_for(input);
         let storage = ScanStorage { scratch: scratch_file.as_ref(), ..ScanStorage::default() };

@@ -248,7 +248,7 @@ impl Salvaging<'_> {
         });
         let (bulk, report) = written.map_err(|error| steps.explain_error(error))?;
         bulk.finish().map_err(IoError::at("write", self.destination.path()))?;
-        self.input.settle()?;
+        self.input.check()?;
         Ok(report)
     }
 
@@ -258,7 +258,7 @@ impl Salvaging<'_> {
         // Close the view of the file before changing the file.
         drop(source);
         if let Some(stage) = file.finish(&patches)? {
-            self.input.settle()?;
+            self.input.check()?;
             stage.commit()?;
         }
         Ok(Made { kind: "db", planned, ..Made::default() })
@@ -296,7 +296,7 @@ impl Salvaging<'_> {
             prepared.outcome(self.progress)?
         } else {
             let written = prepared.write(self.progress)?;
-            self.input.settle()?;
+            self.input.check()?;
             written.publish(self.progress)?
         };
         let (mut findings, restored) =

@@ -142,7 +142,7 @@ fn list_records<T: Send, S: Sink<T>>(
         unused_db,
     };
     files.check()?;
-    input.iter().try_for_each(Input::settle)?;
+    input.iter().try_for_each(Input::check)?;
     Ok(Long { head, sink })
 }
 

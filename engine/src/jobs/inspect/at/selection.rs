@@ -69,8 +69,10 @@ pub fn select_past(
         });
     };
     let moment = Some(Moment::Revision(at.revision));
-    let reading =
-        Options { moment, time_to_revision_warnings: at.findings(time), ..reading.clone() };
+    let reading = Options {
+        moment,
+        ..reading.with_job(|job| job.time_to_revision_warnings = at.findings(time))
+    };
     Ok(Selected { reading, revision: at.revision, at: Some(at) })
 }
 
@@ -147,10 +149,8 @@ pub(crate) fn select_as(
     let at =
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {
-        reading: Options {
-            time_to_revision_warnings: at.findings(time),
-            ..with(Moment::Revision(at.revision))
-        },
+        reading: with(Moment::Revision(at.revision))
+            .with_job(|job| job.time_to_revision_warnings = at.findings(time)),
         revision: at.revision,
         at: Some(at),
     }))

@@ -49,7 +49,7 @@ impl Input {
         let remark = later_leases(revision, self.revisions()?.current, cut.summary().orphans.len());
         let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;
-        self.settle()?;
+        self.check()?;
         let mut source = spool.source(path, reading.access).map_err(archive_error_at(path))?;
         if !self.is_snapshot() {
             source = source.overlaid(written.bytes - TRAILER as u64, &[])?;
@@ -98,7 +98,10 @@ pub(crate) fn exactly(
             )),
         }
     })?;
-    Ok(Options { to: entry.answer.or(reading.to), open_input_cache: None, ..reading.clone() })
+    Ok(Options {
+        to: entry.answer.or(reading.to),
+        ..reading.with_job(|job| job.open_input_cache = None)
+    })
 }
 
 /// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.

@@ -22,7 +22,7 @@ impl Input {
     pub(crate) fn replace_with_root_cause(&self, error: Error) -> Error {
         let may_be_consequence =
             error.kind() != ErrorKind::Interrupted && !error.is_due_to_changed_files();
-        match self.require_unchanged_since_opening() {
+        match self.check() {
             Err(read_error) if may_be_consequence => read_error,
             _ => self.add_stop_server_hint(error),
         }

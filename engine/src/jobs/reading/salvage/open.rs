@@ -42,12 +42,10 @@ pub(in crate::jobs::reading) fn open_or_salvage(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let default_unpack_dir = None;
     let reading = Options {
         unpacking: options.unpacking.tolerating_damage(),
-        needed_content: NeededContent::UnpackedDbFile(default_unpack_dir),
         depth: Depth::All,
-        ..options.clone()
+        ..options.with_needed_content(NeededContent::default())
     };
     let must_checksum_match_to_apply_wal = reading.wal_dir.is_some();
     let opened = match member::open(path, &reading, progress) {
@@ -61,7 +59,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
 
     let replacement = salvage_if_damaged(&input, &reading, progress)
         .map_err(|error| input.replace_with_root_cause(error))?;
-    input.require_unchanged_since_opening()?;
+    input.check()?;
 
     let opened = input.into_opened();
     Ok(match replacement {
@@ -154,7 +152,7 @@ fn build_replacement_db_if_needed(
 
     // These jobs need exact revisions. Other jobs gain more from the newest values.
     let asks_about_revisions =
-        salvage.reading.wanted_key_history.is_some() || salvage.reading.moment.is_some();
+        salvage.reading.job.wanted_key_history.is_some() || salvage.reading.moment.is_some();
     if asks_about_revisions && losses.has_assumed_records() {
         drop_assumed_records(salvage, recovered, last_proven, &salvaged_db_file, losses).map(Some)
     } else {
@@ -295,8 +293,8 @@ fn add_back_salvaged_key_history(
     let db_file = write_history_as_db(salvage, &history)?;
     let recovered = attach_report_of_already_applied_wal(salvage, db_file, salvage.wal)?;
 
-    filled.db.require_readable_and_unchanged()?;
-    salvaged_db_file.require_readable_and_unchanged()?;
+    filled.db.check()?;
+    salvaged_db_file.check()?;
 
     losses.note_filled_from_wal(filled, &history.revisions_of_dropped_stale_records);
     Ok(recovered)
@@ -346,8 +344,8 @@ fn drop_assumed_records(
     let proven_wal = salvage.wal.map(|wal| MemberWal { last_index_to_apply, ..wal });
     let proven = attach_report_of_already_applied_wal(salvage, db_file, proven_wal)?;
 
-    recovered.db_file.require_readable_and_unchanged()?;
-    salvaged_db_file.require_readable_and_unchanged()?;
+    recovered.db_file.check()?;
+    salvaged_db_file.check()?;
 
     if let Some(replay) = &recovered.replay {
         losses.keep_commit_status(replay, last_proven);

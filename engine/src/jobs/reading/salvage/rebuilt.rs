@@ -34,7 +34,7 @@ pub(super) fn rebuild_from_complete_wal(
         // The salvage goes on with what the db has.
         Err(_wal_is_insufficient) => return Ok(None),
     };
-    rebuilt.check_files_unchanged()?;
+    rebuilt.check()?;
 
     let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::is_complete)
         && rebuilt.wal_replay().is_some_and(|replay| {

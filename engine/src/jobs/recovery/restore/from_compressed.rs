@@ -84,7 +84,7 @@ impl DataDirWriter<'_> {
             (is_intact, sync_result)
         });
         sync_result.map_err(IoError::at("write", db_path))?;
-        written_file.require_readable_and_unchanged()?;
+        written_file.check()?;
 
         if !is_intact? {
             let message =

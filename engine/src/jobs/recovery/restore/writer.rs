@@ -48,7 +48,7 @@ impl StagedDataDirs<'_> {
         }
     }
 
-    /// Call this only after `Input::require_unchanged_since_opening`.
+    /// Call this only after `Input::check`.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
         match self {
             Self::DryRun(outcome) => Ok(outcome),

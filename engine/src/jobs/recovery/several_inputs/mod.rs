@@ -540,7 +540,7 @@ impl<'e> Examiner<'e> {
             && error.kind() != ErrorKind::Damage
         {
             // This is not a database, unless its pages could not be read: return before reading all of its bytes.
-            input.settle()?;
+            input.check()?;
             return Err(error);
         }
         let mut examined = Examined::verify_and_diagnose(

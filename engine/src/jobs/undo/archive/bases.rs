@@ -181,7 +181,7 @@ impl<'m, 'a> Maker<'m, 'a> {
             Some(time),
             archiver,
         )?;
-        state.settle()?;
+        state.check()?;
         drop(rewrite);
         drop(state);
         self.pack(
@@ -277,7 +277,7 @@ impl<'m, 'a> Maker<'m, 'a> {
             .and_then(|()| crc_of(&mut file))
             .map_err(&failed)?;
         let about = About { members: members_of(snapshot.db()?)?, ..self.about.clone() };
-        snapshot.settle()?;
+        snapshot.check()?;
         let base = BaseSnapshot {
             index,
             revision: facts.revision,

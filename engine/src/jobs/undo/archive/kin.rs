@@ -101,7 +101,7 @@ fn overlap(archiver: &Archiver<'_>, old: &Input, new: &Input) -> Result<Overlap,
         Ok(found)
     };
     let found = count()?;
-    old.settle()?;
-    new.settle()?;
+    old.check()?;
+    new.check()?;
     Ok(found)
 }

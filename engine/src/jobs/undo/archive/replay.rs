@@ -47,7 +47,7 @@ pub(super) fn state(
             start.open_base(reading, archiver).map_err(|error| explain_open_error(path, error))?;
         let base = Input::from_source(path, source);
         spool.write_all(base.bytes()).map_err(archive_error_at(path))?;
-        base.settle()?;
+        base.check()?;
     }
     let log = ArchivedLogReader::after(
         base.index,
@@ -64,7 +64,7 @@ pub(super) fn state(
         }
         let patched =
             rest.portion(state.db()?, archiver).map_err(|error| explain_open_error(path, error))?;
-        state.settle()?;
+        state.check()?;
         drop(state);
         for (offset, bytes) in patched.writes() {
             let written = spool.seek(SeekFrom::Start(offset)).and_then(|_| spool.write_all(bytes));

@@ -80,7 +80,7 @@ pub(super) fn taken(
         ..Taken::default()
     };
 
-    let mut answered = Answered::unread(path, taken);
+    let mut answered = Answered::with_only_input_path(path, taken);
     answered.state.remarks = dump.findings();
     Ok(answered)
 }

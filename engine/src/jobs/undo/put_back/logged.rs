@@ -60,7 +60,7 @@ pub(super) fn taken(
     let uncertain =
         keys.iter().filter(|(_, put)| put.is_none()).map(|(key, _)| key.to_vec()).collect();
     let puts = keys.into_values().flatten().collect();
-    with_db.settle()?;
+    with_db.check()?;
     Ok(Some(Taken { puts, uncertain, ..Taken::default() }))
 }
 

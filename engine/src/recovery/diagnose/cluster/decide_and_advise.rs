@@ -16,8 +16,7 @@ use super::{
         examined::Examined,
         facts::Facts,
         given::RecoverySettings,
-        inputs::{RecoveryInputs, fail_if_files_changed},
-        pair::Again,
+        inputs::RecoveryInputs,
         repaired_members::{RepairedMembers, group_dirs_by_data},
         survey::Survey,
     },
@@ -50,25 +49,6 @@ pub(crate) struct RecoveryOutcome {
     pub unselected_backups: Vec<UnchosenBackupFile>,
 }
 
-/// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can
-/// be recovered, and how.
-///
-/// `render_command` renders a suggested task as a command line.
-/// `_reopen` is never called: the engine opens members again itself.
-///
-/// # Errors
-/// If a page of a db that the verification found sound is damaged, or the files of a member
-/// changed.
-pub fn answer<E: From<AgainstError>>(
-    examined: &[Examined],
-    _reopen: impl FnMut(&Again) -> Result<Opened, E>,
-    render_command: &dyn Fn(&Task) -> String,
-    progress: &dyn Progress,
-) -> Result<Answer, E> {
-    Ok(diagnose_and_choose_state(examined, &RecoverySettings::default(), render_command, progress)?
-        .answer)
-}
-
 /// Compares the data dirs and backups, chooses the best state to recover, and checks which writes
 /// it lacks.
 pub(crate) fn diagnose_and_choose_state(
@@ -85,7 +65,7 @@ pub(crate) fn diagnose_and_choose_state(
     if let Some(rebuilt_state) =
         chosen_candidate.and_then(|candidate| candidate.rebuilt_state.as_ref())
     {
-        fail_if_files_changed(&rebuilt_state.opened)?;
+        rebuilt_state.opened.check()?;
     }
 
     let annotated = add_findings_about_unused_files(&inputs, &decision, &assessment)?;

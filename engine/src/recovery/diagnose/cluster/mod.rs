@@ -34,12 +34,11 @@ pub use comparison::history::{Relation, relate};
 #[cfg(feature = "kube")]
 pub(crate) use comparison::launch::CertificateAndKey;
 pub(crate) use comparison::launch::NodeLaunchSettings;
-pub use comparison::pair::{Again, Lent, Pair};
+pub use comparison::pair::Pair;
 pub use comparison::release::Refusal;
 pub use comparison::survey::{
     Alone, Comparable, Discount, Floor, Kinship, Parting, Quorum, Role, Standing, Survey,
 };
-pub use decide_and_advise::answer;
 pub(crate) use decide_and_advise::{RecoveryOutcome, diagnose_and_choose_state};
 
 pub use crate::recovery::join::Taken;

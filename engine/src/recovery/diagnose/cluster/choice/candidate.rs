@@ -18,10 +18,7 @@ use crate::{
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{Facts, StateFacts},
-        inputs::{
-            OpenedInput, RecoveryInputs, fail_if_files_changed, open_key_space,
-            view_newest_revision,
-        },
+        inputs::{OpenedInput, RecoveryInputs, open_key_space, view_newest_revision},
         pair::Pair,
         read_facts::read_state_facts,
         repaired_members::RepairedMembers,
@@ -367,7 +364,7 @@ impl RecoveryCandidate {
         wal_input: InputIndex,
         replayed: Opened,
     ) -> Result<Option<Self>, AgainstError> {
-        fail_if_files_changed(&replayed)?;
+        replayed.check()?;
         let Some(replay) = replayed.wal_replay() else { return Ok(None) };
         let Some(wal_facts) = inputs.facts.for_input(wal_input) else { return Ok(None) };
         let Some(db_facts) = inputs.facts.for_input(self.db_input) else { return Ok(None) };

@@ -5,7 +5,7 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::member::Opened,
     recovery::diagnose::AgainstError,
-    recovery::diagnose::cluster::comparison::inputs::{RecoveryInputs, fail_if_files_changed},
+    recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
     recovery::input_index::InputIndex,
     recovery::ledger::{
         self, DataLossLedger, LedgerLine, LossCheckOutcome, ReportedFileKind, ReportedFileOrigin,
@@ -193,7 +193,7 @@ fn check_inputs_for_lost_writes(
     );
 
     // If the files changed, an error may only be a consequence of that.
-    fail_if_files_changed(opened)?;
+    opened.check()?;
     let mut ledger = ledger_result.map_err(|error| match error {
         ledger::LedgerError::Open(error) => AgainstError::Open(error),
         ledger::LedgerError::KeySpace(error) => AgainstError::KeySpace(error),

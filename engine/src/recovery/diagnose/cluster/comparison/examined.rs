@@ -7,7 +7,6 @@ use std::{
 
 use super::{
     facts::Facts,
-    inputs::fail_if_files_changed,
     log_facts::infer_etcd_release_from_wal,
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
@@ -84,7 +83,7 @@ impl Examined {
         let result = examiner.examine();
 
         // If the files changed, an error may only be a consequence of that.
-        fail_if_files_changed(&opened)?;
+        opened.check()?;
 
         let ExaminationResult { facts, verification, revision_times } = result?;
         Ok(Self { opened: Some(opened), verification, clock: revision_times, facts })

@@ -8,7 +8,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
     base::progress::Progress,
-    input::member::{self, Opened, Options},
+    input::member::{Opened, Options},
     keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
     keyspace::snapshot::Verification,
@@ -165,10 +165,6 @@ pub(crate) fn view_newest_revision<'a>(
 ) -> Result<View<'a>, Error> {
     let past_revision = None;
     View::at(key_space, past_revision, progress)
-}
-
-pub(crate) fn fail_if_files_changed(opened: &Opened) -> Result<(), member::Error> {
-    opened.check_files_unchanged()
 }
 
 pub(crate) fn unresolved_damage_finding(message: String) -> Finding {

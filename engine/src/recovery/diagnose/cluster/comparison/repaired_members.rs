@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
-    inputs::{RecoveryInputs, fail_if_files_changed},
+    inputs::RecoveryInputs,
     survey::{DirWithReplayLimit, Survey},
 };
 use crate::{
@@ -150,7 +150,7 @@ pub(super) fn group_dirs_and_snapshots_by_data(
     let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
     // If the files changed, an error may only be a consequence of that.
     for reopened in dirs.iter().filter_map(|dir| dir.rewound_to_last_shared_entry.as_ref()) {
-        fail_if_files_changed(reopened)?;
+        reopened.check()?;
     }
 
     let mut data_groups = grouping_result?;

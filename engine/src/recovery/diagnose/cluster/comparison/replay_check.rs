@@ -110,7 +110,7 @@ pub(super) fn compare_by_wal_replay(
 
     // Pages that the disk did not deliver look like damage.
     if let Some(file) = &older_file_without_wal {
-        file.require_readable_and_unchanged().map_err(|source| older.file_changed_error(source))?;
+        file.check().map_err(|source| older.file_changed_error(source))?;
     }
 
     Ok(outcome?)
