@@ -74,6 +74,17 @@ pub fn free_bytes_to_write(file: &File) -> Option<u64> {
     free_bytes_for(file).filter(|_| is_writable)
 }
 
+/// Whether the content of `file` takes memory, because it is a [`memory_file`] or on a tmpfs.
+pub(crate) fn is_in_memory(file: &File) -> bool {
+    const TMPFS_MAGIC: i128 = 0x0102_1994;
+    fs::fstatfs(file).is_ok_and(|on| i128::from(on.f_type) == TMPFS_MAGIC)
+}
+
+/// The limit of `ulimit -f` in bytes. By default, a write beyond it kills the process.
+pub(crate) fn file_size_limit() -> Option<u64> {
+    rustix::process::getrlimit(rustix::process::Resource::Fsize).current
+}
+
 /// The user and the group that own the files of this process.
 pub fn own_ids() -> (u32, u32) {
     (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw())

@@ -42,6 +42,14 @@ pub fn free_bytes_to_write(_: &File) -> Option<u64> {
     None
 }
 
+pub(crate) fn is_in_memory(_: &File) -> bool {
+    false
+}
+
+pub(crate) fn file_size_limit() -> Option<u64> {
+    None
+}
+
 pub fn own_ids() -> (u32, u32) {
     (u32::MAX, u32::MAX)
 }

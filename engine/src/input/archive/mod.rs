@@ -48,6 +48,7 @@ pub use open::{Archive, Unpacked, is_archive};
 pub(crate) use plaintext::TempFilePolicy;
 pub(crate) use series::PackedMultiFileBackup;
 pub use spool::Spool;
+pub(crate) use spool::has_spare_room;
 pub use stores::{Stored, Stores, Upload, is_url};
 pub use stream::is_database;
 pub(crate) use stream::{Cursor, is_armoured, is_encrypted, public_label};

@@ -1,6 +1,7 @@
 //! Keeps temporary copies of an encrypted backup off the disk.
 
 use std::{
+    fs::File,
     io,
     path::Path,
     sync::{
@@ -9,8 +10,11 @@ use std::{
     },
 };
 
-use super::{Error, Spool};
-use crate::base::memory_watch::{MemoryWatch, Shortage};
+use super::{Error, Spool, has_spare_room};
+use crate::base::{
+    memory_watch::{MemoryWatch, Shortage},
+    os,
+};
 
 /// Decides where temporary files go. Clones share what the jobs have done so far.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +60,18 @@ impl TempFilePolicy {
             None if self.is_secret() => Spool::in_memory(self.clone()),
             None => Spool::new(),
         }
+    }
+
+    /// Creates a temporary file for this many `bytes`, in the same place as [`Self::spool`] would.
+    /// The job can do without it, so a lack of room or a refusal only gives `None`.
+    pub fn optional_spool(&self, bytes: u64) -> Option<File> {
+        let has_room = |file: &File| has_spare_room(file, bytes, 0);
+        let ordinary = || Spool::new().ok().map(Spool::into_file).filter(has_room);
+        if !self.is_secret() {
+            return ordinary();
+        }
+        let in_memory = os::memory_file().ok().filter(has_room);
+        in_memory.or_else(|| ordinary().filter(|_| self.require_disk().is_ok()))
     }
 
     /// Asks whether plaintext may go to the system's temporary directory.

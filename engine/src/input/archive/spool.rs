@@ -155,6 +155,14 @@ impl Seek for Spool {
     }
 }
 
+/// Whether a temporary `file` that a job can do without may grow from `held` to `wanted` bytes. It
+/// must leave room for the job's memory and its other files.
+pub(crate) fn has_spare_room(file: &File, wanted: u64, held: u64) -> bool {
+    os::file_size_limit().is_none_or(|limit| wanted <= limit)
+        && os::free_bytes_for(file).is_none_or(|free| fits(wanted, held, Some(free)))
+        && (!os::is_in_memory(file) || fits(wanted, held, os::free_memory()))
+}
+
 /// Whether a file that has `held` bytes in memory may grow to `wanted`. The job itself needs memory too, in proportion to the file.
 fn fits(wanted: u64, held: u64, free: Option<u64>) -> bool {
     let needed = wanted.saturating_add(wanted / 4).saturating_add(64 << 20);

@@ -14,6 +14,7 @@ mod memory;
 mod order;
 mod pass;
 mod read;
+mod spooled;
 mod window;
 mod write;
 #[cfg_attr(not(feature = "zstd"), path = "without_zstd.rs")]
@@ -24,5 +25,7 @@ pub use index::Entry;
 pub use manifest::{Facts, Manifest};
 pub(crate) use read::is_container;
 pub use read::{Container, ReadAt};
+pub(crate) use spooled::SpooledChunks;
+pub(crate) use window::Window;
 pub use write::{Contents, DEFAULT_LEVEL, Written, write};
 pub(crate) use write::{KnownSha256, write_hashed};

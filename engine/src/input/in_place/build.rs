@@ -7,6 +7,7 @@ use super::{
     buffer::Buffer,
     fill::PrewrittenLeaves,
     scan::{Scan, Scanned},
+    spool::ValueSpool,
     stop::Stop,
     summaries::{Collecting, Summaries},
     tree::{PageTreeSummary, Trees},
@@ -49,6 +50,7 @@ pub(crate) struct StillCompressedDb {
     pub access: Access,
     /// Where the pages go if they are unpacked later.
     pub temp_file_policy: archive::TempFilePolicy,
+    pub value_spool: ValueSpool,
     /// The beginning of a restored db.
     pub leaf_pages_written_during_scan: Option<PrewrittenLeaves>,
 }
@@ -110,6 +112,7 @@ impl StillCompressedDb {
                 file_hasher: hashed,
                 access,
                 temp_file_policy: plaintext,
+                value_spool: ValueSpool::default(),
                 leaf_pages_written_during_scan: ahead,
             },
         ))

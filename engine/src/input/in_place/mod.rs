@@ -14,6 +14,7 @@ mod buffer;
 mod build;
 mod fill;
 mod scan;
+mod spool;
 mod stop;
 mod summaries;
 mod summary;
@@ -22,5 +23,5 @@ mod values;
 mod wanted;
 
 pub(crate) use build::StillCompressedDb;
-pub(crate) use values::ValueReader;
+pub(crate) use values::{ValueReader, take_batch};
 pub(crate) use wanted::{IntegrityLevel, StreamingScanNeeds, ValueAnnotator};

@@ -1,13 +1,13 @@
 //! Gets the values of records, whether or not they come from an outline.
 
-use std::{borrow::Cow, io, iter::successors};
+use std::{borrow::Cow, io, iter::successors, ops::Range};
 
 use super::StillCompressedDb;
 use crate::{
     base::os::FlattenedError,
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
-    input::{archive, container::Container},
+    input::{archive, container::Window},
     keyspace::mvcc::{
         Error, ValueEncoding,
         abridged::{self, Value},
@@ -16,6 +16,8 @@ use crate::{
 
 /// About how many bytes of values a caller keeps in memory. Each batch can cost a pass over the file.
 const BATCH_BYTES: usize = 96 << 20;
+/// The same if a batch costs no more than its values.
+const SMALL_BATCH_BYTES: usize = 64 << 10;
 /// About how many bytes a caller needs for a record besides its value.
 const RECORD_BYTES: usize = 400;
 
@@ -24,28 +26,54 @@ const RECORD_BYTES: usize = 400;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ValueReader<'o> {
     /// The compressed snapshot, and the database of its outline.
-    outlined: Option<(&'o Container, &'o [u8])>,
+    outlined: Option<(&'o StillCompressedDb, &'o [u8])>,
+    /// The whole snapshot, if the caller has decompressed it meanwhile.
+    unpacked: Option<&'o [u8]>,
 }
 
 impl<'o> ValueReader<'o> {
     /// The values of the records in `database`, which may be that of an `outline`.
     pub fn new(outline: Option<&'o StillCompressedDb>, database: &'o [u8]) -> Self {
-        Self { outlined: outline.map(|outline| (&outline.container, database)) }
+        Self { outlined: outline.map(|outline| (outline, database)), unpacked: None }
+    }
+
+    /// Takes the values from the decompressed snapshot, if there is one. The caller must check
+    /// afterwards that its bytes could be read.
+    pub fn with_unpacked(self, unpacked: Option<&'o [u8]>) -> Self {
+        Self { unpacked, ..self }
     }
 
     /// Whether reading values costs more than reading their records.
     pub fn are_compressed(self) -> bool {
-        self.outlined.is_some()
+        self.outlined.is_some() && self.unpacked.is_none()
+    }
+
+    /// The bytes of a batch for a caller that only copies the values, and may stop early.
+    pub fn copy_batch_bytes(self) -> usize {
+        let is_spooled = self.outlined.is_some_and(|(it, _)| it.value_spool.is_started());
+        if is_spooled { SMALL_BATCH_BYTES } else { self.batch_bytes() }
+    }
+
+    fn batch_bytes(self) -> usize {
+        if self.are_compressed() { BATCH_BYTES } else { SMALL_BATCH_BYTES }
     }
 
     /// What `field` holds. This goes by the address, so no value that a client writes can pass for a locator.
-    fn value(self, field: &[u8]) -> Value<'_> {
-        match self.outlined {
+    fn value<'f>(self, field: &'f [u8]) -> Value<'f>
+    where
+        'o: 'f,
+    {
+        let value = match self.outlined {
             Some((_, database)) if database.as_ptr_range().contains(&field.as_ptr()) => {
                 ValueEncoding::Locator.decode(field)
             }
             _ => Value::Bytes(field),
-        }
+        };
+        let (Value::Located(locator), Some(unpacked)) = (&value, self.unpacked) else {
+            return value;
+        };
+        let place = locator.place.start as usize..locator.place.end as usize;
+        unpacked.get(place).map_or(value, Value::Bytes)
     }
 
     /// The length of a value in bytes. This reads nothing.
@@ -60,20 +88,10 @@ impl<'o> ValueReader<'o> {
         items: impl Iterator<Item = Result<I, E>>,
         kept_bytes: impl Fn(&I) -> usize,
     ) -> impl Iterator<Item = Result<Vec<I>, E>> {
-        let most = if self.are_compressed() { BATCH_BYTES } else { 64 << 10 };
         let mut items = items.peekable();
         std::iter::from_fn(move || {
             items.peek()?;
-            let mut bytes = 0;
-            let batch = std::iter::from_fn(|| {
-                if bytes >= most {
-                    return None;
-                }
-                let item = items.next()?;
-                bytes += RECORD_BYTES + item.as_ref().map_or(0, &kept_bytes);
-                Some(item)
-            });
-            Some(batch.collect())
+            Some(take_batch(&mut items, self.batch_bytes(), &kept_bytes))
         })
     }
 
@@ -88,23 +106,22 @@ impl<'o> ValueReader<'o> {
         progress: &dyn Progress,
         each: impl Fn(&I, &[u8]) -> T + Sync,
     ) -> Result<Vec<T>, Error> {
-        let Some((container, _)) = self.outlined else {
+        let Some((snapshot, _)) = self.outlined else {
             return Ok(items.iter().map(|item| each(item, field(item))).collect());
         };
         // Values that are in memory go with the first chunk.
-        let offsets = items.iter().map(|item| match self.value(field(item)) {
-            Value::Located(locator) => locator.place.start,
-            Value::Bytes(_) => 0,
+        let places = items.iter().map(|item| match self.value(field(item)) {
+            Value::Located(locator) => locator.place,
+            Value::Bytes(_) => 0..0,
         });
-        let results = container.visit(offsets, |at, window| {
+        visit(snapshot, &Vec::from_iter(places), |at, window| {
             progress.go_on().map_err(io::Error::other)?;
             let item = &items[at];
             Ok(match self.value(field(item)) {
                 Value::Located(it) => window.get(&it.place)?.map(|value| each(item, &value)),
                 Value::Bytes(value) => Some(each(item, value)),
             })
-        });
-        visited(results)
+        })
     }
 
     /// Calls `each` with every one of `records`, completed with its value.
@@ -124,7 +141,10 @@ impl<'o> ValueReader<'o> {
     ///
     /// # Errors
     /// Those of [`ValueReader::map`].
-    pub fn get(self, field: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
+    pub fn get<'f>(self, field: &'f [u8]) -> Result<Cow<'f, [u8]>, Error>
+    where
+        'o: 'f,
+    {
         if let Value::Bytes(value) = self.value(field) {
             return Ok(value.into());
         }
@@ -137,12 +157,12 @@ impl<'o> ValueReader<'o> {
     /// # Errors
     /// Those of [`ValueReader::map`].
     pub fn record_with_value(self, record: &[u8]) -> Result<Vec<u8>, Error> {
-        let Some((container, _)) = self.outlined else { return Ok(record.to_vec()) };
+        let Some((snapshot, _)) = self.outlined else { return Ok(record.to_vec()) };
         abridged::expand(record, |place| {
-            let values = container.visit([place.start].into_iter(), |_, window| {
+            let values = visit(snapshot, std::slice::from_ref(place), |_, window| {
                 Ok(window.get(place)?.map(|value| value.to_vec()))
             });
-            Ok(visited(values)?.concat())
+            Ok(values?.concat())
         })
     }
 
@@ -155,7 +175,38 @@ impl<'o> ValueReader<'o> {
     }
 }
 
-/// Explains why [`Container::visit`] has failed.
+/// Takes items until they have about `most_bytes`. The caller keeps `kept_bytes` of each value.
+pub(crate) fn take_batch<I, E>(
+    items: impl Iterator<Item = Result<I, E>>,
+    most_bytes: usize,
+    kept_bytes: impl Fn(&I) -> usize,
+) -> Result<Vec<I>, E> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for item in items {
+        let item = item?;
+        bytes += RECORD_BYTES + kept_bytes(&item);
+        batch.push(item);
+        if bytes >= most_bytes {
+            break;
+        }
+    }
+    Ok(batch)
+}
+
+/// Calls `each` with the number of each of these `places`, and the chunk in which it begins.
+fn visit<T: Send>(
+    snapshot: &StillCompressedDb,
+    places: &[Range<u64>],
+    each: impl Fn(usize, &Window<'_>) -> io::Result<Option<T>> + Sync,
+) -> Result<Vec<T>, Error> {
+    let StillCompressedDb { container, temp_file_policy, value_spool, .. } = snapshot;
+    let needs_chunks = places.iter().any(|place| !place.is_empty());
+    let spool = needs_chunks.then(|| value_spool.for_read(container, temp_file_policy, places));
+    let offsets = places.iter().map(|place| place.start);
+    visited(container.visit(offsets, spool.flatten().as_deref(), each))
+}
+
+/// Explains why a visit of the chunks has failed.
 fn visited<T>(results: io::Result<Option<T>>) -> Result<T, Error> {
     match results.map_err(archive::Error::from) {
         Ok(Some(results)) => Ok(results),
