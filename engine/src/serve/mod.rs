@@ -11,6 +11,7 @@ pub mod access;
 mod auth;
 mod changes;
 mod cluster;
+mod counts;
 mod error;
 mod leases;
 mod maintenance;

@@ -1,11 +1,11 @@
 //! The opened files, and what every request needs of them.
 
 use std::sync::{
-    Arc, Mutex, OnceLock, PoisonError, RwLock,
+    Mutex, OnceLock, PoisonError, RwLock,
     atomic::{AtomicI64, Ordering},
 };
 
-use super::{Error, changes::Changes, state::State, write::Transaction};
+use super::{Error, changes::Changes, counts::KeyCounts, state::State, write::Transaction};
 use crate::{
     base::{ids::MemberId, limits::Limits, progress::Silent},
     formats::bolt::{self, Bucket},
@@ -26,8 +26,11 @@ const MAX_REQUEST_BYTES: usize = 3 << 19;
 pub struct Served {
     pub(super) opened: Opened,
     /// If `opened` is an outline, the unpacked snapshot, once a request has needed its pages.
-    unpacked: Mutex<Option<Arc<Opened>>>,
+    unpacked: OnceLock<Opened>,
+    /// Held while the snapshot is unpacked, so that this happens only once.
+    unpacking: Mutex<()>,
     pub(super) versions: Versions,
+    pub(super) key_counts: KeyCounts,
     /// The header of a response, without the revision.
     header: ResponseHeader,
     /// The last revision of the file that reads see. The index may have later ones, for watches.
@@ -83,11 +86,13 @@ impl Served {
         let is_past = shown < newest;
         let revision = AtomicI64::new(shown);
         let (used_bytes, changes) = (OnceLock::new(), None);
-        let (auth, unpacked) = (None, Mutex::default());
+        let (auth, unpacked) = (None, OnceLock::new());
         Ok(Self {
             opened,
             unpacked,
+            unpacking: Mutex::default(),
             versions,
+            key_counts: KeyCounts::default(),
             header,
             shown,
             is_past,
@@ -164,19 +169,25 @@ impl Served {
     }
 
     pub(super) fn values(&self) -> ValueReader<'_> {
-        self.opened.values()
+        self.opened.values().with_unpacked(self.unpacked.get().map(Opened::bytes))
     }
 
-    fn unpacked(&self) -> Result<Option<Arc<Opened>>, Error> {
-        let mut known = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.is_none() {
-            *known = self
-                .opened
-                .decompress_if_still_compressed(&Silent)
-                .map_err(Error::Unpack)?
-                .map(Arc::new);
+    /// The input with all its pages. A compressed snapshot is unpacked for the first caller.
+    fn unpacked(&self) -> Result<&Opened, Error> {
+        let Some(snapshot) = self.opened.still_compressed_db() else { return Ok(&self.opened) };
+        let _only_caller = self.unpacking.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(unpacked) = self.unpacked.get() {
+            return Ok(unpacked);
         }
-        Ok(known.clone())
+
+        // The whole copy replaces the spool, so it gets its space. Other requests may start a new
+        // spool until the copy is complete.
+        snapshot.value_spool.release();
+        let unpacked =
+            self.opened.decompress_if_still_compressed(&Silent).map_err(Error::Unpack)?;
+        let unpacked = unpacked.map_or(&self.opened, |it| self.unpacked.get_or_init(|| it));
+        snapshot.value_spool.release();
+        Ok(unpacked)
     }
 
     /// Answers a request that reads.
@@ -225,12 +236,10 @@ impl Served {
             let content = state.changes.and_then(Changes::content);
             Ok((content, state.header()))
         })?;
-        let unpacked = self.unpacked()?;
-        let opened = unpacked.as_deref().unwrap_or(&self.opened);
-        let settled = |answer| self.settled(opened.check_state().map_err(Error::Moved).and(answer));
+        let opened = self.unpacked()?;
         let store = Store::new(opened.database()?);
         let Some(content) = content else {
-            return settled(read(Whole { store, header, is_file: true }));
+            return self.settled(read(Whole { store, header, is_file: true }));
         };
         if self.is_past {
             return Err(Error::PastSnapshot);
@@ -240,13 +249,15 @@ impl Served {
         let db = Image::of_member(changed.bytes()).db(Limits::default())?;
         let answer = read(Whole { store: Store::new(db), header, is_file: false });
         changed.check().map_err(|source| Error::Moved(self.opened.file_changed_error(source)))?;
-        settled(answer)
+        self.settled(answer)
     }
 
     /// Returns `answer` if the file did not change since it was opened. Every answer passes through here.
     pub(super) fn settled<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
         // A changed file is also the likely reason for damage that was not there when it was opened.
-        self.opened.check_state().map_err(Error::Moved)?;
+        for opened in std::iter::once(&self.opened).chain(self.unpacked.get()) {
+            opened.check_state().map_err(Error::Moved)?;
+        }
         answer
     }
 }

@@ -78,7 +78,7 @@ impl<'s> View<'s> {
             None => self.past.places(interval.from(), interval.end())?,
         };
         let changed = self.state.changes.map(|changes| changes.latest(interval, self.revision));
-        Ok(Found { past: self.past, places, changed: changed.unwrap_or_default() })
+        Ok(Found { view: *self, places, changed: changed.unwrap_or_default() })
     }
 
     /// The record of `key`, or `None` if the key does not exist.
@@ -144,7 +144,7 @@ impl Keys for View<'_> {
 /// The keys of an interval.
 #[derive(Debug)]
 pub(super) struct Found<'s> {
-    past: Past<'s, 's>,
+    view: View<'s>,
     places: Range<usize>,
     /// The keys that changed since, in order, with their latest version. `None` means that the key was deleted.
     changed: Vec<(&'s [u8], Option<KeyValueRef<'s>>)>,
@@ -153,9 +153,12 @@ pub(super) struct Found<'s> {
 impl<'s> Found<'s> {
     /// The number of keys.
     pub fn count(&self) -> Result<usize, mvcc::Error> {
-        let mut count = self.past.count(self.places.clone());
+        let View { state: State { served, .. }, past, revision } = self.view;
+        let in_file = revision.min(served.versions.revision());
+        let mut count =
+            served.key_counts.count(in_file, self.places.clone(), |places| past.count(places));
         for (key, kv) in &self.changed {
-            count = count.saturating_sub(usize::from(self.past.get(key)?.is_some()));
+            count = count.saturating_sub(usize::from(past.get(key)?.is_some()));
             count = count.saturating_add(usize::from(kv.is_some()));
         }
         Ok(count)
@@ -163,7 +166,7 @@ impl<'s> Found<'s> {
 
     /// The keys with their values, in order. Those in the file are read as you iterate.
     pub fn records(&self) -> impl Iterator<Item = Result<KeyValueRef<'s>, mvcc::Error>> {
-        let old = self.past.records(self.places.clone()).map(|record| Ok(record?.kv));
+        let old = self.view.past.records(self.places.clone()).map(|record| Ok(record?.kv));
         let mut old = old.peekable();
         let mut changed = self.changed.iter().peekable();
         std::iter::from_fn(move || {
