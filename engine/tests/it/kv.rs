@@ -2,6 +2,7 @@
 //! each read. The conformance tests `kv::` compare its answers with those of real servers.
 
 use std::{
+    collections::VecDeque,
     fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -151,6 +152,60 @@ fn an_earlier_end_proves_that_a_key_is_absent_but_a_salvage_does_not() {
 }
 
 #[test]
+fn no_end_and_no_count_of_a_salvaged_input_hides_that_keys_may_be_lost() {
+    let dir = case("wal-damage-not-in-findings");
+    let kv = open_with(&dir.path().join("damaged"), |options| options.salvage = true).kv().unwrap();
+
+    for mut results in [
+        Vec::from_iter(kv.prefix("").rev()),
+        Vec::from_iter(kv.prefix("").keys_only()),
+        Vec::from_iter(kv.prefix("").keys_only().rev()),
+    ] {
+        assert_eq!(results.pop().unwrap().unwrap_err().kind(), ErrorKind::Damage);
+        assert!(results.len() >= 10 && results.iter().all(Result::is_ok));
+    }
+    assert_eq!(kv.prefix("").try_count().unwrap_err().kind(), ErrorKind::Damage);
+    assert!(kv.prefix("/cfg/k20").try_count().is_err());
+    assert!(kv.prefix("/cfg/k20").next_back().unwrap().is_err());
+    assert!(kv.history("/cfg/k10").last().unwrap().is_err());
+
+    let mut failed = kv.prefix("");
+    assert!(failed.any(|item| item.is_err()));
+    assert!(failed.try_count().is_err());
+    assert!(failed.next_back().is_none());
+}
+
+#[test]
+fn steps_from_both_ends_return_each_item_once() {
+    let dir = unpack("kube-36");
+    let mut rng = fastrand::Rng::with_seed(1);
+    for path in plain_and_compressed(dir.path()) {
+        let kv = Reader::open_mapped(path).unwrap().kv().unwrap();
+        for forward_percent in [0, 2, 50, 98, 100] {
+            let mut expected = VecDeque::from(all_items(&kv));
+            let mut items = kv.prefix("");
+            let keys_only_from = rng.usize(1..expected.len());
+
+            while !expected.is_empty() {
+                if expected.len() == keys_only_from {
+                    items = items.keys_only();
+                    expected.iter_mut().for_each(|item| item.value.clear());
+                }
+                assert_eq!(items.try_count().unwrap(), expected.len());
+                let (item, wanted) = match rng.u8(..100) < forward_percent {
+                    true => (items.next(), expected.pop_front()),
+                    false => (items.next_back(), expected.pop_back()),
+                };
+                assert_eq!(item.transpose().unwrap(), wanted);
+            }
+
+            assert_eq!(items.try_count().unwrap(), 0);
+            assert!(items.next_back().is_none() && items.next().is_none());
+        }
+    }
+}
+
+#[test]
 fn a_truncated_wal_is_refused() {
     let dir = case("wal-damage-not-in-findings");
     let member = dir.path().join("intact");
@@ -222,6 +277,8 @@ fn a_truncation_during_an_iteration_gives_the_right_items_and_then_one_error() {
             assert!(results.pop().unwrap().is_err());
             assert!(expected.starts_with(&Vec::from_iter(results.into_iter().map(Result::unwrap))));
             assert!(kv.get("absent").is_err());
+            assert!(kv.prefix("").try_count().is_err());
+            assert!(kv.prefix("").keys_only().next_back().unwrap().is_err());
         }
     }
 }

@@ -9,6 +9,7 @@ mod causes;
 mod certificates;
 mod clock;
 mod codes;
+mod compressed_reads;
 mod container;
 mod costly;
 mod cpu_time;

@@ -78,7 +78,7 @@ fn a_file_that_leaves_the_job_no_memory_in_the_cgroup_is_not_loaded() {
 }
 
 /// Starts a process that sees the files of a cgroup in a mount namespace of its own, and changes no real one.
-const WITH_CGROUP_LIMIT: &str = r#"unshare --mount --propagation private sh -ec '
+pub const WITH_CGROUP_LIMIT: &str = r#"unshare --mount --propagation private sh -ec '
         mount -t tmpfs tmpfs /sys/fs/cgroup
         mkdir /sys/fs/cgroup/memory
         echo 200000000 | tee /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes

@@ -21,8 +21,8 @@ use crate::{
     short_of_memory::in_own_process,
 };
 
-const RECIPIENT: &str = "age1z0ncryqnxrsfzn3xfxgvahqck7dk58pg7m7x5dw0x54gvq528s4sv8jwhw";
-const IDENTITY: &str =
+pub const RECIPIENT: &str = "age1z0ncryqnxrsfzn3xfxgvahqck7dk58pg7m7x5dw0x54gvq528s4sv8jwhw";
+pub const IDENTITY: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/released/42d8be2/files/identity.txt");
 const SNAPSHOT: &[u8] = include_bytes!("../../../testdata/released/42d8be2/files/plain.db");
 

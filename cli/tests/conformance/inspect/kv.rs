@@ -111,14 +111,13 @@ fn as_fact(item: &KeyValue) -> facts::Kv {
 }
 
 fn compare_ranges(kv: &Kv, server: &Gateway, rng: &mut Rng) -> Result<()> {
-    let served = |start: &[u8], end: &[u8]| -> Result<Vec<facts::Kv>> {
-        let request = json!({"key": key(start), "range_end": key(end), "revision": kv.revision().to_string()});
-        list(&server.call("kv/range", &request)?["kvs"]).iter().map(facts::kv).collect()
-    };
-    let compare = |ours: KeyValues, start: &[u8], end: &[u8]| -> Result<()> {
+    let request = |start: &[u8], end: &[u8]| json!({"key": key(start), "range_end": key(end), "revision": kv.revision().to_string()});
+    let served = |start: &[u8], end: &[u8]| range_items(server, &request(start, end));
+    let mut variant_rng = rng.fork();
+    let mut compare = |ours: KeyValues, start: &[u8], end: &[u8]| -> Result<()> {
         let items = ours.clone().collect::<Result<Vec<_>, _>>()?;
         ensure!(items.iter().map(as_fact).eq(served(start, end)?), "{ours:?}");
-        Ok(())
+        compare_variant(ours, server, request(start, end), &mut variant_rng)
     };
     let start = random_key(rng);
     // As a range end, a single zero byte would mean all keys to the server.
@@ -138,6 +137,39 @@ fn compare_ranges(kv: &Kv, server: &Gateway, rng: &mut Rng) -> Result<()> {
     )
 }
 
+fn range_items(server: &Gateway, request: &Value) -> Result<Vec<facts::Kv>> {
+    list(&server.call("kv/range", request)?["kvs"]).iter().map(facts::kv).collect()
+}
+
+/// Compares the count of a range, and its keys with a random order, limit and choice of values.
+fn compare_variant(
+    ours: KeyValues,
+    server: &Gateway,
+    mut request: Value,
+    rng: &mut Rng,
+) -> Result<()> {
+    let (is_descending, is_keys_only) = (rng.bool(), rng.bool());
+    let limit = [1, rng.usize(2..30), 1000][rng.usize(..3)];
+    request["sort_order"] = json!(if is_descending { "DESCEND" } else { "ASCEND" });
+    request["keys_only"] = json!(is_keys_only);
+    request["limit"] = json!(limit.to_string());
+    let answer = server.call("kv/range", &request)?;
+    let served = list(&answer["kvs"]).iter().map(facts::kv).collect::<Result<Vec<_>>>()?;
+
+    let ours = if is_keys_only { ours.keys_only() } else { ours };
+    ensure!(ours.try_count()? as i64 == int(&answer["count"])?, "the count of {request}");
+    let items: Result<Vec<_>, _> = match is_descending {
+        true => ours.clone().rev().take(limit).collect(),
+        false => ours.clone().take(limit).collect(),
+    };
+    ensure!(items?.iter().map(as_fact).eq(served.iter().cloned()), "{request} in {ours:?}");
+    if is_descending {
+        let last = ours.last().transpose()?;
+        ensure!(last.as_ref().map(as_fact).as_ref() == served.first(), "the last of {request}");
+    }
+    Ok(())
+}
+
 fn compare_history(kv: &Kv, name: &[u8], compacted: i64, events: &[Value]) -> Result<()> {
     let mut watched = Vec::new();
     for event in events {
@@ -147,6 +179,8 @@ fn compare_history(kv: &Kv, name: &[u8], compacted: i64, events: &[Value]) -> Re
     watched.retain(|(_, item)| item.key == key(name) && item.mod_revision <= kv.revision());
 
     let mut ours = kv.history(name).collect::<Result<Vec<_>, _>>()?;
+    let newest_first = kv.history(name).rev().collect::<Result<Vec<_>, _>>()?;
+    ensure!(newest_first.iter().rev().eq(&ours), "{name:?} backwards in {kv:?}");
     ours.retain(|(_, item)| item.mod_revision > compacted);
 
     ensure!(

@@ -13,7 +13,7 @@ use crate::{
         Answered, Input, Long, Sink, ask, ask_about_few, ask_without_decompressing,
         reading::{
             index::{IndexScope, KeyRange},
-            key_value::copy_batch,
+            key_value::{copy_batch, copy_without_value},
             past::{WalHistory, nearest_revision_readable_from_db},
             sink::sink_error,
         },
@@ -250,12 +250,12 @@ fn list(
     let values = input.values();
     if options.keys_only {
         for record in records {
-            let kv = record?.kv;
-            let value_bytes = values.len_bytes(kv.value);
-            each(&head, KeyValue { value_bytes, ..KeyValue::copy_from(&kv, false) })?;
+            each(&head, copy_without_value(record?, values))?;
         }
     } else {
-        while let Some(batch) = copy_batch(&mut records, values, progress)? {
+        while let Some(batch) =
+            copy_batch(&mut records, values, values.copy_batch_bytes(), progress)?
+        {
             batch.into_iter().try_for_each(|kv| each(&head, kv))?;
         }
     }

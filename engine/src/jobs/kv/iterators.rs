@@ -1,6 +1,11 @@
 //! Lazy iterators, which copy and check one batch of records at a time.
 
-use std::{collections::VecDeque, fmt, iter::FusedIterator, ops::Range};
+use std::{
+    collections::VecDeque,
+    fmt,
+    iter::{self, FusedIterator},
+    ops::Range,
+};
 
 use super::Kv;
 use crate::{
@@ -10,27 +15,39 @@ use crate::{
         ChangeType,
         reading::{
             index::KeyRange,
-            key_value::{KeyValue, copy_batch},
+            key_value::{KeyValue, copy_batch, copy_without_value},
         },
     },
-    keyspace::mvcc::{self, Past},
+    keyspace::mvcc::{self, Direction, Past, Record},
 };
 
-/// The first batch is short, for a caller that takes only a few items. The later ones grow fast,
-/// because each can cost a pass over a compressed snapshot. `copy_batch` limits their bytes.
-const FIRST_BATCH_LEN: usize = 16;
+/// The first batch has one item, for a caller that takes no more. The later ones grow fast, because
+/// each can cost a pass over a compressed snapshot. `copy_batch` limits their bytes.
 const BATCH_GROWTH: usize = 16;
+/// Without values, a longer batch would save nothing.
+const KEYS_ONLY_BATCH_LEN: usize = 256;
 
 /// The keys of [`Kv::prefix`] or [`Kv::range`], with their values.
 ///
-/// The iterator ends after its first error. The items before that error are correct.
+/// You can read from both ends, and `next_back` and `last` read only the key that they return.
+///
+/// ```
+/// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+/// # let kv = etcdsnap_engine::Reader::open("backup.db")?.kv()?;
+/// let descending = kv.prefix("/app/").rev().collect::<Result<Vec<_>, _>>()?;
+/// assert_eq!(descending[0].key, b"/app/size");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// The iterator ends after its first error, at both ends. The items before that error are correct.
+/// [`Iterator::count`] counts the error as an item, so use [`KeyValues::try_count`] instead.
 #[derive(Clone, Debug)]
 #[must_use = "an iterator reads nothing until you consume it"]
 pub struct KeyValues(BatchCursor);
 
-/// The changes of [`Kv::history`].
+/// The changes of [`Kv::history`]. Use `rev` to start with the newest one.
 ///
-/// The iterator ends after its first error. The items before that error are correct.
+/// The iterator ends after its first error, at both ends. The items before that error are correct.
 #[derive(Clone, Debug)]
 #[must_use = "an iterator reads nothing until you consume it"]
 pub struct Events(BatchCursor);
@@ -38,6 +55,46 @@ pub struct Events(BatchCursor);
 impl KeyValues {
     pub(super) fn new(kv: Kv, range: KeyRange) -> Self {
         Self(BatchCursor::new(kv, KvQuery::Range(range)))
+    }
+
+    /// Leaves the `value` of each remaining item empty, like `etcdctl get --keys-only`. The other
+    /// fields stay, including `value_bytes`. Nothing is decompressed.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// # let kv = etcdsnap_engine::Reader::open("backup.db")?.kv()?;
+    /// for item in kv.prefix("/app/").keys_only() {
+    ///     let item = item?;
+    ///     println!("{} has {} bytes", item.key.escape_ascii(), item.value_bytes);
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keys_only(mut self) -> Self {
+        self.0.is_keys_only = true;
+        for (_, item) in self.0.front.events.iter_mut().chain(&mut self.0.back.events) {
+            item.value = Vec::new();
+        }
+        self
+    }
+
+    /// Counts the keys that the iterator has not returned yet, like `etcdctl get --count-only`.
+    /// This uses the index, and reads no values.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// # let kv = etcdsnap_engine::Reader::open("backup.db")?.kv()?;
+    /// assert_eq!(kv.prefix("/app/").try_count()?, 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If the file has changed or cannot be read, or if keys may be [lost](Kv#missing-data).
+    pub fn try_count(&self) -> Result<usize, Error> {
+        let BatchCursor { kv, front, back, .. } = &self.0;
+        let unread =
+            kv.shared.read(kv.revision(), |keys| Ok(keys.count(self.0.unread_in(&keys)?)))?;
+        self.0.require_all_items()?;
+        Ok(front.events.len() + unread + back.events.len())
     }
 }
 
@@ -51,15 +108,39 @@ impl Iterator for KeyValues {
     type Item = Result<KeyValue, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.0.next_event()?.map(|(_, item)| item))
+        self.0.next_event(Direction::Forward).map(without_change)
     }
+
+    fn last(self) -> Option<Self::Item> {
+        self.0.last_event().map(without_change)
+    }
+}
+
+impl DoubleEndedIterator for KeyValues {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.next_event(Direction::Backward).map(without_change)
+    }
+}
+
+fn without_change(event: Result<Event, Error>) -> Result<KeyValue, Error> {
+    event.map(|(_, item)| item)
 }
 
 impl Iterator for Events {
     type Item = Result<(ChangeType, KeyValue), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next_event()
+        self.0.next_event(Direction::Forward)
+    }
+
+    fn last(self) -> Option<Self::Item> {
+        self.0.last_event()
+    }
+}
+
+impl DoubleEndedIterator for Events {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.next_event(Direction::Backward)
     }
 }
 
@@ -82,17 +163,43 @@ impl KvQuery {
             Self::History { .. } => Ok(0..0),
         }
     }
+
+    /// Removes `positions` up to the next record, and returns it.
+    fn take_record<'a>(
+        &self,
+        keys: &Past<'_, 'a>,
+        positions: &mut Range<usize>,
+        direction: Direction,
+    ) -> Option<Result<Record<'a>, mvcc::Error>> {
+        match self {
+            Self::Range(_) => keys.take_record(positions, direction),
+            Self::History { .. } => keys.version_at(direction.nth(positions, 0)?),
+        }
+    }
 }
 
+type Event = (ChangeType, KeyValue);
+
+/// The remaining items are those of `front`, those at the unread positions, and those of `back`.
 #[derive(Clone)]
 struct BatchCursor {
     kv: Kv,
     query: KvQuery,
+    is_keys_only: bool,
     /// `None` until the first batch is read.
     unread_positions: Option<Range<usize>>,
-    next_batch_len: usize,
-    checked_events: VecDeque<(ChangeType, KeyValue)>,
+    front: Batch,
+    back: Batch,
     has_ended: bool,
+}
+
+/// The checked items at one end of the iterator.
+#[derive(Clone, Default)]
+struct Batch {
+    /// The outermost is the first.
+    events: VecDeque<Event>,
+    /// The most items that this batch could have had, or 0 if this end was never read.
+    most_len: usize,
 }
 
 impl BatchCursor {
@@ -100,48 +207,90 @@ impl BatchCursor {
         Self {
             kv,
             query,
+            is_keys_only: false,
             unread_positions: None,
-            next_batch_len: FIRST_BATCH_LEN,
-            checked_events: VecDeque::new(),
+            front: Batch::default(),
+            back: Batch::default(),
             has_ended: false,
         }
     }
 
-    fn next_event(&mut self) -> Option<Result<(ChangeType, KeyValue), Error>> {
-        if self.checked_events.is_empty() && !self.has_ended {
-            let outcome = self.read_batch();
-            self.has_ended = self.checked_events.is_empty();
-            if let Err(error) = outcome {
-                return Some(Err(error));
-            }
+    /// The batch at which a step in this `direction` begins, and the one at the other end.
+    fn batches(&mut self, direction: Direction) -> (&mut Batch, &mut Batch) {
+        match direction {
+            Direction::Forward => (&mut self.front, &mut self.back),
+            Direction::Backward => (&mut self.back, &mut self.front),
         }
-        self.checked_events.pop_front().map(Ok)
     }
 
-    fn read_batch(&mut self) -> Result<(), Error> {
+    fn next_event(&mut self, direction: Direction) -> Option<Result<Event, Error>> {
+        if self.has_ended {
+            return None;
+        }
+        let event = self.take_event(direction).transpose();
+        self.has_ended = !matches!(event, Some(Ok(_)));
+        event
+    }
+
+    fn take_event(&mut self, direction: Direction) -> Result<Option<Event>, Error> {
+        if let Some(event) = self.batches(direction).0.events.pop_front() {
+            return Ok(Some(event));
+        }
+        self.read_batch(direction)?;
+
+        let (near, far) = self.batches(direction);
+        match near.events.pop_front().or_else(|| far.events.pop_back()) {
+            Some(event) => Ok(Some(event)),
+            None => self.require_all_items().map(|()| None),
+        }
+    }
+
+    /// What a forward iteration would return last. That is an error if items may be missing.
+    fn last_event(mut self) -> Option<Result<Event, Error>> {
+        let last = self.next_event(Direction::Backward)?;
+        Some(last.and_then(|event| self.require_all_items().map(|()| event)))
+    }
+
+    fn require_all_items(&self) -> Result<(), Error> {
+        self.kv.shared.require_proof_of_absence()
+    }
+
+    fn unread_in(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
+        self.unread_positions.clone().map_or_else(|| self.query.positions_in(keys), Ok)
+    }
+
+    /// Replaces the empty batch at one end. If this fails, the items remain unread.
+    fn read_batch(&mut self, direction: Direction) -> Result<(), Error> {
+        let (near, far) = self.batches(direction);
+        let most_len = near.most_len.saturating_mul(BATCH_GROWTH).max(1);
+        let ends_in_use = if far.events.is_empty() { 1 } else { 2 };
+
         let shared = &self.kv.shared;
         let mut changes = Vec::new();
-        let batch = shared.read(self.kv.revision(), |keys| {
-            let positions = match &mut self.unread_positions {
-                Some(positions) => positions,
-                unknown => unknown.insert(self.query.positions_in(&keys)?),
-            };
-
-            let end = positions.end;
-            let records = positions.filter_map(|position| match self.query {
-                KvQuery::Range(_) => keys.record_before(position, end),
-                KvQuery::History { .. } => keys.version_at(position),
-            });
-            let mut records = records.take(self.next_batch_len).inspect(|record| {
+        let (items, unread) = shared.read(self.kv.revision(), |keys| {
+            let mut unread = self.unread_in(&keys)?;
+            let records = iter::from_fn(|| self.query.take_record(&keys, &mut unread, direction));
+            let mut records = records.take(most_len).inspect(|record| {
                 let is_deletion = record.as_ref().is_ok_and(|record| record.key.tombstone);
                 changes.push(if is_deletion { ChangeType::Delete } else { ChangeType::Put });
             });
-            copy_batch(&mut records, shared.input.values(), &Silent)
+
+            let values = shared.input.values();
+            let items = if self.is_keys_only {
+                let records = records.take(KEYS_ONLY_BATCH_LEN);
+                records
+                    .map(|it| Ok(copy_without_value(it?, values)))
+                    .collect::<Result<_, mvcc::Error>>()?
+            } else {
+                let most_bytes = values.copy_batch_bytes() / ends_in_use;
+                copy_batch(&mut records, values, most_bytes, &Silent)?.unwrap_or_default()
+            };
+            Ok((items, unread))
         })?;
 
-        let Some(batch) = batch else { return shared.require_proof_of_absence() };
-        self.checked_events.extend(changes.into_iter().zip(batch));
-        self.next_batch_len = self.next_batch_len.saturating_mul(BATCH_GROWTH);
+        self.unread_positions = Some(unread);
+        *self.batches(direction).0 =
+            Batch { events: changes.into_iter().zip(items).collect(), most_len };
         Ok(())
     }
 }

@@ -50,6 +50,14 @@ use crate::{
 /// The pages and the WAL are checked, but the keys and values in a db have no checksums. Only
 /// [`Reader::verify`](crate::Reader::verify) checks the SHA-256 checksum of a snapshot.
 ///
+/// # Compressed snapshots
+///
+/// A read decompresses only the chunks that hold its values. Once the reads add up to one and a
+/// half passes over the snapshot, each decompressed chunk is also kept in an unnamed file in
+/// `TMPDIR`, so any number of reads costs a few passes. For an encrypted snapshot, that file is in
+/// memory. If it does not fit, reads are slower but still succeed. [`KeyValues::keys_only`] and
+/// [`KeyValues::try_count`] decompress nothing.
+///
 /// # Changes to the file
 ///
 /// A `Kv` never follows its path to a newer state, and it survives the removal of its file. A
@@ -153,7 +161,7 @@ impl Kv {
 
         let batch = self.shared.read(self.revision, |keys| {
             let mut records = keys.records(keys.place_of(key)?);
-            copy_batch(&mut records, self.shared.input.values(), &Silent)
+            copy_batch(&mut records, self.shared.input.values(), usize::MAX, &Silent)
         })?;
 
         match batch {

@@ -6,7 +6,7 @@ use super::json::base64;
 use crate::{
     base::progress::Progress,
     formats::pb::wire::KeyValueRef,
-    input::in_place::ValueReader,
+    input::in_place::{ValueReader, take_batch},
     keyspace::mvcc::{Error, Record},
 };
 
@@ -60,21 +60,30 @@ impl KeyValue {
     }
 }
 
-/// Takes as many of `records` as should be in memory together, and copies them with their values.
-/// Returns `None` if there are no more.
+/// Takes about `most_bytes` of `records`, and copies them with their values. Returns `None` if
+/// there are no more.
 pub(crate) fn copy_batch<'a>(
     records: &mut dyn Iterator<Item = Result<Record<'a>, Error>>,
     values: ValueReader<'_>,
+    most_bytes: usize,
     progress: &dyn Progress,
 ) -> Result<Option<Vec<KeyValue>>, Error> {
     let key_values = records.map(|record| record.map(key_value_with_mod_revision));
-    let mut batches = values.batches(key_values, |kv| kv.key.len() + values.len_bytes(kv.value));
-    let Some(batch) = batches.next().transpose()? else { return Ok(None) };
+    let batch = take_batch(key_values, most_bytes, |kv| kv.key.len() + values.len_bytes(kv.value))?;
+    if batch.is_empty() {
+        return Ok(None);
+    }
 
     let includes_value = true;
     values
         .map_records_with_values(&batch, progress, |kv| KeyValue::copy_from(&kv, includes_value))
         .map(Some)
+}
+
+/// Copies everything of a record except its value, which is not read.
+pub(crate) fn copy_without_value(record: Record<'_>, values: ValueReader<'_>) -> KeyValue {
+    let kv = key_value_with_mod_revision(record);
+    KeyValue { value_bytes: values.len_bytes(kv.value), ..KeyValue::copy_from(&kv, false) }
 }
 
 /// A tombstone stores only its key.

@@ -34,6 +34,7 @@ pub(crate) use index::sum_live;
 pub use key_name::KeyName;
 pub(crate) use obsolete::NonCurrentRecordSet;
 pub use record::Record;
+pub(crate) use versions::Direction;
 pub use versions::{Past, Versions};
 pub use view::View;
 

@@ -230,6 +230,23 @@ impl Part<'_, '_> {
     }
 }
 
+/// The order in which the places of the index are read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Direction {
+    Forward,
+    Backward,
+}
+
+impl Direction {
+    /// Removes `skipped` of the `places`, and then removes and returns the next one.
+    pub fn nth(self, places: &mut Range<usize>, skipped: usize) -> Option<usize> {
+        match self {
+            Self::Forward => places.nth(skipped),
+            Self::Backward => places.nth_back(skipped),
+        }
+    }
+}
+
 /// The keys as they were at a revision.
 #[derive(Clone, Copy, Debug)]
 pub struct Past<'v, 'a> {
@@ -300,28 +317,30 @@ impl<'a> Past<'_, 'a> {
     /// The records of the existing keys at `places`, in key order. They are read as you iterate.
     pub fn records(
         &self,
-        places: Range<usize>,
+        mut places: Range<usize>,
     ) -> impl Iterator<Item = Result<Record<'a>, Error>> + '_ {
-        let end = places.end;
-        places.filter_map(move |place| self.record_before(place, end))
+        std::iter::from_fn(move || self.take_record(&mut places, Direction::Forward))
     }
 
-    /// The record at `place` if its key exists, for a caller that reads on until the place `end`.
-    pub(crate) fn record_before(
+    /// Removes `places` up to the next key that exists, and returns its record.
+    pub(crate) fn take_record(
         &self,
-        place: usize,
-        end: usize,
+        places: &mut Range<usize>,
+        direction: Direction,
     ) -> Option<Result<Record<'a>, Error>> {
         // Neighbouring keys lie far apart in the file.
         const PREFETCHED_KEYS: usize = 8;
         let bucket = self.bucket.as_ref()?;
-        if place.saturating_add(PREFETCHED_KEYS) < end
-            && let Some(soon) = self.visible(place + PREFETCHED_KEYS)
-        {
-            bucket.db().prefetch(soon.page());
-        }
+        loop {
+            let soon = direction.nth(&mut places.clone(), PREFETCHED_KEYS);
+            if let Some(soon) = soon.and_then(|place| self.visible(place)) {
+                bucket.db().prefetch(soon.page());
+            }
 
-        Some(self.visible(place)?.record(bucket))
+            if let Some(version) = self.visible(direction.nth(places, 0)?) {
+                return Some(version.record(bucket));
+            }
+        }
     }
 
     /// The positions of the puts and deletions of `key` up to this revision, the oldest first.
