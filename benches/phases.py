@@ -1,0 +1,41 @@
+"""Measures the CPU time and memory of a running program. `kv_reads.rs` explains the phases."""
+
+import os
+import select
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+
+class PhaseCost(NamedTuple):
+    cpu_seconds: float
+    peak_anonymous_bytes: int
+    value_bytes: int
+
+
+def cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def anonymous_bytes(pid: int) -> int:
+    status = Path(f"/proc/{pid}/status").read_text()
+    if "RssAnon:" not in status:
+        sys.exit("a measured program has exited early; see its error above")
+    return 1024 * int(status.split("RssAnon:")[1].split()[0])
+
+
+def measure_phase(child: subprocess.Popen[bytes]) -> PhaseCost:
+    assert child.stdin and child.stdout
+    before = cpu_seconds(child.pid)
+    child.stdin.write(b"\n")
+
+    peak = 0
+    has_ended = False
+    while not has_ended:
+        has_ended = bool(select.select([child.stdout], [], [], 0.002)[0])
+        peak = max(peak, anonymous_bytes(child.pid))
+
+    value_bytes = int(child.stdout.readline())
+    return PhaseCost(cpu_seconds(child.pid) - before, peak, value_bytes)
