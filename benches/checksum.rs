@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use etcdsnap_engine::{crc32c::Crc32c, snapshot::Digest};
+use etcdsnap_engine::{internal::crc32c::Crc32c, snapshot::Digest};
 
 fn checksums(criterion: &mut Criterion) {
     let bytes: Vec<u8> =

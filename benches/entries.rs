@@ -1,6 +1,7 @@
 //! Creates a WAL that continues from the end of a [`Workload`].
 
 use etcdsnap_engine::{
+    internal::synthetic::{Workload, key_name},
     pb::{
         etcdserverpb::Metadata,
         kvpb::{
@@ -11,7 +12,6 @@ use etcdsnap_engine::{
         txnpb::{Request, Txn},
         walpb::Snapshot,
     },
-    synthetic::{Workload, key_name},
     wal::Encoder,
 };
 use prost::Message;

@@ -10,12 +10,13 @@ use etcdsnap_engine::{
         check::check,
         write::{BucketOptions, Options as WriterOptions, Writer},
     },
+    internal::synthetic::Workload,
     limits::Limits,
     mvcc::{KeyIndex, KeySpace, hash_kv},
     progress::Silent,
     schema::Store,
-    snapshot::{Image, status, status_hash, verify, write},
-    synthetic::Workload,
+    snapshot::{Image, status, verify, write},
+    status_hash::status_hash,
 };
 
 const WORKLOAD: Workload =

@@ -9,7 +9,7 @@ use std::{
     path::Path,
 };
 
-use etcdsnap_engine::{bolt::write::WriteError, progress::Silent, synthetic::Workload};
+use etcdsnap_engine::{bolt::write::WriteError, internal::synthetic::Workload, progress::Silent};
 use tempfile::TempDir;
 
 pub mod compare;

@@ -11,12 +11,12 @@ use etcdsnap_benches::{built, compare, log};
 use etcdsnap_engine::{
     bolt::Db,
     datadir::MemberFiles,
+    internal::synthetic::Workload,
     limits::Limits,
     progress::Silent,
     replay::{Boot, Until, replay},
     schema::{MetaRecords, Store},
     source::{FaultGuard, Source},
-    synthetic::Workload,
     wal::{Log, Segment, SegmentName},
 };
 use rustix::process::getpid;

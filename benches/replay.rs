@@ -7,12 +7,12 @@ use etcdsnap_benches::{built, log};
 use etcdsnap_engine::{
     bolt::Db,
     datadir::MemberFiles,
+    internal::synthetic::Workload,
     limits::Limits,
     mvcc::{KeyIndex, KeySpace},
     progress::Silent,
     replay::{Boot, Until, replay},
     schema::{MetaRecords, Store},
-    synthetic::Workload,
     wal::{Log, Segment, SegmentName},
 };
 

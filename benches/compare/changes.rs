@@ -144,7 +144,7 @@ impl Change {
         };
         vec![
             label(&self.name, self.etcd.as_deref(), self.cache) + &threads,
-            etcdsnap_engine::text::size(self.bytes),
+            etcdsnap_engine::internal::text::size(self.bytes),
             format!("{:.3}", self.before_seconds),
             format!("{:.3}", self.after_seconds),
             format!("{:+.1}%", (self.ratio - 1.0) * 100.0),

@@ -7,10 +7,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
+    internal::{staging::Stage, synthetic::Workload},
     progress::Progress,
     snapshot,
-    staging::{Filesystem, Space, Stage},
-    synthetic::Workload,
+    staging::{Filesystem, Space},
 };
 
 /// A synthetic snapshot. The same values always give the same bytes.

@@ -1,6 +1,6 @@
 //! Arranges results in lines and tables. The front end escapes and draws them.
 
-use etcdsnap_engine::{finding::counted, jobs::compacted, text::size};
+use etcdsnap_engine::{finding::counted, internal::text::size, schema::compacted};
 
 use super::{
     answer::{Answer, Failure, Figures, FileAnswer, JobAnswer, ScaledAnswer},

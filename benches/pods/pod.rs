@@ -2,10 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use etcdsnap_benches::Random;
-use etcdsnap_engine::{
-    kube::{Object, Version},
-    mvcc::View,
-};
+use etcdsnap_engine::{internal::kube::Version, kube::Object, mvcc::View};
 use serde_json::{Map, Value, json};
 
 /// Creates pods by number.

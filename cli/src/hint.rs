@@ -1,8 +1,9 @@
 //! Translates the engine's hints into commands and flags of this program.
 
 use etcdsnap_engine::{
-    Hint, SystemFault, diagnose,
+    Hint, SystemFault,
     finding::{Action, Code},
+    internal::diagnose,
 };
 
 const SALVAGE: &str = "`etcdsnap salvage` saves the data that is still readable";

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{Arg, CommandFactory as _, parser::ValueSource};
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 use crate::{
     args::{self, Arguments},

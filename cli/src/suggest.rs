@@ -3,7 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Arg;
-use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, datadir, member, shell};
+use etcdsnap_engine::{
+    Cause, Error, ErrorKind, Hint, datadir,
+    internal::{self, shell},
+    member,
+};
 
 use crate::hint;
 use crate::request::Request;
@@ -50,10 +54,12 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         Hint::DeltasTo(to) => makes_a_copy.then(|| request.with("--to", to.to_string()))?,
         Hint::DataDirOrDbAlone => {
             let db = engine?.path()?;
-            request.with_input(db, &datadir::dir_with_wal_of(db)?)?.without(&["--skip-hash-check"])
+            request
+                .with_input(db, &internal::datadir::dir_with_wal_of(db)?)?
+                .without(&["--skip-hash-check"])
         }
         Hint::DoctorOrDbAlone => {
-            Request::new("doctor", [&datadir::dir_with_wal_of(engine?.path()?)?])
+            Request::new("doctor", [&internal::datadir::dir_with_wal_of(engine?.path()?)?])
         }
         Hint::RecoverFolder if makes_a_copy => recover(&request, request.operands.first()?),
         Hint::RecoverFolder => Request::new("doctor", &request.operands).keeping(&request, &[]),

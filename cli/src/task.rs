@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use etcdsnap_engine::{
+    internal::shell,
     jobs::doctor::{NodeAction, Task, Way},
-    shell,
 };
 
 use crate::request::Request;

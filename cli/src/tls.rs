@@ -3,7 +3,7 @@
 use std::{fs::File, io::Read as _, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use etcdsnap_engine::edited;
+use etcdsnap_engine::internal::edited;
 use tokio_rustls::rustls::{
     crypto::{CryptoProvider, aws_lc_rs},
     pki_types::{

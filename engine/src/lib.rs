@@ -91,7 +91,7 @@
 //! | new data dirs | [`diagnose`], [`restore`], [`repair`], [`start_command`] |
 //! | damaged and shared files | [`salvage`], [`redact`] |
 //! | etcd's API, and Kubernetes | [`serve`], `kube`, `manifest` |
-//! | basics | [`finding`], [`progress`], [`source`], [`limits`], [`ids`], [`time`] |
+//! | basics | [`finding`], [`progress`], [`source`], [`staging`], [`limits`], [`ids`], [`time`] |
 //!
 //! # File formats
 //!
@@ -102,10 +102,11 @@
 //! | [`pb`] | etcd's protobuf messages |
 //! | [`container`] | the compressed snapshot |
 //!
-//! The summary of each other module begins with "Helper". These are public because the program needs them.
-//!
 //! A program that follows the README, the examples or the programs on this page keeps working with the next release, unless the change
 //! log gives an upgrade step. Any other item may change.
+
+#![warn(unnameable_types)]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // A unit test shares the judge of `tests/draws`, which names the engine as an embedder does.
 #[cfg(test)]
@@ -130,22 +131,228 @@ mod kubernetes;
 mod recovery;
 pub mod serve;
 
+#[doc(hidden)]
+pub mod internal;
+#[cfg(feature = "testkit")]
+#[doc(hidden)]
+pub mod testkit;
+
 pub use base::os::{FlattenedError, SystemFault};
-pub use base::{
-    crc32c, edited, finding, ids, large_file, limits, progress, raw, shell, source, staging, text,
-    time, url,
-};
+pub use base::{finding, ids, limits, progress, time};
 pub use error::{Cause, Error, ErrorKind, Hint};
-pub use forensics::{redact, salvage};
 pub use formats::{bolt, pb, snapfile, wal};
-pub use input::{archive, clock, container, datadir, member, replay, shelf, v2store};
 pub use jobs::{
     ChangeType,
     keys::KeyValue,
     kv::{Events, KeyValues, Kv},
     reader::Reader,
 };
-pub use keyspace::{mvcc, rewrite, schema, snapshot, status_hash, synthetic};
+pub use keyspace::{mvcc, schema, snapshot};
+
+// The modules below list their exports, so a new item in the engine stays private.
+
+/// Opens backups that are compressed, encrypted or in a tar or zip file.
+///
+/// An [`Archive`](archive::Archive) is recognised by its content. [`Unpacking`](archive::Unpacking)
+/// holds the keys for encrypted backups, and says where temporary files go.
+pub mod archive {
+    pub use crate::input::archive::{
+        Archive, Error, Identities, Recipients, Spool, Stored, Stores, Unpacked, Unpacking, Upload,
+    };
+}
+
+/// Determines when revisions were written.
+///
+/// etcd stores no times, so a [`Clock`](clock::Clock) collects the evidence in the records and the
+/// WAL, and returns an interval for each revision. Without evidence, an end of that interval is
+/// unknown.
+pub mod clock {
+    pub use crate::input::clock::{Bound, Bounds, Clock, Source, Start};
+}
+
+/// The compressed snapshot: a zstd file in the seekable format, with metadata, checksums and an
+/// index of keys.
+///
+/// `zstd -d` turns it back into the snapshot. [`write`](container::write) creates one, and
+/// [`Container`](container::Container) reads it.
+pub mod container {
+    pub use crate::input::container::{
+        Checked, Container, Contents, Entry, Facts, Manifest, ReadAt, Written, write,
+    };
+}
+
+/// Determines whether a path is a data dir, a member dir, a db file or a backup.
+///
+/// [`locate`](datadir::locate) recognises files by their content, not by their names.
+pub mod datadir {
+    pub use crate::input::datadir::{
+        Advice, Error, Foreign, Kind, Located, MemberFiles, Near, Nearby, locate,
+    };
+}
+
+/// Determines what a member's files can be used for.
+///
+/// [`diagnose`](diagnose::diagnose) gives a verdict on one member. To compare several members, use
+/// [`jobs::doctor`].
+pub mod diagnose {
+    pub use crate::recovery::diagnose::{
+        Against, AgainstError, Diagnosis, Evidence, ServerStart, StartOutcome, Verdict,
+        against_log, diagnose,
+    };
+}
+
+/// Decodes the Kubernetes objects that an API server stores in etcd.
+///
+/// [`Object`](kube::Object) decodes a value into the same JSON as the API server, and
+/// [`ObjectKey`](kube::ObjectKey) parses its key.
 #[cfg(feature = "kube")]
-pub use kubernetes::{kube, manifest, yaml};
-pub use recovery::{diagnose, repair, restore, start_command};
+pub mod kube {
+    pub use crate::kubernetes::{
+        kube::{Error, Fields, Object, ObjectKey},
+        yaml::Error as YamlError,
+    };
+
+    /// The certificates that Kubernetes objects contain.
+    pub mod certs {
+        pub use crate::kubernetes::kube::certs::{Certificate, Signer, Validity};
+    }
+
+    /// The differences between two versions of an object, and their authors.
+    pub mod changes {
+        pub use crate::kubernetes::kube::changes::{Author, FieldChange, Owned, Shown};
+    }
+
+    /// How the API server has encrypted a value.
+    pub mod encryption {
+        pub use crate::kubernetes::kube::encryption::{Refused, State, Storage};
+    }
+
+    /// The permissions that roles and their bindings grant.
+    pub mod rbac {
+        pub use crate::kubernetes::kube::rbac::{Grant, Rule};
+    }
+}
+
+/// Reads a static Pod manifest of etcd, such as that of kubeadm, and creates a copy for another
+/// data dir.
+#[cfg(feature = "kube")]
+pub mod manifest {
+    pub use crate::kubernetes::manifest::{Change, Directory, Edited, Error, Manifest};
+}
+
+/// Opens a path as a server would: reads the db and applies the WAL.
+///
+/// [`Options`](member::Options) selects the state to read, for a [`Reader`] and for every job. If
+/// you call [`open`](member::open) yourself, confirm that the files are unchanged before you show a
+/// result. [`with`](member::with) does this for you.
+pub mod member {
+    pub use crate::input::member::{
+        Base, Commit, Committed, DbState, Error, Lacking, Losses, Moment, NotReplayed, Opened,
+        Options, Rebuilt, ReceivedDb, Stray, StrayKind, WalFacts, open, with,
+    };
+}
+
+/// Copies a db without its values, so that it can be attached to a bug report.
+///
+/// The structure, sizes and revisions stay the same. See [`redact_file`](redact::redact_file).
+pub mod redact {
+    pub use crate::forensics::redact::{Error, KeyMap, Keys, Redacted, redact_file};
+}
+
+/// Repairs a member's db if its WAL proves the correct content.
+pub mod repair {
+    /// Corrects the bucket `members` from raft's configuration, and writes a new data dir.
+    pub mod membership {
+        pub use crate::recovery::repair::membership::{Error, Plan};
+    }
+}
+
+/// Computes what a member would serve after a restart: its db, plus the WAL entries that the db
+/// does not contain yet.
+///
+/// [`Boot`](replay::Boot) determines where a server would start, and [`replay`](replay::replay)
+/// applies the entries by the rules of the etcd release that wrote them. Leases do not expire
+/// during a replay.
+pub mod replay {
+    pub use crate::input::replay::{
+        Boot, BootError, Broken, Error, Line, Notable, NotableKind, Outcome, RaftFiles,
+        ReadSnapfile, Refusal, Replayed, Report, State, Target, Until, auth::Auth, empty_db,
+        membership::Membership, replay,
+    };
+
+    /// The keys as a replay reads and changes them.
+    pub mod kv {
+        pub use crate::input::replay::kv::{Condition, Interval, KeyValues, LeaseKeys, Write};
+    }
+}
+
+/// Describes the cluster that a restore creates.
+///
+/// Pass the [`Options`](restore::Options) to [`Reader::restore`] or to [`jobs::restore`].
+pub mod restore {
+    pub use crate::base::url::{UrlError, UrlReason};
+    pub use crate::recovery::restore::{
+        Contents, Error, IdentityError, Member, Options, ReleaseLine, Target,
+    };
+}
+
+/// Writes a new db that has only full pages and the selected records.
+///
+/// The new file is verified while it is written. To change only a few records, use [`bolt::patch`].
+pub mod rewrite {
+    pub use crate::{
+        base::large_file::{Bulk, Checksums, ReadBack, Reader},
+        keyspace::rewrite::{Error, FollowError, Records, Rewrite, Rewritten, Seen},
+    };
+}
+
+/// Writes the readable records of a damaged db to a new one, and reports what is lost.
+///
+/// [`Survey`](salvage::Survey) finds the best available tree, and [`Plan`](salvage::Plan) fills its
+/// gaps and writes the new file. [`Carver`](salvage::Carver) lists the records that free pages
+/// still contain.
+pub mod salvage {
+    pub use crate::forensics::salvage::{
+        BucketFrom, BucketReport, Carved, Carver, Certainty, DamagedRecord, Doubt, Doubtful, Error,
+        Fates, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage, Options, Origin, PageLosses,
+        Plan, RecordCounts, Report, Run, SourceFacts, State, Survey, Tier, Tree, Zeros,
+    };
+}
+
+/// The rules for a directory of backups: which of them to keep, and how far each one has been
+/// verified.
+pub mod shelf {
+    pub use crate::input::shelf::{Age, Note, Policy, Shard, State, Suspect};
+}
+
+/// Reads the bytes of a file, through a memory map or into memory.
+///
+/// With a map, a failing disk or a truncated file raises SIGBUS, which
+/// [`FaultGuard`](source::FaultGuard) turns into an error. **Do not show a result before you have
+/// checked its [`Source`](source::Source)**: until then, the bytes may be zeros that are not in the
+/// file.
+pub mod source {
+    pub use crate::base::source::{Access, Change, Error, FaultGuard, Kind, Source};
+}
+
+/// The destinations of the jobs that write files, and the reasons why one is refused.
+pub mod staging {
+    pub use crate::base::staging::{
+        Filesystem, IoError, Owner, Refusal, Space, SpaceError, Staged, Target, TargetError,
+    };
+}
+
+/// Builds the command lines that start the members of a new cluster.
+pub mod start_command {
+    pub use crate::recovery::start_command::{Node, Start};
+}
+
+/// The hash that etcdutl prints for a snapshot, which does not depend on its pages.
+pub mod status_hash {
+    pub use crate::keyspace::status_hash::status_hash;
+}
+
+/// Reads the keys of etcd's v2 API, which are in the raft snapshots and the WAL instead of the db.
+pub mod v2store {
+    pub use crate::input::v2store::{Error, NotAStore, Summary, V2Key, V2Store};
+}

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 /// clap prints flags with a heading after those without, so a command's own flags come first.
 const HEADING: &str = "Global options";

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_benches::compare::{Block, Changes, Options, Report, Subject, Synthetic};
+use etcdsnap_engine::internal::writing::OutputKind;
 use etcdsnap_engine::jobs::Input;
-use etcdsnap_engine::jobs::writing::OutputKind;
 
 use super::{
     Context,

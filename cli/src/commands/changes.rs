@@ -11,11 +11,12 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, ChangeType, KeyName, Record, ShownValues, Sink as _, StateRead, history as of_key,
+        Change, ChangeType, Record, ShownValues, Sink as _, StateRead, history as of_key,
         keys::Which,
-        log::{self as of_all},
+        log as of_all,
         trace::{self, Shelf},
     },
+    mvcc::KeyName,
 };
 
 use super::{

@@ -10,6 +10,7 @@ use std::{
 use etcdsnap_engine::{
     Cause, Error,
     finding::counted,
+    internal::shell,
     jobs::{
         Change, StateRead,
         deletion::{Deletion, deletion},
@@ -18,7 +19,7 @@ use etcdsnap_engine::{
         put_back::{self, Taken, take},
     },
     member::{Moment, Options},
-    mvcc, shell,
+    mvcc,
 };
 
 use super::Context;

@@ -4,10 +4,12 @@ use anyhow::Result;
 use etcdsnap_engine::{
     clock::Start,
     diagnose::StartOutcome,
-    jobs::Answered,
-    jobs::info::{Info, ReadableInfo, Server, readable_info},
-    jobs::moments::{Moments, moments},
-    member::is_continuous,
+    internal::member::is_continuous,
+    jobs::{
+        Answered,
+        info::{Info, ReadableInfo, Server, readable_info},
+        moments::{Moments, moments},
+    },
 };
 
 use super::Context;

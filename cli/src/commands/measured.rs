@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::metrics::Metrics;
+use etcdsnap_engine::internal::metrics::Metrics;
 
 use super::Context;
 use crate::{exit::say, output::escape};
@@ -18,9 +18,9 @@ pub fn prepare_metrics_file(
     out: &Path,
 ) -> Result<Option<Metrics>> {
     let Some(file) = file else { return Ok(None) };
-    let folder = file
-        .parent()
-        .filter(|it| !it.as_os_str().is_empty() && !etcdsnap_engine::archive::is_url(file));
+    let folder = file.parent().filter(|it| {
+        !it.as_os_str().is_empty() && !etcdsnap_engine::internal::archive::is_url(file)
+    });
     if let Some(reason) = folder.and_then(why_directory_is_unavailable) {
         say(&escape(&format!("warning: no metrics are written because {reason}")));
         return Ok(None);

@@ -4,12 +4,12 @@ use std::{ffi::OsString, os::unix::ffi::OsStrExt as _};
 
 use anyhow::{Result, bail, ensure};
 use etcdsnap_engine::{
+    internal::shell,
     jobs::{
         StateRead,
         keys::Which,
         put_back::{Done, Options, Outcome, QuotaDoubt, Taken, Target, is_dump, take},
     },
-    shell,
 };
 use serde::Serialize;
 

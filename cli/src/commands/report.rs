@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::{
     Error,
     finding::counted,
-    jobs::writing::OutputKind,
+    internal::{staging::Stage, writing::OutputKind},
     jobs::{
         Planned, Words,
         doctor::Task,
@@ -20,7 +20,7 @@ use etcdsnap_engine::{
         },
     },
     progress::{Progress as _, Step},
-    staging::{Filesystem, IoError, Space, Stage, Target},
+    staging::{Filesystem, IoError, Space, Target},
 };
 use serde::Serialize;
 

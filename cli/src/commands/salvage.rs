@@ -2,12 +2,12 @@
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    archive::has_packed_extension,
+    bolt::salvage::Sizing,
     finding::{Code, Finding, Place, Severity, counted},
+    internal::{archive::has_packed_extension, shell},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
-    salvage::{BucketFrom, LostPages, LostRecord, Sizing},
-    shell,
+    salvage::{BucketFrom, LostPages, LostRecord},
 };
 
 use super::{

@@ -3,12 +3,11 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
+    internal::{metrics::Metrics, writing::sources},
     jobs::{
-        convert,
-        metrics::Metrics,
+        Packing, convert,
         prune::{self, Pruned},
         save::{Options, Saved, is_shelf, save},
-        writing::{Packing, sources},
     },
     shelf::Suspect,
     time::Time,

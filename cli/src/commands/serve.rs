@@ -4,10 +4,8 @@ use std::{io::Write as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
-    jobs::{
-        serve::{Options, Saved, save, serve},
-        writing::{OutputKind, apart, require_replaceable, sources},
-    },
+    internal::writing::{OutputKind, apart, require_replaceable, sources},
+    jobs::serve::{Options, Saved, save, serve},
     progress::{Progress as _, Silent},
 };
 

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    archive::is_url,
     finding::counted,
+    internal::archive::is_url,
     jobs::{
         list::{self, Backup, Companion},
         prune,

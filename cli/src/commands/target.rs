@@ -4,10 +4,8 @@ use std::path::Path;
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    jobs::{
-        Output,
-        writing::{self, OutputKind},
-    },
+    internal::writing::{self, OutputKind},
+    jobs::Output,
     staging::Target,
 };
 

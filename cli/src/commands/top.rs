@@ -8,11 +8,12 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::{
-        StateRead, compacted,
+        StateRead,
         keys::Which,
         top::{After, Key, Options, Prediction, Records, Sums, Top, top},
     },
     mvcc::stats::{Account, Grouping, MAX_PREFIXES},
+    schema::compacted,
 };
 
 use super::{Context, no_match::NoMatch};

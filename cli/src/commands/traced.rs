@@ -10,9 +10,9 @@ use std::{
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    internal::shell,
     jobs::trace::{Backup, Onset, Options, Shelf, Trace, Traced, Version},
     member::Moment,
-    shell,
 };
 use serde::Serialize;
 

@@ -2,8 +2,7 @@
 
 use etcdsnap_engine::{
     finding::{Finding, counted},
-    jobs::writing::KeepReason,
-    jobs::{Output, StateRead},
+    jobs::{KeepReason, Output, StateRead},
     member::Committed,
     v2store,
 };

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Result, anyhow, bail};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::receive::{Reading, Sender},
+    internal::receive::{Reading, Sender},
     pb::rpcpb::{AuthenticateResponse, Member, MemberListResponse, Nothing, StatusResponse},
 };
 use hyper::{body::Incoming, client::conn::http2};

@@ -3,7 +3,10 @@
 use std::{fs, path::Path, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use etcdsnap_engine::{kube::certs::Certificate, staging::parent, yaml};
+use etcdsnap_engine::{
+    internal::{staging::parent, yaml},
+    kube::certs::Certificate,
+};
 use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     sign::CertifiedKey,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use etcdsnap_engine::{
     ids::MemberId,
-    jobs::receive::{Disagreement, Reading, Sender},
+    internal::receive::{Disagreement, Reading, Sender},
     pb::rpcpb::Member,
 };
 use tokio::{

@@ -12,7 +12,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use etcdsnap_benches::{compare::on_path, etcd::Etcd};
 use etcdsnap_engine::{
-    jobs::{hashkv::HashKv, rehearsal::Rehearsal},
+    internal::rehearsal::Rehearsal,
+    jobs::hashkv::HashKv,
     member,
     pb::{
         kvpb::PutRequest,

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
-use etcdsnap_engine::{jobs::node::Certificates, kube::certs::Certificate};
+use etcdsnap_engine::{internal::node::Certificates, kube::certs::Certificate};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;

@@ -5,11 +5,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
     FlattenedError, SystemFault,
-    jobs::{
+    internal::{
         node_files::NodeFiles,
         receive::{Disagreement, Received, Receiver, Sender, Transfer},
-        save::Options,
     },
+    jobs::save::Options,
     progress::Progress as _,
 };
 use tokio::time::sleep;

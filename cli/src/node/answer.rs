@@ -5,8 +5,10 @@ use std::path::Path;
 use anyhow::Result;
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{Action, Goal, GoingBack, NewerWrites},
-    jobs::node_files::{Placement, Step},
+    internal::{
+        node::{Action, Goal, GoingBack, NewerWrites},
+        node_files::{Placement, Step},
+    },
 };
 use serde::Serialize;
 

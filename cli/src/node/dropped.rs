@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use anyhow::Result;
-use etcdsnap_engine::{ids::ClusterId, jobs::node::OldDir};
+use etcdsnap_engine::{ids::ClusterId, internal::node::OldDir};
 use serde::{Deserialize, Serialize};
 
 use super::{files, journal};

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use etcdsnap_engine::jobs::node::Node;
+use etcdsnap_engine::internal::node::Node;
 
 use super::files;
 

@@ -9,8 +9,11 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
-    jobs::node::Node,
-    staging::{Owner, Stage, copy_selinux_label, is_mount_point, parent, remains, sync_directory},
+    internal::{
+        node::Node,
+        staging::{Stage, copy_selinux_label, is_mount_point, parent, remains, sync_directory},
+    },
+    staging::Owner,
 };
 use rustix::{
     fs::{FlockOperation, flock},

@@ -11,11 +11,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
     Error, Hint,
     ids::ClusterId,
-    jobs::{
-        doctor::Server,
-        node::{self, Data, Node},
-    },
+    internal::node::{self, Data, Node},
     member,
+    schema::servers::Server,
 };
 use rustix::fs::{FlockOperation, flock};
 

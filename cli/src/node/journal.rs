@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{Goal, Node, Phase},
+    internal::node::{Goal, Node, Phase},
     time::Time,
 };
 use serde::{Deserialize, Serialize};

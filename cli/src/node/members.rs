@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::Objects,
+    internal::node::Objects,
     kube::Object,
     pb::{
         kvpb::{Compare, CompareTarget, DeleteRangeRequest, RangeRequest, TargetUnion},

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
     ids::MemberId,
-    jobs::node::write_joining,
+    internal::node::write_joining,
     pb::{
         etcdserverpb::AlarmType,
         rpcpb::{AlarmRequest, AlarmResponse, Nothing},

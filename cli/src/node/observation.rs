@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::{
+    internal::{
         node::{Data, Founding, LastRestore, Layout, OldDir, Voter},
         receive::Reading,
     },

@@ -9,8 +9,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use etcdsnap_engine::{
-    jobs::node::Node,
+use etcdsnap_engine::internal::{
+    node::Node,
     staging::{Stage, parent, sync_directory},
 };
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::staging::{Owner, parent};
+use etcdsnap_engine::{internal::staging::parent, staging::Owner};
 use rustix::{
     fs::{
         AtFlags, CWD, Dir, FileType, Mode, OFlags, fchmod, fsync, mkdirat, openat, readlinkat,

@@ -1,7 +1,7 @@
 //! Shows and writes the node files of a backup.
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::node_files::{Change, Placement};
+use etcdsnap_engine::internal::node_files::{Change, Placement};
 use serde_json::json;
 
 use super::{Console, host, run, systemd};

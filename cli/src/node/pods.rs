@@ -12,9 +12,11 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
-    jobs::node::{Kubelet, StaticPod},
+    internal::{
+        node::{Kubelet, StaticPod},
+        staging::parent,
+    },
     pb::rpcpb::Nothing,
-    staging::parent,
     time::Time,
 };
 use prost::Message;

@@ -6,8 +6,10 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
-    jobs::node::{Action, Goal, GoingBack, Kubelet, NewerWrites, Phase},
-    jobs::node_files::Placement,
+    internal::{
+        node::{Action, Goal, GoingBack, Kubelet, NewerWrites, Phase},
+        node_files::Placement,
+    },
     progress::Progress as _,
 };
 

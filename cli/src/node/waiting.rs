@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
-    jobs::node::{ApiServer, StaticPod},
+    internal::node::{ApiServer, StaticPod},
     progress::Progress as _,
 };
 

@@ -4,7 +4,8 @@ use etcdsnap_engine::{
     Hint,
     finding::counted,
     jobs::StateRead,
-    member::{Base, Commit, Lacking, LogEnd},
+    member::{Base, Commit, Lacking},
+    wal::LogEnd,
 };
 
 use super::{Message, escape, is_verbose};

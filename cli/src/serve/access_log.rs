@@ -9,7 +9,7 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    jobs::KeyName,
+    mvcc::KeyName,
     pb::{
         kvpb::{CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest},
         requestpb::{LeaseGrantRequest, LeaseRevokeRequest},

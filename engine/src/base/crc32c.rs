@@ -1,4 +1,4 @@
-//! Helper: CRC-32C (Castagnoli), the checksum of etcd's WAL, snapfiles and hashes.
+//! CRC-32C (Castagnoli), the checksum of etcd's WAL, snapfiles and hashes.
 //!
 //! Values are complete checksums, as etcd stores them. They can be extended with more data.
 

@@ -1,4 +1,4 @@
-//! Helper: bounds-checked little- and big-endian reads from untrusted bytes.
+//! Bounds-checked little- and big-endian reads from untrusted bytes.
 //!
 //! Nothing here can panic: a read past the end returns `None`, and the caller adds the place in the file to the error.
 
@@ -37,22 +37,22 @@ impl<'a> Raw<'a> {
     }
 
     /// Little-endian u16 at `offset`.
-    pub fn u16_le(&self, offset: usize) -> Option<u16> {
+    pub(crate) fn u16_le(&self, offset: usize) -> Option<u16> {
         self.slice(offset, 2).map(LittleEndian::read_u16)
     }
 
     /// Little-endian u32 at `offset`.
-    pub fn u32_le(&self, offset: usize) -> Option<u32> {
+    pub(crate) fn u32_le(&self, offset: usize) -> Option<u32> {
         self.slice(offset, 4).map(LittleEndian::read_u32)
     }
 
     /// Little-endian u64 at `offset`.
-    pub fn u64_le(&self, offset: usize) -> Option<u64> {
+    pub(crate) fn u64_le(&self, offset: usize) -> Option<u64> {
         self.slice(offset, 8).map(LittleEndian::read_u64)
     }
 
     /// Big-endian u64 at `offset`.
-    pub fn u64_be(&self, offset: usize) -> Option<u64> {
+    pub(crate) fn u64_be(&self, offset: usize) -> Option<u64> {
         self.slice(offset, 8).map(BigEndian::read_u64)
     }
 }

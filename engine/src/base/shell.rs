@@ -1,4 +1,4 @@
-//! Helper: quoting for POSIX shells.
+//! Quoting for POSIX shells.
 
 use std::{borrow::Cow, ffi::OsStr, path::Path};
 

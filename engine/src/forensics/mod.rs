@@ -1,4 +1,4 @@
 //! Reads what is left in a damaged db, and writes copies that can be shared.
 
-pub mod redact;
-pub mod salvage;
+pub(crate) mod redact;
+pub(crate) mod salvage;

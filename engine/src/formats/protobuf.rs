@@ -22,7 +22,7 @@ pub struct Cursor<'a, const STRICT: bool> {
 
 /// The number, wire type and offset of a field.
 #[derive(Clone, Copy, Debug)]
-pub struct Key {
+pub(crate) struct Key {
     pub number: u32,
     pub wire_type: u64,
     pub offset: usize,
@@ -50,7 +50,7 @@ pub type Reader<'a> = Cursor<'a, false>;
 
 /// Why bytes are no message, with an offset in the whole value.
 #[derive(Clone, Copy, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The message ends inside an integer.
     Integer(usize),
     /// An integer has too many bits.

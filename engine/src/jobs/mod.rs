@@ -38,15 +38,14 @@ pub mod report;
 mod search;
 pub mod serve;
 mod undo;
-pub mod writing;
+pub(crate) mod writing;
 
 pub use crate::input::wal_changes::{CoveredRange, GapCause, HistoryGap};
-pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
+use crate::keyspace::mvcc::KeyName;
 #[cfg(feature = "kube")]
-pub use backup::node_files;
-pub use backup::{
-    compact, convert, defrag, list, metrics, moments, prune, receive, save, verify, verify_many,
-};
+pub(crate) use backup::node_files;
+pub use backup::{compact, convert, defrag, list, moments, prune, save, verify, verify_many};
+pub(crate) use backup::{metrics, receive};
 pub use forensics::{carve, pages, redact, salvage, wal};
 pub use inspect::{
     alarms, at, auth, check, diff, export_v2, hashkv, history, info, keys, leases, log, members,
@@ -59,7 +58,7 @@ pub use kubernetes::{
     kube, kube_access, kube_audit, kube_certs, kube_check, kube_deleted, kube_diff,
     kube_encryption, kube_history, kube_top,
 };
-pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
+pub use reading::ask::{Answered, StateRead, ask};
 pub use reading::change::{Change, ChangeType, FromWal, Record};
 pub use reading::history_coverage::HistoryCoverage;
 pub use reading::input::Input;
@@ -68,12 +67,15 @@ pub use reading::past::WalPeriod;
 pub use reading::secrets::ShownValues;
 pub use reading::sink::{Long, Sink};
 pub use reading::wording::{PlainWords, Words};
-pub use recovery::{doctor, recover, rehearsal, repair_membership, restore};
 #[cfg(feature = "kube")]
-pub use recovery::{node, restore_nodes};
+pub(crate) use recovery::node;
+pub(crate) use recovery::rehearsal;
+#[cfg(feature = "kube")]
+pub use recovery::restore_nodes;
+pub use recovery::{doctor, recover, repair_membership, restore};
 #[cfg(feature = "search")]
 pub use search::{find, trace};
 pub use undo::{archive, deletion, put_back};
-pub use writing::{Output, Planned, Removed};
+pub use writing::{KeepReason, KeptBackup, Output, Packed, Packing, Planned, Removed};
 
-use reading::ask::{ask_without_decompressing, require_non_negative_revision};
+use reading::ask::{ask_about_few, ask_without_decompressing, require_non_negative_revision};

@@ -2,8 +2,8 @@
 
 pub(crate) mod derived_id;
 pub mod mvcc;
-pub mod rewrite;
+pub(crate) mod rewrite;
 pub mod schema;
 pub mod snapshot;
-pub mod status_hash;
-pub mod synthetic;
+pub(crate) mod status_hash;
+pub(crate) mod synthetic;

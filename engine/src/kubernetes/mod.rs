@@ -1,7 +1,7 @@
 //! The objects and the manifests of Kubernetes. Nothing here knows etcd's files.
 
-pub mod kube;
-pub mod manifest;
+pub(crate) mod kube;
+pub(crate) mod manifest;
 #[cfg(feature = "search")]
 pub(crate) mod search;
-pub mod yaml;
+pub(crate) mod yaml;

@@ -12,8 +12,8 @@ use etcdsnap_engine::{
     jobs::{PlainWords, doctor::Options, recover},
     limits::Limits,
     progress::{Progress, Silent},
-    snapshot::status_hash,
     source::{Access, FaultGuard},
+    status_hash::status_hash,
 };
 
 use crate::harness::{

@@ -4,9 +4,12 @@
 use std::time::Duration;
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use etcdsnap_engine::kube::{
-    Object,
-    certs::{Certificate, Certificates, Validity, may_hold},
+use etcdsnap_engine::{
+    kube::{
+        Object,
+        certs::{Certificate, Validity},
+    },
+    testkit::kube::certs::{Certificates, may_hold},
 };
 use serde_json::Value;
 

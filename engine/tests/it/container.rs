@@ -15,6 +15,7 @@ use etcdsnap_engine::{
     Error, ErrorKind,
     container::{self, Container, Contents, Entry, Facts, ReadAt},
     finding::{Code, Place},
+    internal::synthetic::Workload,
     jobs::{
         convert,
         keys::{self, KeyValue, Which},
@@ -23,7 +24,6 @@ use etcdsnap_engine::{
     },
     progress::Silent,
     snapshot::Digest,
-    synthetic::Workload,
 };
 
 use crate::sweep::{amount, positions, sampled};

@@ -14,12 +14,11 @@ use etcdsnap_engine::{
         write::{BucketOptions, Options, Writer},
     },
     finding::Severity,
-    large_file::ReadBack,
     limits::Limits,
     mvcc::{self, Cut, KeySpace, LeaseOrphans, Part, Prefixes, hash_kv},
     pb::{leasepb::Lease, mvccpb::KeyValue},
     progress::Silent,
-    rewrite::{Records, Rewrite},
+    rewrite::{ReadBack, Records, Rewrite},
     schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
     snapshot::{Image, status, verify},
 };

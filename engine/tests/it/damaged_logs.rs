@@ -5,8 +5,10 @@ use std::{fs, ops::Range, path::Path};
 
 use etcdsnap_engine::{
     Error,
-    diagnose::cluster::Task,
-    jobs::{Words, doctor::doctor},
+    jobs::{
+        Words,
+        doctor::{Task, doctor},
+    },
     member::{Options, open},
     pb::{
         etcdserverpb::Metadata,

@@ -9,11 +9,15 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
     jobs::Input,
     kube::{
-        Encrypted, Object, ObjectKey,
-        encryption::{Configuration, ConfigurationError, Refused, State, audit},
+        Object, ObjectKey,
+        encryption::{Refused, State},
     },
     member,
     progress::Silent,
+    testkit::kube::{
+        Encrypted,
+        encryption::{Configuration, ConfigurationError, audit},
+    },
 };
 use serde::Deserialize;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 
 use etcdsnap_engine::pb::wire::{KeyValueRef, RecordRef};
 use etcdsnap_engine::pb::{authpb, etcdserverpb, leasepb, mvccpb, raftpb, snappb, walpb};
-use etcdsnap_engine::restore::{InitialCluster, PeerUrl};
+use etcdsnap_engine::testkit::restore::{InitialCluster, PeerUrl};
 use etcdsnap_engine::wal::{self, Records, Tail};
 use etcdsnap_engine::{snapfile, wal::frame};
 use proptest::collection::vec;

@@ -9,9 +9,10 @@ use etcdsnap_engine::{
         requestpb::InternalRaftRequest,
     },
     progress::Silent,
-    replay::{BootError, Error, Line, Until, replay, require_kin},
+    replay::{BootError, Error, Line, Until, replay},
     snapshot::Image,
     source::Source,
+    testkit::replay::require_kin,
     wal::{Encoder, Log, Segment, SegmentName},
 };
 use prost::Message as _;

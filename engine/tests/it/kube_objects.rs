@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, fs::File, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
+    internal::kube::Version,
     jobs::{Input, kube},
-    kube::{Error, Fields, Object, ObjectKey, Version},
+    kube::{Error, Fields, Object, ObjectKey},
     member,
     progress::Silent,
 };

@@ -6,15 +6,13 @@
 use std::fmt::Write as _;
 
 use etcdsnap_engine::{
+    internal::kube::{Version, view::Resources},
     jobs::kube::get,
-    kube::{
-        Object, Version,
-        view::{
-            Columns, FieldSelector, Format, LabelSelector, Printer, Resources, TableOptions,
-            Template,
-        },
-    },
+    kube::Object,
     progress::Silent,
+    testkit::kube::view::{
+        Columns, FieldSelector, Format, LabelSelector, Printer, TableOptions, Template,
+    },
     time::Time,
 };
 use proptest::prelude::*;

@@ -27,7 +27,7 @@ fn words(cell: &str) -> Vec<String> {
     cell.split(',').map(|word| word.trim().trim_matches('`').to_owned()).collect()
 }
 
-/// Returns every source file of this crate except its root: the names of its module, and its path.
+/// Returns every source file of this crate except its root and the lists of exports: the names of its module, and its path.
 pub fn sources() -> Vec<(Vec<String>, PathBuf)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut found = Vec::new();
@@ -42,7 +42,7 @@ pub fn sources() -> Vec<(Vec<String>, PathBuf)> {
                 let mut names: Vec<String> =
                     module.iter().map(|name| name.to_str().unwrap().to_owned()).collect();
                 names.pop_if(|name| *name == "mod");
-                if names != ["lib"] && names != ["main"] {
+                if !["lib", "main", "internal", "testkit"].contains(&names.join("/").as_str()) {
                     found.push((names, path));
                 }
             }

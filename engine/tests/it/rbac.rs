@@ -6,9 +6,9 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
-use etcdsnap_engine::kube::{
-    Object,
-    rbac::{Action, Grant, Policy, Request, User, list},
+use etcdsnap_engine::{
+    kube::{Object, rbac::Grant},
+    testkit::kube::rbac::{Action, Policy, Request, User, list},
 };
 use serde_json::{Value, json};
 

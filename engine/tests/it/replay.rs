@@ -6,9 +6,10 @@ use std::path::Path;
 use etcdsnap_engine::{
     datadir::MemberFiles,
     limits::Limits,
+    member::Commit,
     mvcc::{HashKv, KeySpace, hash_kv},
     progress::Silent,
-    replay::{Boot, Commit, Line, RaftFiles, Report, Until, replay},
+    replay::{Boot, Line, RaftFiles, Report, Until, replay},
     schema::{MetaRecords, Store},
     snapshot::{Image, verify},
     source::{Access, FaultGuard, Source},
@@ -122,6 +123,7 @@ pub mod made {
             write::{BucketOptions, Options, Writer},
         },
         limits::Limits,
+        member::Base,
         pb::{
             authpb::{Permission, UserAddOptions},
             entry::Decoded,
@@ -130,7 +132,7 @@ pub mod made {
             requestpb::*,
         },
         progress::Silent,
-        replay::{Base, Boot, Line, Outcome, Refusal, State},
+        replay::{Boot, Line, Outcome, Refusal, State},
         schema::{Store, bucket},
         snapshot::Image,
         wal::Log,

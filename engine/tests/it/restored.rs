@@ -2,7 +2,7 @@
 //! versions start, or with which a member has another id than its peers expect.
 
 use etcdsnap_engine::pb::raftpb::{ConfChange, ConfState, EntryType, Snapshot, SnapshotMetadata};
-use etcdsnap_engine::restore::{Cluster, InitialCluster, PeerUrl, member_json, raft};
+use etcdsnap_engine::testkit::restore::{Cluster, InitialCluster, PeerUrl, member_json, raft};
 use etcdsnap_engine::wal::{self, End, Kind, Payload, Record};
 use etcdsnap_engine::{ids, snapfile};
 use prost::Message;

@@ -9,9 +9,10 @@ use etcdsnap_engine::{
     limits::Limits,
     mvcc::{KeyIndex, KeySpace},
     progress::Silent,
-    salvage::{Carver, Doubt, Options, Plan, Report, Survey, doubtful},
+    salvage::{Carver, Doubt, Options, Plan, Report, Survey},
     schema::Store,
     snapshot::{Image, verify},
+    testkit::salvage::doubtful,
 };
 use fastrand::Rng;
 

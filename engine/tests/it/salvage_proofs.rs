@@ -7,8 +7,9 @@ use etcdsnap_engine::{
     bolt::{Db, check::check},
     limits::Limits,
     progress::Silent,
-    salvage::{Carver, Fates, Options, State, Tier, is_continued_by},
+    salvage::{Carver, Fates, Options, State, Tier},
     schema::{RecordKey, Revision},
+    testkit::salvage::is_continued_by,
 };
 
 use crate::{

@@ -15,13 +15,13 @@ use std::{
 };
 
 use etcdsnap_engine::{
-    large_file::ReadBack,
+    internal::staging::remains,
     limits::Limits,
     progress::{Progress, Step},
-    restore::{Error, Options, Plan, Prepared, Target},
-    rewrite::Rewrite,
+    restore::{Error, Options, Target},
+    rewrite::{ReadBack, Rewrite},
     snapshot::{self, Form, Image},
-    staging::remains,
+    testkit::restore::{Plan, Prepared},
 };
 
 use crate::{

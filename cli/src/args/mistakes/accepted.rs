@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use etcdsnap_engine::kube::view::Resources;
+use etcdsnap_engine::internal::kube::view::Resources;
 
 use super::{super::line::Line, Advice, is_among};
 

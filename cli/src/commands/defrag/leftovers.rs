@@ -7,10 +7,12 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
+    internal::{
+        shell::quote,
+        staging::{parent, remains, sync_directory},
+    },
     jobs::info::info,
     member,
-    shell::quote,
-    staging::{parent, remains, sync_directory},
 };
 
 use super::{

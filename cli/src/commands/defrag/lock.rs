@@ -9,11 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use etcdsnap_engine::{
-    Error,
-    datadir::{self, MemberFiles},
-    progress::Progress,
-};
+use etcdsnap_engine::{Error, datadir::MemberFiles, internal::datadir, progress::Progress};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
 const STOP_ETCD: &str = "Stop etcd first, or defragment the running member with `etcdctl defrag`";

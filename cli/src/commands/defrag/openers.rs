@@ -2,7 +2,7 @@
 
 use std::{fs, fs::File, io};
 
-use etcdsnap_engine::source::is_open_elsewhere;
+use etcdsnap_engine::internal::source::is_open_elsewhere;
 
 use super::lock::is_same_file;
 

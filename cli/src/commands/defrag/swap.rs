@@ -20,8 +20,8 @@ use std::{
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
 use etcdsnap_engine::{
+    internal::staging::{parent, sync_directory},
     progress::Progress as _,
-    staging::{parent, sync_directory},
 };
 
 use super::{

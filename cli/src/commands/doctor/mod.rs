@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Error,
+    internal::{node, shell},
     jobs::{
         Words,
-        doctor::{self, Options, Server, Task, doctor_with, release_of},
-        node,
+        doctor::{self, Options, Task, doctor_with, release_of},
     },
-    shell,
+    schema::servers::Server,
 };
 
 pub use self::render::{render, settle, steps};

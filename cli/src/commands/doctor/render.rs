@@ -3,8 +3,8 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
-    diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer, Step},
     finding::{Code, Finding, Severity, counted},
+    jobs::doctor::{Answer, MemberAnswer, QuorumAnswer, Step},
     member::DbState,
 };
 

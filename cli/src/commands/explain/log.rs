@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::archive::decompressing;
+use etcdsnap_engine::internal::archive::decompressing;
 use serde::Serialize;
 
 use super::{

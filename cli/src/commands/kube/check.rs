@@ -8,11 +8,11 @@ use std::{
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    internal::shell,
     jobs::{
         kube::{Flawed, Flaws},
         kube_check::{Checked, check},
     },
-    shell,
 };
 use serde::Serialize;
 use serde_json::json;

@@ -5,12 +5,12 @@ use std::io;
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    internal::kube::view::{Layout, yaml_document},
     jobs::{
         Sink,
         kube::Head,
         kube_deleted::{Deleted, FoundIn, Missing, Options, Summary, deleted},
     },
-    kube::view::{Layout, yaml_document},
     member::Committed,
 };
 use serde::Serialize;

@@ -1,6 +1,9 @@
 //! Formats changed fields of objects as text.
 
-use etcdsnap_engine::kube::changes::{Author, FieldChange, LEFT_OUT, Owned, Shown};
+use etcdsnap_engine::{
+    internal::kube::changes::LEFT_OUT,
+    kube::changes::{Author, FieldChange, Owned, Shown},
+};
 use serde_json::Value;
 
 use super::Context;

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, ffi::OsString};
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    internal::shell,
     jobs::{Answered, Closed, StateRead, kube::Options, kube_history::Compared},
-    shell,
     time::Time,
 };
 

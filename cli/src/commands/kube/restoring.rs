@@ -2,11 +2,11 @@
 
 use etcdsnap_engine::{
     finding::counted,
+    internal::shell,
     jobs::{
         kube::{Caveats, Claim, Restoring},
         kube_deleted::Termination,
     },
-    shell,
 };
 
 use super::{Context, objects};

@@ -18,9 +18,9 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_benches::compare::on_path;
 use etcdsnap_engine::{
+    internal::shell,
     jobs::{kube::clusters, serve::Options},
     progress::Progress as _,
-    shell,
 };
 use ring::{
     rand::SystemRandom,

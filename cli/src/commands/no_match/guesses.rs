@@ -3,8 +3,9 @@
 use std::io;
 
 use etcdsnap_engine::{
+    internal::kube::view::Resources,
     jobs::{Sink, keys::Which},
-    kube::{ObjectKey, view::Resources},
+    kube::ObjectKey,
 };
 
 /// Where an API server stores its objects by default.

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeSet, io};
 
-use etcdsnap_engine::{
-    jobs::Sink,
-    kube::{ObjectKey, view::Resources},
-};
+use etcdsnap_engine::{internal::kube::view::Resources, jobs::Sink, kube::ObjectKey};
 
 use super::{
     NoMatch,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     finding::counted,
-    jobs::node::{Action, Node, OldDir, Order},
+    internal::node::{Action, Node, OldDir, Order},
 };
 
 use super::{

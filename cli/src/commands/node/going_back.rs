@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcdsnap_engine::{
     finding::counted,
-    jobs::node::{NewerWrites, Objects, Staged},
+    internal::node::{NewerWrites, Objects, Staged},
     time::Time,
 };
 

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc, time::SystemTime};
 
 use anyhow::{Result, bail, ensure};
-use etcdsnap_engine::jobs::node_files::NodeFiles;
+use etcdsnap_engine::internal::node_files::NodeFiles;
 
 use crate::{
     args::Restore,

@@ -9,7 +9,7 @@ mod no_state;
 mod restore_source;
 
 use anyhow::{Result, ensure};
-use etcdsnap_engine::{Error, Hint, jobs::node::Managed};
+use etcdsnap_engine::{Error, Hint, internal::node::Managed};
 
 pub use self::{apply::apply, doctor::doctor, next_data::Source};
 use super::Context;

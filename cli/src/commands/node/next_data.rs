@@ -7,10 +7,12 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
-    Error,
-    datadir::{self, size_bytes},
+    Error, datadir,
     finding::{Code, Finding, Severity},
-    jobs::node::{Order, Staged},
+    internal::{
+        datadir::size_bytes,
+        node::{Order, Staged},
+    },
     staging::Owner,
 };
 

@@ -3,7 +3,7 @@
 //! The log of a restored cluster names neither its backup nor its bump. The journal of `restore --apply` has both.
 
 use anyhow::Result;
-use etcdsnap_engine::jobs::{node::content_of, recover::Found};
+use etcdsnap_engine::{internal::node::content_of, jobs::recover::Found};
 
 use crate::node::{Host, Journal};
 

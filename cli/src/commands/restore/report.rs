@@ -4,10 +4,10 @@ use anyhow::Result;
 use etcdsnap_engine::{
     Cause, Error,
     finding::{Code, Finding, Severity, counted},
+    internal::shell,
     jobs::restore::{DataDir, Restored},
     mvcc::Orphan,
     restore::Error as RestoreError,
-    shell,
     staging::Owner,
 };
 use serde::Serialize;

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     Error, ErrorKind,
+    internal::metrics::{Counts, Metrics},
     jobs::{
         Answered,
-        metrics::{Counts, Metrics},
         verify::Verified,
         verify_many::{Job, Options, verify_jobs},
     },

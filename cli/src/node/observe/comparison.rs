@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{History, Mark, OldDir, Relation, Versions, Voter, Write},
+    internal::node::{History, Mark, OldDir, Relation, Versions, Voter, Write},
     pb::wire::KeyValueRef,
     time::Time,
 };

@@ -9,8 +9,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    jobs::node::{ApiServer, Kubelet, StaticPod, is_running},
-    shell,
+    internal::{
+        node::{ApiServer, Kubelet, StaticPod, is_running},
+        shell,
+    },
     time::Time,
 };
 

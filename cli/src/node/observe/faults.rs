@@ -10,7 +10,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::{Error, datadir::size_bytes, jobs::node::Kubelet, shell};
+use etcdsnap_engine::{
+    Error,
+    internal::{datadir::size_bytes, node::Kubelet, shell},
+};
 use rustix::{
     fs::{Access, access},
     io::Errno,

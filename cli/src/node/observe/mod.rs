@@ -18,8 +18,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
-    jobs::node::{Goal, Node, Phase},
-    shell,
+    internal::{
+        node::{Goal, Node, Phase},
+        shell,
+    },
     time::Time,
 };
 

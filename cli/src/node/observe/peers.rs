@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use etcdsnap_engine::jobs::node::{Goal, Phase, Voter};
+use etcdsnap_engine::internal::node::{Goal, Phase, Voter};
 
 use super::{
     callers::{callers, is_related},

@@ -4,7 +4,7 @@ use std::{thread::sleep, time::Duration};
 
 use etcdsnap_engine::{
     ids::MemberId,
-    jobs::receive::Reading,
+    internal::receive::Reading,
     pb::rpcpb::{HashKvRequest, HashKvResponse, MemberListResponse, Nothing, StatusResponse},
 };
 

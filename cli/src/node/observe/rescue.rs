@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use etcdsnap_engine::jobs::node::revision_in;
+use etcdsnap_engine::internal::node::revision_in;
 use rustix::fs::{Access, FsWord, access, statfs, statvfs};
 
 use crate::node::{

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use etcdsnap_engine::jobs::node::{DetachedDb, revision_in};
+use etcdsnap_engine::internal::node::{DetachedDb, revision_in};
 
 use crate::node::{
     Host, files,

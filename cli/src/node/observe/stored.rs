@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use etcdsnap_engine::{
     Error,
-    archive::is_url,
-    datadir::raft_identity,
     finding::{Code, Finding, Severity},
+    internal::{
+        archive::is_url,
+        datadir::raft_identity,
+        node::{Data, Phase, content_of},
+    },
     jobs::{
         PlainWords, Words,
         doctor::{Answer, Options, doctor_with},
-        node::{Data, Phase, content_of},
     },
     time::Time,
 };

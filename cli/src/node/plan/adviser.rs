@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 use super::{
     advice::{NodeAdvice, NodeState},

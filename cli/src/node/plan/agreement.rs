@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     ids::MemberId,
-    jobs::receive::{Disagreement, Reading},
+    internal::receive::{Disagreement, Reading},
 };
 
 use super::{

@@ -1,6 +1,6 @@
 //! The way out of the alarms NOSPACE and CORRUPT.
 
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},

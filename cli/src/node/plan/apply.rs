@@ -1,6 +1,6 @@
 //! Plans `--apply`, which makes this node a cluster of its own.
 
-use etcdsnap_engine::jobs::node::Goal;
+use etcdsnap_engine::internal::node::Goal;
 
 use super::{
     facts::join_with_commas,

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{
-    jobs::node::{OldDir, Relation},
+use etcdsnap_engine::internal::{
+    node::{OldDir, Relation},
     shell,
 };
 

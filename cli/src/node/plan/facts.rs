@@ -3,10 +3,8 @@
 use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
-    jobs::{
-        doctor::Server,
-        node::{Founding, Voter},
-    },
+    internal::node::{Founding, Voter},
+    schema::servers::Server,
     time::Time,
 };
 

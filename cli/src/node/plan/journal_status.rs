@@ -1,6 +1,6 @@
 //! Whether the last journal still counts, and which request resumes it.
 
-use etcdsnap_engine::{jobs::node::Goal, time::Time};
+use etcdsnap_engine::{internal::node::Goal, time::Time};
 
 use super::{
     facts::EMPTY_CLUSTER_REVISION,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},

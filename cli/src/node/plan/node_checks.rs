@@ -1,6 +1,6 @@
 //! The checks of what surrounds etcd: the machine, earlier commands, the cluster and Kubernetes.
 
-use etcdsnap_engine::jobs::node::Goal;
+use etcdsnap_engine::internal::node::Goal;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},

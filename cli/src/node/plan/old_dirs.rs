@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
-    jobs::node::{Mark, OldDir, Relation},
+    internal::node::{Mark, OldDir, Relation},
     time::Time,
 };
 

@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{jobs::node::Action, shell};
+use etcdsnap_engine::internal::{node::Action, shell};
 
 use super::{
     facts::version_numbers,

@@ -1,6 +1,6 @@
 //! Chooses the plan for a request, and applies the guards that all plans share.
 
-use etcdsnap_engine::jobs::node::{Action, Goal};
+use etcdsnap_engine::internal::node::{Action, Goal};
 
 use super::{
     apply,

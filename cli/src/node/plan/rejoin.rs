@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     finding::counted,
-    jobs::node::{Goal, Serving},
+    internal::node::{Goal, Serving},
 };
 
 use super::{

@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     ids::ClusterId,
-    jobs::node::{Action, Goal, Phase},
+    internal::node::{Action, Goal, Phase},
 };
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdsnap_engine::{ids::MemberId, jobs::node::Action};
+use etcdsnap_engine::{ids::MemberId, internal::node::Action};
 
 use crate::{
     node::{IgnoredDir, Journal, observation::FaultKind},

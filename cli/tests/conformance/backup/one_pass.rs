@@ -20,7 +20,8 @@ use etcdsnap_engine::{
     jobs::verify,
     limits::Limits,
     progress::{Progress, Silent},
-    snapshot::{Digest, status_hash},
+    snapshot::Digest,
+    status_hash::status_hash,
 };
 use fastrand::Rng;
 use serde_json::json;

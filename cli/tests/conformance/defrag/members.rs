@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::{
-    large_file::ReadBack,
     limits::Limits,
     progress::Silent,
-    rewrite::{Records, Rewrite},
+    rewrite::{ReadBack, Records, Rewrite},
     snapshot::{Form, Image, compact_file},
 };
 use rustix::fs::{XattrFlags, getxattr, setxattr};

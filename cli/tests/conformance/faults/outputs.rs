@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
 use anyhow::Result;
-use etcdsnap_engine::crc32c::Crc32c;
+use etcdsnap_engine::internal::crc32c::Crc32c;
 
 use crate::support::{files::entries, workdir::Desk};
 

@@ -8,9 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use etcdsnap_engine::jobs::kube::get;
-use etcdsnap_engine::kube::view::{Format, Printer, Resource, Resources, TableOptions};
 use etcdsnap_engine::progress::Silent;
 use etcdsnap_engine::time::Time;
+use etcdsnap_engine::{
+    internal::kube::view::{Resource, Resources},
+    testkit::kube::view::{Format, Printer, TableOptions},
+};
 use fastrand::Rng;
 use serde_json::{Map, Value, json};
 

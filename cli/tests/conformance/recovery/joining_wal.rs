@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::write_joining,
+    internal::node::write_joining,
 };
 use serde_json::{Value, json};
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use etcdsnap_engine::yaml;
+use etcdsnap_engine::internal::yaml;
 use fastrand::Rng;
 use serde_json::Value;
 

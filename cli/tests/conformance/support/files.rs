@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use etcdsnap_engine::crc32c::Crc32c;
+use etcdsnap_engine::internal::crc32c::Crc32c;
 use sha2::{Digest, Sha256};
 
 /// Copies files and directories with their modes.

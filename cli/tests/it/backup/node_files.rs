@@ -9,7 +9,7 @@ use std::{
 
 use etcdsnap_engine::{
     archive::Unpacking,
-    jobs::node_files::{Change, NodeFiles},
+    internal::node_files::{Change, NodeFiles},
     progress::Silent,
     time::Time,
 };

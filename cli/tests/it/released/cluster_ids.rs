@@ -1,6 +1,6 @@
 //! The ids that a release gave to new clusters. A later release reads from such an id which data the cluster began with.
 
-use etcdsnap_engine::{ids::ClusterId, jobs::node::Mark, time::Time};
+use etcdsnap_engine::{ids::ClusterId, internal::node::Mark, time::Time};
 use serde_json::Value;
 
 use super::{

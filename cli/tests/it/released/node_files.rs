@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use etcdsnap_engine::{archive::Unpacking, jobs::node_files::NodeFiles, progress::Silent};
+use etcdsnap_engine::{archive::Unpacking, internal::node_files::NodeFiles, progress::Silent};
 use sha2::{Digest as _, Sha256};
 
 use super::record::{Program, with_nodes};

@@ -187,7 +187,8 @@ fn manifests_that_other_people_wrote_work_too() {
     }
     // The same pod in JSON.
     let node = Node::new(&plain);
-    let pod = etcdsnap_engine::yaml::read(&fs::read_to_string(&node.manifest).unwrap()).unwrap();
+    let pod = etcdsnap_engine::internal::yaml::read(&fs::read_to_string(&node.manifest).unwrap())
+        .unwrap();
     fs::write(&node.manifest, pod.to_string()).unwrap();
     let (exit, _, said) = node.restore(&[]);
     assert_eq!(exit, Some(0), "{said}");

@@ -5,13 +5,13 @@ use std::{fs, sync::Arc};
 use etcdsnap_engine::{
     archive::{Archive, Unpacking},
     container::Container,
-    crc32c,
     jobs::{self, list, status::status},
     member,
     progress::Silent,
     replay::empty_db,
     snapshot::Digest,
     source::Access,
+    testkit::crc32c,
 };
 
 use super::bolt::verify;

@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use etcdsnap_engine::{
     bolt::{
-        self, Bucket, Db, PageId,
+        self, Bucket, Db, PageId, Raw,
         bucket::Root,
         freelist::Freelist,
         map::{PageMap, PageUse},
@@ -14,7 +14,6 @@ use etcdsnap_engine::{
     limits::Limits,
     mvcc::{KeySpace, hash_kv},
     progress::Silent,
-    raw::Raw,
     salvage::{Carver, Fates, Options, Plan, Survey},
     schema::Store,
     snapshot::{self, Image, Verification},

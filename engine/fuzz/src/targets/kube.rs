@@ -4,18 +4,19 @@ use std::{io, path::Path, sync::LazyLock};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
-    kube::{
-        Encrypted, Fields, Object,
+    internal::{
+        kube::view::{Resource, Resources},
+        yaml,
+    },
+    kube::{Fields, Object},
+    manifest::Manifest,
+    testkit::kube::{
+        Encrypted,
         certs::Certificates,
         encryption::Configuration,
-        view::{
-            FieldSelector, Format, LabelSelector, Printer, Resource, Resources, TableOptions,
-            Template,
-        },
+        view::{FieldSelector, Format, LabelSelector, Printer, TableOptions, Template},
     },
-    manifest::Manifest,
     time::Time,
-    yaml,
 };
 use serde_json::json;
 

@@ -2,11 +2,12 @@
 
 use etcdsnap_engine::{
     bolt::write::FreelistKind,
-    crc32c::crc32c,
+    member::Base,
     pb::{raftpb::ConfState, snappb},
     progress::Silent,
-    replay::{self, Base, Boot, Line, Until},
+    replay::{self, Boot, Line, Until},
     snapfile,
+    testkit::crc32c::crc32c,
     wal::{Log, Segment, SegmentName},
 };
 use prost::Message as _;

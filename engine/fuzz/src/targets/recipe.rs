@@ -15,9 +15,9 @@ use etcdsnap_engine::{
         TxId,
         write::{BucketOptions, FreelistKind, Options, PageSize, Writer},
     },
-    crc32c,
     pb::{raftpb, walpb},
     snapfile::{self, SnapfileName},
+    testkit::crc32c,
     wal::SegmentName,
 };
 use prost::Message as _;

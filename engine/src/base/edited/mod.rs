@@ -1,4 +1,4 @@
-//! Helper: files that people edit and name: keys, certificates, configurations and manifests.
+//! Files that people edit and name: keys, certificates, configurations and manifests.
 //!
 //! This module undoes what editors add to a text, and says what a file is when it is not what was asked for. It does not
 //! read files or validate them. Start reading at [`describe`].

@@ -1,4 +1,4 @@
-//! Helper: fast writing of large files: one part is written while the next is prepared, and the page cache is bypassed if the
+//! Fast writing of large files: one part is written while the next is prepared, and the page cache is bypassed if the
 //! file system allows it.
 //!
 //! The page cache copies the data once more and evicts what other processes use, and the final sync then waits for

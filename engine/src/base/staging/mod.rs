@@ -1,4 +1,4 @@
-//! Helper: atomic output: files and directories appear complete or not at all.
+//! Atomic output: files and directories appear complete or not at all.
 //!
 //! [`Stage`] creates output under a temporary name next to the target. It syncs and closes a file, opens it again for
 //! reading, and renames it last. Shares and mounted buckets need this order: they may store a file only when it is

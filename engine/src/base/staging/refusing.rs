@@ -39,10 +39,6 @@ impl Target {
         match self.0 {}
     }
 
-    pub fn is_stream(&self) -> bool {
-        match self.0 {}
-    }
-
     pub fn is_standard_output(&self) -> bool {
         match self.0 {}
     }

@@ -135,11 +135,6 @@ impl Target {
         matches!(self.place, Place::File { replaces: true, .. })
     }
 
-    /// Whether the target is a stream: standard output, a FIFO, a device or an open file descriptor.
-    pub fn is_stream(&self) -> bool {
-        self.file().is_none()
-    }
-
     /// Whether the target is the same as standard output.
     pub fn is_standard_output(&self) -> bool {
         match &self.place {
@@ -164,7 +159,7 @@ impl Target {
     ///
     /// # Errors
     /// If this user may not write there, or the file system is read-only.
-    pub fn check_writable(&self) -> Result<(), TargetError> {
+    pub(crate) fn check_writable(&self) -> Result<(), TargetError> {
         match &self.place {
             Place::File { path, replaces } => {
                 let name = path.file_name().unwrap_or_default();
@@ -413,7 +408,7 @@ mod tests {
 
     fn assert_is_stream(path: &Path) {
         let target = Target::find(path).unwrap();
-        assert!(target.is_stream() && !target.replaces(), "{}", path.display());
+        assert!(target.file().is_none() && !target.replaces(), "{}", path.display());
         assert!(target.check_writable().is_ok());
         let refused = Stage::file(path).unwrap_err();
         let TargetError::Refused { reason, .. } = refused else { panic!("{refused}") };
@@ -521,7 +516,7 @@ mod tests {
             fs::set_permissions(&shared, fs::Permissions::from_mode(mode)).unwrap();
             if allowed {
                 assert_eq!(as_file(&link), (victim.clone(), true), "{mode:o}");
-                assert!(Target::find_with(&fifo, PROTECTED).unwrap().is_stream());
+                assert!(Target::find_with(&fifo, PROTECTED).unwrap().file().is_none());
                 continue;
             }
             assert_eq!(reason(&link), Refusal::ForeignLink);
@@ -532,7 +527,7 @@ mod tests {
             let off = Protection { symlinks: 0, fifos: 0 };
             let target = Target::find_with(&behind, off).unwrap();
             assert_eq!(target.require_file().unwrap(), victim);
-            assert!(Target::find_with(&fifo, off).unwrap().is_stream());
+            assert!(Target::find_with(&fifo, off).unwrap().file().is_none());
             // The host's own setting decides, as for every other program.
             let is_followed = File::options().append(true).open(&link).is_ok();
             assert_eq!(Stage::file(&link).is_ok(), is_followed);

@@ -1,4 +1,4 @@
-//! Helper: text for people, whoever shows it: a terminal, a page, a log.
+//! Text for people, whoever shows it: a terminal, a page, a log.
 //!
 //! `visible` makes text from files safe to show, `size` prints a number of bytes.
 

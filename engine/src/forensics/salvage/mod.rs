@@ -66,6 +66,4 @@ pub use report::{
     PageLosses, RecordCounts, Report, Run, SourceFacts, Tree,
 };
 pub(crate) use rows::{GaplessRange, SalvagedContents, SalvagedRecord, start_of_revision};
-pub use survey::{Survey, WithoutKeys};
-
-pub use crate::formats::bolt::salvage::Sizing;
+pub use survey::Survey;

@@ -72,7 +72,7 @@ impl<'a> Survey<'a> {
     ///
     /// # Errors
     /// If memory runs out.
-    pub fn without_keys(&self) -> Result<Option<WithoutKeys>, Error> {
+    pub(crate) fn without_keys(&self) -> Result<Option<WithoutKeys>, Error> {
         let base = self.base.as_ref().filter(|base| base.root.tree.is_newest());
         let is_whole = |base: &&Followed<'_>| {
             let meta = base.small.get(bucket::META.as_bytes());

@@ -26,7 +26,10 @@ pub mod salvage;
 pub mod walk;
 pub mod write;
 
-pub use crate::base::page_cache::{Others, Passes};
+pub use crate::base::{
+    page_cache::{Others, Passes},
+    raw::Raw,
+};
 pub use bucket::Bucket;
 pub use db::Db;
 pub(crate) use error::from_read_error;

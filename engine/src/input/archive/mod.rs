@@ -44,7 +44,7 @@ pub(crate) use member::PackedMember;
 pub use names::has_packed_extension;
 pub(crate) use names::{has_backup_extension, inner_extension};
 pub(crate) use open::decompress;
-pub use open::{Archive, Unpacked, is_archive};
+pub use open::{Archive, Unpacked};
 pub(crate) use plaintext::TempFilePolicy;
 pub(crate) use series::PackedMultiFileBackup;
 pub use spool::Spool;

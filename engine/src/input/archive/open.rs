@@ -29,11 +29,6 @@ use crate::{
     keyspace::snapshot::TRAILER,
 };
 
-/// Whether a file that begins with `head` is compressed, encrypted or archived in a way that this module reads.
-pub fn is_archive(head: &[u8]) -> bool {
-    has_layer(head)
-}
-
 impl ReadAt for Pieces {
     fn size(&self) -> u64 {
         self.len_bytes()

@@ -166,7 +166,7 @@ impl Unpacking {
     ///
     /// # Errors
     /// If it is one, and there are no stores.
-    pub fn stores_for(&self, path: &Path) -> Result<Option<&dyn Stores>, Error> {
+    pub(crate) fn stores_for(&self, path: &Path) -> Result<Option<&dyn Stores>, Error> {
         is_url(path).then(|| self.stores.as_deref().ok_or(Error::NoStores)).transpose()
     }
 

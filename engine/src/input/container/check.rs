@@ -53,7 +53,7 @@ impl Container {
     ///
     /// # Errors
     /// If the file cannot be read, `take` fails, or the work was interrupted.
-    pub fn check_chunks(
+    pub(crate) fn check_chunks(
         &self,
         numbers: impl Iterator<Item = usize> + Send,
         take: Option<Take<'_>>,

@@ -156,7 +156,7 @@ impl Container {
     }
 
     /// Length of the decompressed file in bytes.
-    pub fn plain_bytes(&self) -> u64 {
+    pub(crate) fn plain_bytes(&self) -> u64 {
         self.frames.plain_bytes()
     }
 
@@ -207,7 +207,7 @@ impl Container {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub fn has_sums_of(&self, snapshot: &[u8]) -> io::Result<bool> {
+    pub(crate) fn has_sums_of(&self, snapshot: &[u8]) -> io::Result<bool> {
         let (Some(sums), Some(page_size)) = (self.page_sums()?, self.page_size()) else {
             return Ok(false);
         };

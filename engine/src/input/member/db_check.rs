@@ -144,12 +144,12 @@ impl Opened {
     }
 
     /// Why the member's database file cannot be opened, for example because it is big-endian.
-    pub fn db_error(&self) -> Option<&bolt::Error> {
+    pub(crate) fn db_error(&self) -> Option<&bolt::Error> {
         self.db_check()?.open_error.as_ref()
     }
 
     /// The findings in the member's database file that are not visible in the resulting state.
-    pub fn file_findings(&self) -> &[Finding] {
+    pub(crate) fn file_findings(&self) -> &[Finding] {
         self.db_check().map_or(&[], |check| &check.findings_hidden_by_replay)
     }
 

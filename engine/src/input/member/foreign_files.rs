@@ -15,7 +15,7 @@ use crate::{
 
 impl Opened {
     /// Segments and snapfiles that have a different history than the beginning of the log.
-    pub fn foreign_files(&self) -> &[PathBuf] {
+    pub(crate) fn foreign_files(&self) -> &[PathBuf] {
         self.wal().map_or(&[], |wal| &wal.foreign_files)
     }
 }

@@ -19,7 +19,7 @@ impl Opened {
     ///
     /// # Errors
     /// Those of `V2Store::read`.
-    pub fn v2_summary(&self) -> Option<Result<Summary, &Error>> {
+    pub(crate) fn v2_summary(&self) -> Option<Result<Summary, &Error>> {
         let wal = self.wal_state.as_ref()?;
         if !self.may_have_v2_store() {
             return None;

@@ -83,7 +83,7 @@ impl Opened {
     }
 
     /// The opened raft files, if the log was read.
-    pub fn raft_files(&self) -> Option<&RaftFiles> {
+    pub(crate) fn raft_files(&self) -> Option<&RaftFiles> {
         self.wal_state.as_ref().map(|wal| &wal.raft_files)
     }
 
@@ -113,7 +113,7 @@ impl Opened {
     }
 
     /// Why the log was not applied, if it should have been.
-    pub fn not_replayed(&self) -> Option<&NotReplayed> {
+    pub(crate) fn not_replayed(&self) -> Option<&NotReplayed> {
         self.wal_replay_failure()
     }
 

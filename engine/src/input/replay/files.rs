@@ -114,7 +114,7 @@ impl RaftFiles {
     }
 
     /// The transitions between all segments, in order. Each segment is read up to its first damage.
-    pub fn joints(&self) -> Vec<Joint> {
+    pub(crate) fn joints(&self) -> Vec<Joint> {
         let mut before = None;
         let mut joints = Vec::new();
         for (name, source) in self.segments.borrow_owner() {

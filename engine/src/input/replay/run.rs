@@ -334,7 +334,7 @@ impl Report {
     }
 
     /// Raft's configuration after the last applied entry, as a server has it when it has started.
-    pub fn applied_conf(&self) -> &ConfState {
+    pub(crate) fn applied_conf(&self) -> &ConfState {
         &self.target.applied_conf
     }
 

@@ -175,7 +175,7 @@ impl<'a> State<'a> {
     }
 
     /// The members, to set what only raft knows.
-    pub fn membership_mut(&mut self) -> &mut Membership {
+    pub(crate) fn membership_mut(&mut self) -> &mut Membership {
         &mut self.membership
     }
 

@@ -9,13 +9,13 @@ mod empty;
 mod freshness;
 pub mod list;
 mod listing;
-pub mod metrics;
+pub(crate) mod metrics;
 pub mod moments;
 mod naming;
 #[cfg(feature = "kube")]
-pub mod node_files;
+pub(crate) mod node_files;
 pub mod prune;
-pub mod receive;
+pub(crate) mod receive;
 pub mod save;
 pub mod verify;
 pub mod verify_many;

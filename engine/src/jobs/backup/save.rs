@@ -12,8 +12,7 @@ pub(crate) use self::{
     writer::WrittenSnapshot,
 };
 #[cfg(feature = "kube")]
-use super::node_files;
-pub use crate::jobs::writing::KeptBackup;
+pub use super::node_files::Kept;
 use crate::{
     base::{finding::Finding, progress::Progress},
     error::Error,
@@ -102,7 +101,7 @@ pub struct Saved {
     /// The snapshot stays if they fail, so look at their `problem`.
     #[cfg(feature = "kube")]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_files: Option<node_files::Kept>,
+    pub node_files: Option<Kept>,
 }
 
 /// Verifies the input at `path` and writes its snapshot to `out`, a file, a stream or an object;

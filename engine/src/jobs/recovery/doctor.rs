@@ -14,7 +14,7 @@ use crate::{
     jobs::require_enough_memory,
 };
 
-pub use crate::keyspace::schema::servers::Server;
+use crate::keyspace::schema::servers::Server;
 pub use crate::recovery::diagnose::{
     Way,
     cluster::{

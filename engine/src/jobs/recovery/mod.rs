@@ -8,9 +8,9 @@ mod known_voters;
 #[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only `node` writes marks"))]
 mod mark;
 #[cfg(feature = "kube")]
-pub mod node;
+pub(crate) mod node;
 pub mod recover;
-pub mod rehearsal;
+pub(crate) mod rehearsal;
 pub mod repair_membership;
 pub mod restore;
 #[cfg(feature = "kube")]

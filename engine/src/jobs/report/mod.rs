@@ -19,9 +19,3 @@ pub use facts::{AuthFacts, DbFacts, Facts, FilePages};
 #[cfg(feature = "kube")]
 pub use kube::{Deleted, History, KubeFacts};
 pub use look::report;
-
-// Types of the fields of the facts.
-pub use crate::{
-    formats::bolt::map::{PageMap, PageUse},
-    keyspace::schema::members::Member,
-};

@@ -21,6 +21,7 @@ use crate::{
     keyspace::mvcc::{KeySpace, ValueEncoding, abridged, is_readable_by_clients, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot,
+    keyspace::status_hash::status_hash,
 };
 
 /// The facts of a manifest that do not follow from the database alone.
@@ -145,7 +146,7 @@ pub(crate) fn compare_embedded_manifest_with_db(
         Some(outline) => {
             (outline.tree_summary.status_hash.crc.value(), outline.tree_summary.status_hash.entries)
         }
-        None => snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?,
+        None => status_hash(&db, progress).map_err(|error| input.explain(error))?,
     };
     let facts = facts(&db, SnapshotProvenance::stated(&manifest.facts), status, live_keys)?;
     let (has_sums, hashed) = match input.still_compressed_db() {

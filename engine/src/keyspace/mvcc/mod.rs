@@ -36,7 +36,7 @@ pub(crate) use obsolete::NonCurrentRecordSet;
 pub use record::Record;
 pub(crate) use versions::Direction;
 pub use versions::{Past, Versions};
-pub use view::View;
+pub use view::{Records, View};
 
 use crate::{
     formats::bolt::Bucket,

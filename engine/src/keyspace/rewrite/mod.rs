@@ -108,7 +108,7 @@ impl Error {
     ///
     /// # Errors
     /// This error, if it has another cause.
-    pub fn into_io(self) -> Result<io::Error, Error> {
+    pub(crate) fn into_io(self) -> Result<io::Error, Error> {
         match self {
             Error::Write(WriteError::Io { source, .. }) | Error::Sync(source) => Ok(source),
             other => Err(other),

@@ -17,7 +17,6 @@ mod trailer;
 mod verify;
 
 pub use crate::base::sha256::{Digest, Instructions};
-pub use crate::keyspace::status_hash::status_hash;
 pub use checks::{Check, CheckStatus, Verification};
 pub(crate) use checks::{RECORD_CHECKS, Statuses};
 pub use compact::{Compacted, Form, append_digest, compact_file, compact_stream};

@@ -1,9 +1,6 @@
 //! Checks everything that can be checked without restoring a file.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    fs::File,
-};
+use std::collections::{BTreeSet, HashSet};
 
 use super::{
     causes,

@@ -68,7 +68,7 @@ impl<'a> Encrypted<'a> {
 
     /// Returns the bytes after `name:` if the value's key has this name. A name may contain colons, so
     /// [`Encrypted::key`] can be only its beginning.
-    pub fn encrypted_with(&self, name: &str) -> Option<&'a [u8]> {
+    pub(crate) fn encrypted_with(&self, name: &str) -> Option<&'a [u8]> {
         match name.strip_prefix(self.key)? {
             "" => Some(self.ciphertext),
             rest => {

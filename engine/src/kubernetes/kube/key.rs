@@ -114,13 +114,13 @@ impl<'k> ObjectKey<'k> {
     }
 
     /// Returns whether only API servers use this object. Clients can neither get nor create it.
-    pub fn is_internal(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         self.group.is_empty() && INTERNAL.contains(&self.resource)
     }
 
     /// Returns whether this is a Secret, or a custom resource of the same name, which may be as confidential. In
     /// OpenShift, Routes have private keys, and OAuth objects have tokens.
-    pub fn is_secret(&self) -> bool {
+    pub(crate) fn is_secret(&self) -> bool {
         self.resource == "secrets"
             || matches!(self.group, "route.openshift.io" | "oauth.openshift.io")
     }
@@ -146,7 +146,7 @@ impl<'k> ObjectKey<'k> {
     }
 
     /// Returns whether this is an Event, which API servers delete after an hour by default.
-    pub fn is_event(&self) -> bool {
+    pub(crate) fn is_event(&self) -> bool {
         (self.group, self.resource) == ("", "events")
     }
 

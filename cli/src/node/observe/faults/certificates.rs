@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use etcdsnap_engine::{shell, yaml};
+use etcdsnap_engine::internal::{shell, yaml};
 
 use crate::{
     live::{Credential, outdated_file},

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdsnap_engine::shell;
+use etcdsnap_engine::internal::shell;
 
 use crate::node::{Host, Observation};
 

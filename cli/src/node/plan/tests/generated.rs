@@ -3,7 +3,7 @@
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
-    jobs::node::{Founding, Goal, OldDir, Phase, Relation, Voter},
+    internal::node::{Founding, Goal, OldDir, Phase, Relation, Voter},
 };
 use fastrand::Rng;
 

@@ -6,7 +6,7 @@ mod sweep;
 
 use std::collections::BTreeSet;
 
-use etcdsnap_engine::jobs::node::{Action, Goal, OldDir, Phase, Relation};
+use etcdsnap_engine::internal::node::{Action, Goal, OldDir, Phase, Relation};
 use rayon::prelude::*;
 
 use self::sweep::sample_or;

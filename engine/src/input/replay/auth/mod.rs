@@ -125,7 +125,7 @@ impl Auth {
     }
 
     /// Whether authentication is enabled.
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.enabled == Some(true)
     }
 

@@ -115,14 +115,14 @@ impl<'c> Condition<'c> {
     }
 
     /// Whether the condition holds for an existing key.
-    pub fn holds_for(&self, kv: &KeyValueRef<'_>) -> bool {
+    pub(crate) fn holds_for(&self, kv: &KeyValueRef<'_>) -> bool {
         let numbers = [kv.version, kv.create_revision, kv.mod_revision, kv.lease];
         self.accepts(self.compare(&numbers, kv.value))
     }
 
     /// Whether the condition holds for a missing key. Conditions on the value are never met; all others are evaluated
     /// with zeros.
-    pub fn holds_for_nothing(&self) -> bool {
+    pub(crate) fn holds_for_nothing(&self) -> bool {
         !matches!(self.wanted, Wanted::Value(_)) && self.holds_for(&KeyValueRef::default())
     }
 

@@ -179,7 +179,7 @@ impl<'a> KeyValues<'a> {
     }
 
     /// The new records, in revision order.
-    pub fn into_written(self) -> Vec<Written> {
+    pub(crate) fn into_written(self) -> Vec<Written> {
         self.written
     }
 

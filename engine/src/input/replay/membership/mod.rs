@@ -128,7 +128,7 @@ impl Membership {
     }
 
     /// Sets the members in the v2 store of a snapfile. If it cannot be read, nothing changes.
-    pub fn begin_v2(&mut self, v2_store: &[u8]) {
+    pub(crate) fn begin_v2(&mut self, v2_store: &[u8]) {
         self.v2 = roster(v2_store);
     }
 
@@ -182,7 +182,7 @@ impl Membership {
     ///
     /// # Errors
     /// If the change is not valid.
-    pub fn conf_change(&mut self, line: Line, change: &ConfChange) -> Result<bool, Refusal> {
+    pub(crate) fn conf_change(&mut self, line: Line, change: &ConfChange) -> Result<bool, Refusal> {
         let judge = match &self.v2 {
             Some(v2) if line <= Line::V3_5 => v2,
             _ => &self.db,
@@ -219,7 +219,7 @@ impl Membership {
 
     /// Applies the effect of a v2 request on the db: it can publish a member's attributes or set the cluster version.
     /// All other v2 requests only change the v2 store.
-    pub fn v2_request(&mut self, request: &crate::formats::pb::requestpb::V2Request) {
+    pub(crate) fn v2_request(&mut self, request: &crate::formats::pb::requestpb::V2Request) {
         match v2::effect(request) {
             Some(v2::Effect::Attributes(id, name, urls)) => self.set_attributes(id, name, urls),
             Some(v2::Effect::Version(version)) => self.set_cluster_version(&version),

@@ -110,7 +110,7 @@ pub struct NewerWrites {
 
 impl Node {
     /// The member dir that somebody has renamed within the data dir, if there is exactly one.
-    pub fn renamed_member(&self) -> Option<PathBuf> {
+    pub(crate) fn renamed_member(&self) -> Option<PathBuf> {
         let (unpacking, is_other) = (Unpacking::default(), |path: &Path| path != self.member_dir());
         let all = Inventory::new(&unpacking, &Silent).only(&is_other).below(&self.data_dir).ok()?;
         let mut members = all.into_iter().filter(|entry| entry.kind == EntryKind::Member);

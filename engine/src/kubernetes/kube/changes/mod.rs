@@ -10,7 +10,7 @@ mod path;
 mod shown;
 mod writer;
 
-pub use author::{Author, Owned, author, authors, owned};
+pub use author::{Author, Owned, authors, owned};
 pub use compare::{Changes, FieldChange, compare};
 pub use shown::{LEFT_OUT, Shown};
 pub(crate) use writer::{

@@ -118,7 +118,7 @@ impl Form<'_> {
 
     /// Sets whether YAML and JSON show `metadata.managedFields`.
     #[must_use]
-    pub fn with_managed_fields(self, has_managed_fields: bool) -> Self {
+    pub(crate) fn with_managed_fields(self, has_managed_fields: bool) -> Self {
         Self { has_managed_fields, ..self }
     }
 

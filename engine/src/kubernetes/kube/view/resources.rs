@@ -84,12 +84,12 @@ impl Resource {
     }
 
     /// Returns the kind as kubectl prints it before names: `deployment.apps`.
-    pub fn short_kind(&self) -> String {
+    pub(crate) fn short_kind(&self) -> String {
         with_group(&self.kind.to_lowercase(), &self.group)
     }
 
     /// Returns the resource with its group, such as `deployments.apps`.
-    pub fn full_name(&self) -> String {
+    pub(crate) fn full_name(&self) -> String {
         with_group(&self.plural, &self.group)
     }
 

@@ -1,0 +1,106 @@
+//! What only the `etcdsnap` program and its benchmarks need.
+//!
+//! Any release may change these items, so a crate that uses them must pin the engine with `=`.
+
+pub mod archive {
+    pub use crate::input::archive::{decompressing, has_packed_extension, is_url};
+}
+
+pub mod crc32c {
+    pub use crate::base::crc32c::Crc32c;
+}
+
+pub mod datadir {
+    pub use crate::input::datadir::{
+        RaftIdentity, dir_with_wal_of, is_running, raft_identity, size_bytes,
+    };
+}
+
+pub mod diagnose {
+    pub use crate::recovery::diagnose::{MissingPermission, RUNNING};
+}
+
+pub mod edited {
+    pub use crate::base::edited::describe;
+}
+
+#[cfg(feature = "kube")]
+pub mod kube {
+    pub use crate::kubernetes::kube::Version;
+
+    pub mod changes {
+        pub use crate::kubernetes::kube::changes::LEFT_OUT;
+    }
+
+    pub mod view {
+        pub use crate::kubernetes::kube::view::{
+            Error, Layout, Named, Resource, Resources, yaml_document,
+        };
+    }
+}
+
+pub mod member {
+    pub use crate::input::member::is_continuous;
+}
+
+pub mod metrics {
+    pub use crate::jobs::metrics::{Counts, Metrics};
+}
+
+#[cfg(feature = "kube")]
+pub mod node {
+    pub use crate::jobs::node::{
+        Action, ApiServer, Certificates, Data, DetachedDb, Founding, Goal, GoingBack, History,
+        Kubelet, KubeletStart, LastRestore, Layout, Managed, Mark, NewerWrites, Node, Objects,
+        OldDir, Order, Phase, Relation, Serving, Staged, StaticPod, Versions, Voter, Write,
+        content_of, find, is_running, revision_in, write_joining,
+    };
+}
+
+#[cfg(feature = "kube")]
+pub mod node_files {
+    pub use crate::jobs::node_files::{Change, NodeFiles, Placement, Step};
+}
+
+pub mod receive {
+    pub use crate::jobs::receive::{
+        Disagreement, Expected, Reading, Received, Receiver, Sender, Transfer,
+    };
+}
+
+pub mod rehearsal {
+    pub use crate::jobs::rehearsal::Rehearsal;
+}
+
+pub mod shell {
+    pub use crate::base::shell::{line, operand, quote};
+}
+
+pub mod source {
+    pub use crate::base::source::is_open_elsewhere;
+}
+
+pub mod staging {
+    pub use crate::base::staging::{
+        Stage, copy_selinux_label, is_mount_point, parent, remains, sync_directory,
+    };
+}
+
+pub mod synthetic {
+    pub use crate::keyspace::synthetic::{Workload, key_name};
+}
+
+pub mod text {
+    pub use crate::base::text::{size, visible};
+}
+
+pub mod writing {
+    pub use crate::jobs::writing::{
+        OutputKind, apart, file_target, require_replaceable, sources, target,
+    };
+}
+
+#[cfg(feature = "kube")]
+pub mod yaml {
+    pub use crate::kubernetes::yaml::read;
+}
