@@ -433,7 +433,7 @@ impl Recovering<'_> {
         }
         let is_omission = |code: Code| recovery.omissions.iter().any(|it| it.code == code);
         for finding in self.warnings.iter().filter(|it| !is_omission(it.code)) {
-            let text = coded(&output::cause(finding));
+            let text = coded(&finding.without_loss());
             lines.push(Detail::Finding(format!("{}: {text}", finding.severity)));
         }
         lines

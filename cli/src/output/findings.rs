@@ -71,11 +71,6 @@ pub fn plain_message(finding: &Finding) -> String {
     }
 }
 
-/// Returns a finding as a recovery reports it: with the damage, but without the loss that other inputs may prevent.
-pub fn cause(finding: &Finding) -> Finding {
-    finding.without_loss()
-}
-
 fn has_place(message: &str, place: &Place) -> bool {
     // The number must end there: a message about page 11 does not contain page 1.
     let has = |wanted: String| {

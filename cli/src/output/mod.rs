@@ -19,8 +19,7 @@ pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use coverage::{covered_range, unexpected_gaps};
 pub use etcdsnap_engine::internal::text::{size as bytes, visible as for_terminal};
 pub use findings::{
-    cause, explanation, finding, finding_message, findings, plain_message, unnamed,
-    with_hints_and_code,
+    explanation, finding, finding_message, findings, plain_message, unnamed, with_hints_and_code,
 };
 pub use guarded::Guarded;
 pub use layout::{

@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 
 use crate::{
     args::Format,
-    output::{self, Table, Tone, cause, command_line, escape, is_verbose, next_line, verdict_line},
+    output::{self, Table, Tone, command_line, escape, is_verbose, next_line, verdict_line},
     request::Request,
 };
 
@@ -249,7 +249,7 @@ fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
     // The warnings name these files with their writes.
     let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
     let own = member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData));
-    own.map(|finding| if has_ledger { cause(finding) } else { finding.clone() }).collect()
+    own.map(|finding| if has_ledger { finding.without_loss() } else { finding.clone() }).collect()
 }
 
 /// A line for each damage. With several paths, it begins with the damaged one.

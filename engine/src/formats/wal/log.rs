@@ -313,16 +313,6 @@ impl<'a> Log<'a> {
         }
     }
 
-    /// The intact records that follow damage or a torn write, unless they were added to the log.
-    pub(crate) fn detached_records_after_gap(&self) -> Option<&Behind<'a>> {
-        self.behind.as_ref()
-    }
-
-    /// Whether [`Log::entries`] continues with the entries that follow the damage.
-    pub(crate) fn has_reattached_records_after_gap(&self) -> bool {
-        self.is_rejoined
-    }
-
     /// Adds the records after the end if checksums prove that no entry is missing before or between them. The damage stays
     /// in [`Log::end`].
     #[must_use]

@@ -62,7 +62,7 @@ pub(super) fn open_db_with_wal(
             member.check()?;
             failure.to_string()
         }
-        Err(error) if matches!(error, Error::Interrupted(_)) || error.has_file_changed() => {
+        Err(error) if matches!(error, Error::Interrupted(_)) || error.has_moved() => {
             return Err(error);
         }
         Err(error) => message_with_cause(&error),

@@ -33,10 +33,6 @@ pub struct Committed {
 impl Committed {
     /// Whether a change at `revision` comes from an entry that is not known to be committed.
     pub fn lacks(&self, revision: i64) -> bool {
-        self.is_uncommitted_revision(revision)
-    }
-
-    pub(crate) fn is_uncommitted_revision(&self, revision: i64) -> bool {
         self.entries_uncommitted > 0
             && self.revision_committed.is_some_and(|last_committed| revision > last_committed)
     }
@@ -59,9 +55,8 @@ impl Opened {
         let revision = self.known_current_revision();
         if let Some(before_rewind) = self.original_with_later_revisions() {
             let commit_state_before_rewind = before_rewind.committed();
-            let includes_uncommitted = revision.is_some_and(|revision| {
-                commit_state_before_rewind.is_uncommitted_revision(revision)
-            });
+            let includes_uncommitted =
+                revision.is_some_and(|revision| commit_state_before_rewind.lacks(revision));
             if includes_uncommitted {
                 // The copy has no entries to count, so the count of the original is an upper bound.
                 return commit_state_before_rewind;

@@ -156,10 +156,6 @@ impl Opened {
     /// The findings in the pages of the resulting state, if they were checked on opening and are
     /// sound.
     pub fn known_pages(&self) -> Option<&[Finding]> {
-        self.known_page_findings_after_replay()
-    }
-
-    fn known_page_findings_after_replay(&self) -> Option<&[Finding]> {
         let wal = self.wal_state.as_ref()?;
         let is_db_intact = wal.db_check.state == DbState::Sound;
         let harmless_findings_in_file =

@@ -157,10 +157,6 @@ impl Error {
     /// Whether a server changed, replaced or removed a file while it was read. If so, trying again
     /// may succeed.
     pub fn has_moved(&self) -> bool {
-        self.has_file_changed()
-    }
-
-    pub(crate) fn has_file_changed(&self) -> bool {
         match self {
             Error::Moved { .. } => true,
             Error::Open { source, .. } | Error::Wal(source) | Error::Apply(source) => {

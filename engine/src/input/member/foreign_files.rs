@@ -37,7 +37,7 @@ pub(super) fn find_leftovers_of_other_raft_log(
         leftover_paths.extend(segments.map(|(_, path)| path.clone()));
     }
 
-    let has_records_after_gap = wal.detached_records_after_gap().is_some();
+    let has_records_after_gap = wal.behind.as_ref().is_some();
     let does_other_wal_explain_damage = start_of_other_wal.is_some();
     let may_wal_have_lost_entries =
         (is_wal_damaged || has_records_after_gap) && !does_other_wal_explain_damage;

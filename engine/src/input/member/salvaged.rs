@@ -96,10 +96,6 @@ impl Opened {
     /// Whether the data was salvaged and may lack records. The absence of a record or a key then
     /// proves nothing.
     pub fn has_holes(&self) -> bool {
-        self.may_lack_records()
-    }
-
-    pub(crate) fn may_lack_records(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
     }
 

@@ -252,8 +252,7 @@ fn compare_segment_with_member(
     let segment = Log::read(&[Segment { name: name.unwrap_or(placeholder_name), bytes }]);
 
     let entries_not_overwritten = segment.effective();
-    let after_damage =
-        segment.detached_records_after_gap().into_iter().flat_map(|records| &records.entries);
+    let after_damage = segment.behind.as_ref().into_iter().flat_map(|records| &records.entries);
     let entries = entries_not_overwritten.iter().chain(after_damage).map(EntryId::of);
 
     let mut needed_indexes =

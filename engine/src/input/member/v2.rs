@@ -31,8 +31,7 @@ impl Opened {
 
     pub(super) fn may_have_v2_store(&self) -> bool {
         let first_release_without_v2 = Line::V3_6;
-        self.wal_replay()
-            .is_none_or(|wal_replay| wal_replay.etcd_release_line() < first_release_without_v2)
+        self.wal_replay().is_none_or(|wal_replay| wal_replay.line < first_release_without_v2)
     }
 
     pub(super) fn read_v2_store(
@@ -42,7 +41,7 @@ impl Opened {
     ) -> Result<V2Store, Error> {
         let log = wal.raft_files.as_log();
         let release_line = match (self.wal_replay(), &wal.db_check.meta) {
-            (Some(wal_replay), _) => wal_replay.etcd_release_line(),
+            (Some(wal_replay), _) => wal_replay.line,
             (None, Some(meta)) => Line::detect(meta, log),
             (None, None) => Line::detect(&MetaRecords::default(), log),
         };

@@ -20,12 +20,6 @@ pub struct Broken {
     pub missing: u64,
 }
 
-impl Broken {
-    pub(crate) fn is_lossless(&self) -> bool {
-        self.bridged
-    }
-}
-
 /// The first damage of `log`, or `None` if it has none. A db that contains the entries up to `contained` can show that a
 /// log does not end where it seems to, and so can a snapfile for the entry `lost_end`.
 pub(super) fn damage(log: &Log<'_>, contained: u64, lost_end: Option<u64>) -> Option<(At, Damage)> {

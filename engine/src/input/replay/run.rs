@@ -305,17 +305,8 @@ fn foreign(
 }
 
 impl Report {
-    pub(crate) fn etcd_release_line(&self) -> Line {
-        self.line
-    }
-
     pub(crate) fn is_member_only_voter(&self) -> bool {
         self.target.alone
-    }
-
-    /// If there is such a snapshot, etcd refuses to start. A missing db counts as being behind.
-    pub(crate) fn raft_snapshot_index_ahead_of_db(&self) -> Option<u64> {
-        self.refused_at
     }
 
     /// Whether damage or a zeroed sector in the WAL has kept later entries from being applied.

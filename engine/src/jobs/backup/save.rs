@@ -222,9 +222,5 @@ fn unknown_cluster_id_error(output_dir: &Path) -> Error {
 
 /// Whether `out` names a folder or a prefix, in which a snapshot gets a name of its own.
 pub fn is_shelf(out: &Path) -> bool {
-    has_trailing_slash(out)
-}
-
-fn has_trailing_slash(out: &Path) -> bool {
     out.as_os_str().as_encoded_bytes().ends_with(b"/")
 }

@@ -213,7 +213,7 @@ fn list(
     let keys = index.at(space.bucket().copied(), in_db)?;
 
     let newest = if input.is_wal_only() { 0 } else { space.current_revision() };
-    let needs_proof = options.past && input.may_lack_records() && input.wal().is_some();
+    let needs_proof = options.past && input.has_holes() && input.wal().is_some();
     if let Which::Key(key) = &options.which
         && options.revision != 0
         && (options.revision != in_db || needs_proof)

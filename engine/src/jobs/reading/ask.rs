@@ -323,7 +323,7 @@ fn attribute_error_to_checksum(input: &Input, error: Error) -> Error {
 
 /// A missing namespace or revision may be among the lost records.
 fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
-    if !may_mean_not_found(&error) || !input.may_lack_records() {
+    if !may_mean_not_found(&error) || !input.has_holes() {
         return error;
     }
 

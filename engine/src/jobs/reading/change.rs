@@ -227,7 +227,7 @@ impl Change {
             written: write_time_bounds,
             raft_index: raft_entry.map(|entry| entry.index),
             proposer: raft_entry.and_then(|entry| entry.proposer),
-            uncommitted: commit_status.is_uncommitted_revision(revision),
+            uncommitted: commit_status.lacks(revision),
             missing_versions: 0,
             version_guessed: false,
             assumed: false,
@@ -299,7 +299,7 @@ impl ChangeDescriber<'_> {
 
         // In a salvaged db, a record may have the revision of another request.
         let is_confirmed_by_wal = merged.wal_details.is_some();
-        let is_revision_reliable = is_confirmed_by_wal || !self.input.may_lack_records();
+        let is_revision_reliable = is_confirmed_by_wal || !self.input.has_holes();
         if is_revision_reliable
             && let Some(request) = self.wal_history.request_of_revision(change.revision)
         {

@@ -88,7 +88,7 @@ impl HistoryCoverage {
             });
         }
         let may_any_revision_lack_records =
-            opened.may_lack_records() && !is_wal_truncated_but_no_db_page_lost(opened);
+            opened.has_holes() && !is_wal_truncated_but_no_db_page_lost(opened);
         if may_any_revision_lack_records {
             // A revision with one surviving record may have had more.
             gaps.push(records_lost_anywhere);
@@ -115,7 +115,7 @@ impl HistoryCoverage {
             coverage.gaps.push(gap);
         }
 
-        let is_db_intact = !opened.may_lack_records();
+        let is_db_intact = !opened.has_holes();
         if is_db_intact
             && let Some(replay) = opened.wal_replay()
             && let Some(db_revisions) = uncompacted_revisions(opened)
@@ -218,10 +218,10 @@ fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> 
 /// Whether the files show that entries may have followed the last readable one.
 fn may_wal_be_truncated(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
-    let part_after_damage = wal.detached_records_after_gap();
+    let part_after_damage = wal.behind.as_ref();
 
     let did_all_entries_survive_damage =
-        opened.wal_damage().is_some_and(|Lacking(damage)| damage.is_lossless());
+        opened.wal_damage().is_some_and(|Lacking(damage)| damage.bridged);
     let ends_in_damage = match part_after_damage {
         Some(part) => {
             part.ends_damaged || (part.entries.is_empty() && !did_all_entries_survive_damage)

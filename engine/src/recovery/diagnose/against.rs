@@ -246,7 +246,7 @@ fn last_index_discarded_by_force_new_cluster(opened: &Opened, replay: &Report) -
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
 /// are left out.
 fn are_leases_comparable(replay: &Report) -> bool {
-    let stores_leases_with_consistent_index = replay.etcd_release_line() > Line::V3_4;
+    let stores_leases_with_consistent_index = replay.line > Line::V3_4;
     stores_leases_with_consistent_index || replay.has_applied_whole_wal()
 }
 
@@ -268,7 +268,7 @@ fn can_any_outcome_of_entries_reproduce_db(
         restored_start_revision: None,
         entries,
         log: raft_files.as_log(),
-        line: replay.etcd_release_line(),
+        line: replay.line,
         keeps_values_in_memory: true,
     };
     let checked_db = CheckedDb {

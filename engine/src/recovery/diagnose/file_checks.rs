@@ -326,8 +326,7 @@ fn is_wal_visibly_truncated(opened: &Opened) -> bool {
 /// Describes a WAL that has these `findings`, or returns `None` if no WAL was read.
 pub(crate) fn describe_wal(opened: &Opened, findings: &[Finding]) -> Option<String> {
     let wal = opened.wal()?;
-    let after_damage =
-        opened.raft_files().and_then(|files| files.as_log().detached_records_after_gap());
+    let after_damage = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
     let indexes_after_damage = after_damage
         .and_then(|rest| rest.facts().indexes)
         .filter(|(_, last)| Some(*last) > wal.last_index);

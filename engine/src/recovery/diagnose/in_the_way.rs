@@ -48,8 +48,8 @@ pub fn files_to_move_if_start_is_possible(
     }
 
     let db_index = if must_rebuild_db { 0 } else { replay.consistent_index };
-    let is_db_behind_snapshot = replay.raft_snapshot_index_ahead_of_db().is_some();
-    let reads_raft_snapshot_from_wal = replay.etcd_release_line() >= Line::V3_7;
+    let is_db_behind_snapshot = replay.refused_at.is_some();
+    let reads_raft_snapshot_from_wal = replay.line >= Line::V3_7;
     if reads_raft_snapshot_from_wal {
         let wal = opened.raft_files()?.as_log();
         let wal_has_later_snapshot =

@@ -163,8 +163,7 @@ fn count_unsynced_entries_after_gap(opened: &Opened) -> u64 {
         return replay.unsynced;
     }
 
-    let rest_of_wal =
-        opened.raft_files().and_then(|files| files.as_log().detached_records_after_gap());
+    let rest_of_wal = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
     rest_of_wal.map_or(0, |rest| rest.entries.len() as u64)
 }
 

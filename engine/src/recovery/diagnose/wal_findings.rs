@@ -40,7 +40,7 @@ fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
 
     if let Some(damage) = damage_found_by_replay {
         let verdict =
-            if damage.is_lossless() { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
+            if damage.bridged { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
         let replay_up_to_last_usable_entry = Way::To(damage.good_to);
         diagnosis.recovery_methods = vec![replay_up_to_last_usable_entry];
         diagnosis.add(verdict, Lacking(damage).finding());
@@ -72,7 +72,7 @@ fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBui
 
 fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let Some(replay) = opened.wal_replay() else { return };
-    let applies_refused_txns_at_startup = replay.etcd_release_line() < Line::V3_7;
+    let applies_refused_txns_at_startup = replay.line < Line::V3_7;
     if !applies_refused_txns_at_startup {
         return;
     }
@@ -107,8 +107,7 @@ fn check_oversized_record(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         record.at, record.bytes
     );
 
-    let is_etcd_3_4 =
-        opened.wal_replay().is_some_and(|replay| replay.etcd_release_line() == Line::V3_4);
+    let is_etcd_3_4 = opened.wal_replay().is_some_and(|replay| replay.line == Line::V3_4);
     let verdict = if is_etcd_3_4 { Verdict::Recoverable } else { Verdict::Healthy };
     diagnosis.add_warning(verdict, Code::OversizedRecord, message);
 }
@@ -299,8 +298,8 @@ fn check_raft_snapshot_ahead_of_db(
     replay: &Report,
     diagnosis: &mut DiagnosisBuilder,
 ) {
-    let Some(snapshot_index) = replay.raft_snapshot_index_ahead_of_db() else { return };
-    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.is_lossless());
+    let Some(snapshot_index) = replay.refused_at else { return };
+    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.bridged);
     if has_lost_entries {
         return;
     }

@@ -131,7 +131,7 @@ impl<'a> ReadableCopy<'a> {
             self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
         }
 
-        let Some(after_damage) = wal.detached_records_after_gap() else { return };
+        let Some(after_damage) = wal.behind.as_ref() else { return };
         let mut gaps = after_damage.gaps.iter().peekable();
         let mut damaged_ranges_before = 0;
         for (position, wal_entry) in after_damage.entries.iter().enumerate() {
@@ -156,8 +156,7 @@ impl<'a> ReadableCopy<'a> {
 
     fn read_commit_indexes(&mut self, raft_files: &'a RaftFiles, wal: &Log<'a>) {
         let segments = raft_files.segments();
-        let ranges_after_damage =
-            wal.detached_records_after_gap().into_iter().flat_map(|rest| &rest.stretches);
+        let ranges_after_damage = wal.behind.as_ref().into_iter().flat_map(|rest| &rest.stretches);
         let readable_ranges = wal.stretches.iter().chain(ranges_after_damage);
         let records = readable_ranges.flat_map(|range| range.records(&segments));
 
@@ -254,7 +253,7 @@ pub(super) fn scheduled_compact_revision(commit: &SalvagedCommit) -> i64 {
 }
 
 fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
-    wal.metadata.or(wal.detached_records_after_gap().and_then(|after_damage| after_damage.metadata))
+    wal.metadata.or(wal.behind.as_ref().and_then(|after_damage| after_damage.metadata))
 }
 
 /// The first hard state of a restore votes for a member.

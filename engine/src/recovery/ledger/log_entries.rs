@@ -44,7 +44,7 @@ impl<'a> WalEntries<'a> {
     /// a start with `--force-new-cluster` did that, the replaced entries are kept in
     /// `discarded_by_force_new_cluster`, because clients may have seen them succeed.
     pub fn from_wal(raw_wal: &Log<'a>, is_only_voter: bool) -> Self {
-        let after_damage = raw_wal.detached_records_after_gap();
+        let after_damage = raw_wal.behind.as_ref();
         let entries_after_damage = after_damage.iter().flat_map(|section| &section.entries);
         let in_written_order =
             raw_wal.entries.iter().chain(entries_after_damage).map(|logged| logged.entry).collect();
@@ -231,10 +231,10 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
         return false;
     }
 
-    let Some(after_damage) = raw_wal.detached_records_after_gap() else {
+    let Some(after_damage) = raw_wal.behind.as_ref() else {
         let damaged_record_may_be_entry =
             raw_wal.last_damaged.is_none_or(|kind| kind == Kind::ENTRY);
-        let is_damage_at_end_of_wal = !raw_wal.has_reattached_records_after_gap();
+        let is_damage_at_end_of_wal = !raw_wal.is_rejoined;
         return is_damage_at_end_of_wal && damaged_record_may_be_entry;
     };
 

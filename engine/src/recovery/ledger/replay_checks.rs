@@ -117,7 +117,7 @@ impl DataLossLedger {
         db_file.check().map_err(|change| opened.file_changed_error(change))?;
 
         // etcd would refuse to start on such a raft snapshot.
-        let raft_snapshot_shows_stale_index = replay.raft_snapshot_index_ahead_of_db().is_some();
+        let raft_snapshot_shows_stale_index = replay.refused_at.is_some();
         if index_may_have_gone_backwards || raft_snapshot_shows_stale_index {
             self.add_report_with_reason(
                 &input.path,

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::Path};
 
-use super::{Options, Saved, WrittenSnapshot, has_trailing_slash, writer::SnapshotWriter};
+use super::{Options, Saved, WrittenSnapshot, is_shelf, writer::SnapshotWriter};
 #[cfg(feature = "kube")]
 use crate::jobs::backup::node_files;
 use crate::{
@@ -105,7 +105,7 @@ impl<'o> SaveJob<'o> {
             options.reading.unpacking.temp_file_policy.note_member_backup();
         }
 
-        if !has_trailing_slash(out) {
+        if !is_shelf(out) {
             return Self::new(input_paths, out, options, progress);
         }
 

@@ -148,7 +148,7 @@ impl<'a> WalHistory<'a> {
             collect_changes(&wal, last_index_of_requested_state(input), is_key_wanted, progress)?;
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::is_complete);
 
-        let is_db_intact = !input.may_lack_records();
+        let is_db_intact = !input.has_holes();
         history.is_db_damaged = !is_db_intact;
         if is_db_intact {
             let applied_index = input.wal_replay().map_or(u64::MAX, |replay| replay.applied_to());
@@ -265,7 +265,7 @@ impl<'a> WalHistory<'a> {
 /// state, because the readable entries after damage are evidence too.
 pub(crate) fn last_index_of_requested_state(opened: &Opened) -> Option<u64> {
     let replay = opened.wal_replay()?;
-    let is_damaged = opened.may_lack_records() || replay.ends_at_damage();
+    let is_damaged = opened.has_holes() || replay.ends_at_damage();
     if is_damaged { None } else { Some(replay.applied_to()) }
 }
 

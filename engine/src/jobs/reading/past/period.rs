@@ -81,7 +81,7 @@ pub(crate) fn nearest_revision_readable_from_db(
             let suggest_searching_wal = Hint::Past;
             Err(input.add_context_to_mvcc_error(error).hint(suggest_searching_wal))
         }
-        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.may_lack_records() => {
+        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.has_holes() => {
             Ok(key_space.current_revision())
         }
         result => Ok(result?),
@@ -119,7 +119,7 @@ impl TimeCutoff {
         const INCLUDE_NO_REVISION: i64 = 0;
 
         // In an intact input, one revision limits the db and the WAL alike.
-        if !input.may_lack_records() {
+        if !input.has_holes() {
             return None;
         }
 

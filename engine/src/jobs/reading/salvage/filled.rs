@@ -85,7 +85,7 @@ impl DbFilledFromWal {
         };
 
         let wal = member_wal.raft_files.as_log();
-        let is_wal_fully_readable = wal.detached_records_after_gap().is_none();
+        let is_wal_fully_readable = wal.behind.as_ref().is_none();
 
         Self {
             db: merged.db,

@@ -379,8 +379,7 @@ impl RecoveryCandidate {
             return Ok(None);
         }
 
-        let damage_that_lost_entries =
-            replay.broken.as_ref().filter(|damage| !damage.is_lossless());
+        let damage_that_lost_entries = replay.broken.as_ref().filter(|damage| !damage.bridged);
         let last_intact_index = damage_that_lost_entries.map(|damage| damage.good_to);
         let verdict = if last_intact_index.is_some() {
             Verdict::RecoverableWithLoss

@@ -195,10 +195,9 @@ impl LogFacts {
                 .into_iter()
                 .unzip();
 
-        let is_damaged =
-            matches!(log.end, LogEnd::Damaged(..)) || log.has_reattached_records_after_gap();
+        let is_damaged = matches!(log.end, LogEnd::Damaged(..)) || log.is_rejoined;
         let has_first_segment = log.segments.first().is_some_and(|segment| segment.sequence == 0);
-        let has_records_after_gap = log.detached_records_after_gap().is_some();
+        let has_records_after_gap = log.behind.as_ref().is_some();
         let covers_whole_life_of_member =
             has_first_segment && !has_records_after_gap && !is_damaged;
         let commit_index_in_wal = log.hard_state.commit().max(snapshot_position.index);

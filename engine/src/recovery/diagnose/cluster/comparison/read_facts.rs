@@ -73,7 +73,7 @@ pub(super) fn read_raft_facts(
     }
 
     let server_reads_membership_from_db =
-        opened.wal_replay().is_some_and(|replay| replay.etcd_release_line() >= Line::V3_7);
+        opened.wal_replay().is_some_and(|replay| replay.line >= Line::V3_7);
     if server_reads_membership_from_db {
         log.advance_startup_membership_to(last_db_entry.index);
     }

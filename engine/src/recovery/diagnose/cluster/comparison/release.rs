@@ -162,7 +162,7 @@ impl Examined {
         if !is_startable_data_dir {
             return None;
         }
-        let release_by_wal = self.opened.as_ref()?.wal_replay()?.etcd_release_line();
+        let release_by_wal = self.opened.as_ref()?.wal_replay()?.line;
 
         // Entries keep the form that their leader gave them, but no release stores a later version
         // than its own.

@@ -346,7 +346,7 @@ impl ReplayCheck<'_> {
         let Self { older_db, newer_db, wal_entries, .. } = *self;
         let newer_wal_replay = self.newer.wal_replay();
         let etcd_release = match newer_wal_replay {
-            Some(replay) => replay.etcd_release_line(),
+            Some(replay) => replay.line,
             None => Line::detect(&newer_db.meta, wal_entries.newest_wal),
         };
         let revision_in_db_file = match newer_wal_replay {
