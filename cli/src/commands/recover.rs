@@ -415,7 +415,7 @@ impl Recovering<'_> {
         );
         lines.extend(joined(recovery));
         for repair in &recovery.repairs {
-            lines.push(Detail::Labelled("repaired", escape(&output::cause(repair).message)));
+            lines.push(Detail::Labelled("repaired", escape(&repair.without_loss().message)));
         }
         lines.extend(recovery.unsettled.iter().map(|it| Detail::Labelled("unresolved", coded(it))));
         let omissions = recovery.omissions.iter();

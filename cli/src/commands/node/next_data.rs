@@ -26,7 +26,6 @@ use crate::{
         plan::staged::{DataLoss, LossKind, NewDataFacts},
         retry,
     },
-    output::cause,
 };
 
 /// The command with `--apply`.
@@ -261,7 +260,7 @@ fn recovered(
             .warnings(false)
             .iter()
             .filter(|it| it.code != Code::Running)
-            .map(|it| cause(it).message)
+            .map(|it| it.without_loss().message)
             .collect(),
         is_partial: false,
     }))

@@ -110,7 +110,7 @@ impl Diagnosis {
         match &self.0 {
             Err(why) => Probed::Unknown(why.reason().to_owned()),
             Ok(answer) => Probed::Known(FileDiagnosis {
-                damage: damage.map(|it| crate::output::cause(it).message),
+                damage: damage.map(|it| it.without_loss().message),
                 is_content_intact: self.findings().all(|it| it.severity != Severity::Damage),
                 is_recoverable_without_backup: answer
                     .recovery
