@@ -286,14 +286,9 @@ impl Error {
 
     /// Adds what the error prevented.
     #[must_use]
-    pub fn while_doing(mut self, context: impl Into<Cow<'static, str>>) -> Self {
+    pub fn with_message_prefix(mut self, context: impl Into<Cow<'static, str>>) -> Self {
         self.0.context = context.into();
         self
-    }
-
-    /// Puts `prefix` between the path and the cause in the message.
-    pub(crate) fn with_message_prefix(self, prefix: &'static str) -> Self {
-        self.while_doing(prefix)
     }
 
     /// Adds what the user can do next.
@@ -317,18 +312,16 @@ impl Error {
 
     /// Returns whether a server changed, replaced or removed a file during the read. If so, the same job may succeed
     /// now.
-    pub fn has_moved(&self) -> bool {
+    pub fn is_due_to_changed_files(&self) -> bool {
         match &self.0.cause {
             Cause::Open(error)
             | Cause::Against(diagnose::AgainstError::Open(error))
-            | Cause::Mend(repair::membership::Error::Open(error)) => error.has_moved(),
+            | Cause::Mend(repair::membership::Error::Open(error)) => {
+                error.is_due_to_changed_files()
+            }
             Cause::Source(source::Error::Changed { .. }) => true,
             _ => false,
         }
-    }
-
-    pub(crate) fn is_due_to_changed_files(&self) -> bool {
-        self.has_moved()
     }
 
     /// Returns the cause if it is about an archive or an object store.
@@ -359,7 +352,7 @@ impl Error {
                 Some(Hint::Salvage)
             }
             Cause::Archive(archive::Error::NoStores) => Some(Hint::Stores),
-            _ => self.has_moved().then_some(Hint::StopServer),
+            _ => self.is_due_to_changed_files().then_some(Hint::StopServer),
         };
         self.0.hint.or(of_cause)
     }

@@ -111,7 +111,9 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         Err(error) => {
             say_error(
                 &error
-                    .while_doing("not all keys were put back. It is safe to run this command again")
+                    .with_message_prefix(
+                        "not all keys were put back. It is safe to run this command again",
+                    )
                     .into(),
             );
             Exit::Failure

@@ -357,7 +357,7 @@ impl Recovering<'_> {
             true if has(Code::Unaccounted) => {
                 ("RECOVERED", "with every write found in these files, except as noted below")
             }
-            true if self.found.answer.typed_verdict == Verdict::RecoverableWithLoss
+            true if self.found.answer.verdict == Verdict::RecoverableWithLoss
                 || has(Code::NoMajority) =>
             {
                 (
@@ -428,7 +428,9 @@ impl Recovering<'_> {
                 "with --salvage, this command would write {keys} at revision {revision} instead, but the data would be incomplete; run `etcdsnap doctor` to see what is missing"
             )));
         }
-        for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {
+        for line in
+            recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_possible_loss())
+        {
             lines.push(Detail::Labelled("per-file summary", escape(&line.in_words())));
         }
         let is_omission = |code: Code| recovery.omissions.iter().any(|it| it.code == code);

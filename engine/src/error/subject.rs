@@ -95,7 +95,7 @@ mod tests {
         let (path, other) = (Path::new("backup.db"), Path::new("backup"));
         for error in [
             Error::new(Cause::NoSegments).at(path),
-            Error::new(Cause::NoSegments).at(path).while_doing("list the entries"),
+            Error::new(Cause::NoSegments).at(path).with_message_prefix("list the entries"),
             Error::new(IoError::at("open", path)(io::ErrorKind::NotFound.into())),
             Error::new(member::Error::from_archive_error(path, archive::Error::Truncated)),
             Error::new(member::Error::Digest { path: path.into() }),

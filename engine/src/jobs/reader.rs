@@ -122,8 +122,8 @@ impl<'p> Reader<'p> {
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
         let unpacking = reading.unpacking.with_stream(&mut from, progress);
-        let unpacking =
-            unpacking.map_err(|error| Error::new(error).while_doing("cannot copy the stream"))?;
+        let unpacking = unpacking
+            .map_err(|error| Error::new(error).with_message_prefix("cannot copy the stream"))?;
         Self::open_with("-", &Options { unpacking, ..reading.clone() }, progress)
     }
 

@@ -178,7 +178,7 @@ pub fn save(
         };
         match is_url(out).then(rescue).flatten() {
             Some(file) => {
-                error.while_doing(format!("the snapshot is in {} instead", file.display()))
+                error.with_message_prefix(format!("the snapshot is in {} instead", file.display()))
             }
             None => error,
         }

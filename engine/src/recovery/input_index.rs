@@ -5,17 +5,13 @@ use std::fmt;
 /// The position of a data dir or a backup among the inputs of one recovery. Every list that has an
 /// element for each input is in this order.
 ///
-/// Released fields and functions use a `usize` for it. The default is the first input.
+/// The default is the first input.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InputIndex(usize);
 
 impl InputIndex {
     pub const fn new(position: usize) -> Self {
         Self(position)
-    }
-
-    pub const fn as_usize(self) -> usize {
-        self.0
     }
 }
 

@@ -108,7 +108,7 @@ fn member(committed: u64, rng: &mut Rng) -> Member {
         let mut options = Options::new(Access::Read);
         options.to = Some(to);
         let opened = open(dir.path(), &options, &Silent).unwrap();
-        assert_eq!(opened.report().unwrap().applied_to(), to);
+        assert_eq!(opened.wal_replay().unwrap().applied_to(), to);
         (to, opened.bytes().to_vec())
     });
     let dbs = dbs.collect();

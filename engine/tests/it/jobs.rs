@@ -59,7 +59,7 @@ fn a_long_answer_only_has_records_of_the_last_attempt() {
     };
     let refused =
         log::log(&path, &log::Options::default(), &Silent, |change: Change| change, moves_always);
-    assert!(refused.unwrap_err().has_moved());
+    assert!(refused.unwrap_err().is_due_to_changed_files());
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn what_looks_like_damage_below_a_server_that_writes_is_not_believed() {
         verify::verify(&path, &verify::Options::default(), &writing).unwrap_err(),
     ];
     for error in errors {
-        assert!(error.has_moved(), "{error}");
+        assert!(error.is_due_to_changed_files(), "{error}");
         assert_eq!((error.kind(), error.next()), (ErrorKind::Cannot, Some(Hint::StopServer)));
     }
     // The other inputs are still judged.
@@ -228,5 +228,5 @@ fn a_segment_that_a_server_begins_during_the_read_is_noticed() {
     let opened = member::open(&data, &member::Options::default(), &Silent).unwrap();
     opened.check().unwrap();
     fs::write(data.join("member/wal/00000000000000ff-0000000000ffffff.wal"), b"").unwrap();
-    assert!(opened.check().unwrap_err().has_moved());
+    assert!(opened.check().unwrap_err().is_due_to_changed_files());
 }

@@ -145,7 +145,7 @@ fn code_that_decides_does_not_use_code_that_words() {
 
 #[test]
 fn no_decision_of_a_recovery_reads_the_text_of_a_message() {
-    let texts = [".reason", ".message", ".summary", ".why", ".rule", "answer.verdict"];
+    let texts = [".reason", ".message", ".summary", ".why"];
     let tests = [" ==", " !=", ".contains(", ".starts_with(", ".ends_with("];
     let jobs = ["backup_folder", "several_inputs", "recover", "doctor"];
     let mut modules = [code_below("recovery::ledger"), code_below("recovery::diagnose")].concat();

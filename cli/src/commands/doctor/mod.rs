@@ -48,7 +48,11 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
         && judged.next_short.iter().any(|step| step.acts_on_node)
         && !is_managed(args)
     {
-        let data_dirs = judged.members.iter().filter(|member| member.role != "snapshot").count();
+        let data_dirs = judged
+            .members
+            .iter()
+            .filter(|member| member.role != doctor::MemberRole::Snapshot)
+            .count();
         let is_one_damaged_member = data_dirs == 1 && !judged.sound;
         judged.next_short =
             if is_one_damaged_member { judged.next_for_copy.clone() } else { judged.next.clone() };

@@ -4,7 +4,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
     finding::{Code, Finding, Severity, counted},
-    jobs::doctor::{Answer, MemberAnswer, QuorumAnswer, Step},
+    jobs::doctor::{Answer, MemberAnswer, MemberRole, QuorumAnswer, Step},
     member::DbState,
 };
 
@@ -30,7 +30,7 @@ pub fn render(format: Format, answer: &Answer) -> Result<String> {
 
 fn fields(answer: &Answer) -> String {
     let mut pairs = vec![
-        ("Verdict", answer.verdict.to_owned()),
+        ("Verdict", answer.verdict.as_str().to_owned()),
         ("RecoverFrom", escape(&answer.recover_from.clone().unwrap_or_default())),
         ("EntriesUncommitted", answer.entries_uncommitted.to_string()),
     ];
@@ -49,10 +49,11 @@ fn table(answer: &Answer) -> String {
     for member in &answer.members {
         table.row(vec![
             escape(&member.path),
-            if is_intact_backup(member, answer) { "intact" } else { member.verdict }.to_owned(),
+            if is_intact_backup(member, answer) { "intact" } else { member.verdict_name() }
+                .to_owned(),
             number(member.revision.map(|revision| revision.to_string())),
             number(member.last_index.map(|last| last.to_string())),
-            member.role.to_owned(),
+            member.role.as_str().to_owned(),
             number(member.entries_behind.map(|behind| behind.to_string())),
             member.findings.len().to_string(),
         ]);
@@ -92,7 +93,7 @@ fn is_calm(answer: &Answer) -> bool {
 /// Whether every voter is here and can start, or all members run.
 fn needs_no_repair(answer: &Answer) -> bool {
     let all_start = answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
-    answer.typed_verdict == Verdict::Healthy
+    answer.verdict == Verdict::Healthy
         && answer.sound
         && (all_start || answer.members.iter().all(|member| member.running))
 }
@@ -101,13 +102,17 @@ fn verdict(answer: &Answer) -> String {
     let summary = escape(&answer.summary);
     match answer.doubt {
         true => verdict_line("RECOVERABLE-WITH-POSSIBLE-LOSS", Tone::Uneasy, &summary),
-        false => verdict_line(&answer.verdict.to_uppercase(), tone(answer.verdict), &summary),
+        false => verdict_line(
+            &answer.verdict.as_str().to_uppercase(),
+            tone(Some(answer.verdict)),
+            &summary,
+        ),
     }
 }
 
 /// A cluster that was wiped is healthy too, so this note does not wait for `--verbose`.
 fn bootstrap_note(answer: &Answer) -> String {
-    let is_shown = answer.typed_verdict == Verdict::Healthy && !is_verbose();
+    let is_shown = answer.verdict == Verdict::Healthy && !is_verbose();
     let mut notes = answer.findings.iter().filter(|it| is_shown && it.severity == Severity::Note);
     let note = notes.find(|it| it.code == Code::NewlyFounded);
     note.map(|it| wrapped("note: ", &output::with_hints_and_code(&it.message, it.code)))
@@ -331,10 +336,10 @@ fn votes(quorum: &QuorumAnswer, with_entries: bool) -> String {
     wrapped("quorum: ", &line)
 }
 
-fn tone(verdict: &str) -> Tone {
+fn tone(verdict: Option<Verdict>) -> Tone {
     match verdict {
-        "healthy" => Tone::Good,
-        "recoverable" | "empty" => Tone::Uneasy,
+        Some(Verdict::Healthy) => Tone::Good,
+        Some(Verdict::Recoverable | Verdict::Empty) => Tone::Uneasy,
         _ => Tone::Bad,
     }
 }
@@ -343,8 +348,8 @@ fn tone(verdict: &str) -> Tone {
 fn is_intact_backup(member: &MemberAnswer, answer: &Answer) -> bool {
     let differs =
         answer.differences.iter().any(|it| [&it.path, &it.compared_with].contains(&&member.path));
-    member.role == "snapshot"
-        && member.verdict == Verdict::Recoverable.as_str()
+    member.role == MemberRole::Snapshot
+        && member.verdict == Some(Verdict::Recoverable)
         && member.findings.iter().all(|it| it.severity != Severity::Damage)
         && member
             .findings
@@ -363,9 +368,9 @@ fn contents(member: &MemberAnswer) -> Vec<String> {
 
 fn facts(member: &MemberAnswer) -> Vec<String> {
     let role = match member.role {
-        "unknown" => None,
-        "former" => Some("no longer a member"),
-        role => Some(role),
+        MemberRole::Unknown => None,
+        MemberRole::Former => Some("no longer a member"),
+        role => Some(role.as_str()),
     };
     let mut facts = Vec::from_iter(member.name.as_deref().into_iter().chain(role).map(escape));
     facts.extend(contents(member));
@@ -385,7 +390,7 @@ fn facts(member: &MemberAnswer) -> Vec<String> {
 fn paragraph(member: &MemberAnswer, answer: &Answer) -> String {
     let mut line = match is_intact_backup(member, answer) {
         true => output::coloured("intact", Tone::Good),
-        false => output::coloured(&member.verdict.to_uppercase(), tone(member.verdict)),
+        false => output::coloured(&member.verdict_name().to_uppercase(), tone(member.verdict)),
     };
     let facts = facts(member);
     if !facts.is_empty() {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use etcdsnap_engine::{
     finding::{Code, Severity, counted},
-    jobs::doctor::Options,
+    jobs::doctor::{Options, Verdict},
     progress::Progress as _,
 };
 use serde_json::{Value, json};
@@ -166,11 +166,11 @@ impl Report<'_> {
             let keys = own
                 .and_then(|it| it.keys)
                 .map(|keys| format!(", {}", counted(keys, "key", "keys")));
-            let verdict = match own.map_or(files.verdict, |it| it.verdict) {
-                "salvage-only" => {
+            let verdict = match own.map_or(Some(files.verdict), |it| it.verdict) {
+                Some(Verdict::SalvageOnly) => {
                     "damaged (full recovery requires a backup or another member's data)"
                 }
-                other => other,
+                _ => own.map_or(files.verdict.as_str(), |it| it.verdict_name()),
             };
             verdict.to_owned() + &keys.unwrap_or_default()
         });

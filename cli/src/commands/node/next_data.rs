@@ -13,6 +13,7 @@ use etcdsnap_engine::{
         datadir::size_bytes,
         node::{Order, Staged},
     },
+    jobs::doctor::LedgerPart,
     staging::Owner,
 };
 
@@ -120,7 +121,7 @@ impl<'a> Source<'a> {
         };
         let read = || recovered(host, args, order.clone(), paths, with_own);
         let is_disturbed = |error: &anyhow::Error| {
-            error.downcast_ref().is_some_and(Error::has_moved) && !host.is_held()
+            error.downcast_ref().is_some_and(Error::is_due_to_changed_files) && !host.is_held()
         };
         match retry(read, is_disturbed) {
             Err(error) if is_disturbed(&error) => {
@@ -226,9 +227,10 @@ fn recovered(
         .recover(&found, &order, &context.ui)
         .inspect_err(restore::print_keys_with_missing_lease)?;
 
-    let open = recovery.ledger.iter().filter(|line| line.is_open()).map(|line| {
+    let open = recovery.ledger.iter().filter(|line| line.is_possible_loss()).map(|line| {
         let path = PathBuf::from(&line.path);
-        let is_unused_db = line.part == "db" && is_unused_file_in(&path, &line.input, paths);
+        let is_unused_db =
+            line.part == LedgerPart::Db && is_unused_file_in(&path, &line.input, paths);
         let kind = match is_unused_db {
             true => LossKind::OldDir(path),
             false => LossKind::IncompleteRecovery(format!("{:?} {}", line.status, line.path)),

@@ -15,8 +15,11 @@ pub(super) struct RestoreSource {
 
 /// Looks among the inputs of `found`, unless its state has all their writes anyway.
 pub(super) fn find(host: &Host<'_>, found: &Found) -> Result<Option<RestoreSource>> {
-    let is_complete =
-        found.answer.recovery.as_ref().is_some_and(|it| !it.ledger.iter().any(|it| it.is_open()));
+    let is_complete = found
+        .answer
+        .recovery
+        .as_ref()
+        .is_some_and(|it| !it.ledger.iter().any(|it| it.is_possible_loss()));
     if is_complete {
         return Ok(None);
     }

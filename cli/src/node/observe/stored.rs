@@ -73,10 +73,12 @@ impl Diagnosis {
         let paths =
             [if node.member_dir().exists() { node.data_dir.clone() } else { node.member_dir() }];
         Ok(Self(
-            match retry(|| doctor_with(&paths, &options, &host.context.ui, words), Error::has_moved)
-            {
+            match retry(
+                || doctor_with(&paths, &options, &host.context.ui, words),
+                Error::is_due_to_changed_files,
+            ) {
                 Err(_) if !data.has_db && !data.has_log => Err(Unchecked::NoFiles),
-                Err(error) if error.has_moved() => Err(Unchecked::Changing),
+                Err(error) if error.is_due_to_changed_files() => Err(Unchecked::Changing),
                 answer => answer.map_err(|error| Unchecked::Failed(engine_sentence(&error))),
             },
         ))

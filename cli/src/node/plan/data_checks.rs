@@ -10,7 +10,7 @@ use etcdsnap_engine::internal::{
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of, was_idle_for_a_day_before},
+    old_dirs::{OldDirWarning, data_dir_of, was_idle_for_a_day_before},
     only_copy::{may_snapshot_of_deleted_db_fail, step_to_save_live_data, warning_if_in_memory},
     types::NextStep,
 };
@@ -250,8 +250,8 @@ impl NodeAdviser<'_> {
     pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
         let node = self.node;
         let recently_diverged_dir = node.old_dirs_not_ignored_by_user().find(|dir| {
-            dir.relation_to_current_data() == Relation::Forked
-                && dir.has_client_writes()
+            dir.relation == Relation::Forked
+                && !dir.is_unused
                 && !was_idle_for_a_day_before(dir, node.now)
         });
         if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {
@@ -271,7 +271,7 @@ impl NodeAdviser<'_> {
         for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
             let may_be_recent =
                 !dir.is_last_write_known() || !was_idle_for_a_day_before(dir, self.node.now);
-            if dir.relation_to_current_data() == Relation::Unknown && may_be_recent {
+            if dir.relation == Relation::Unknown && may_be_recent {
                 return Some(&dir.path);
             }
         }
@@ -285,11 +285,11 @@ impl NodeAdviser<'_> {
             "etcd is using {current_dir}, which is missing writes found in {}",
             old_dir.display()
         );
-        if dir.relation_to_current_data() == Relation::Ahead && self.node.is_only_voter() {
+        if dir.relation == Relation::Ahead && self.node.is_only_voter() {
             return self.advise_recover(NodeState::Alarm, &cause, vec![old_dir.to_owned()]);
         }
 
-        let problem = match dir.relation_to_current_data() {
+        let problem = match dir.relation {
             Relation::Ahead => "the cluster is running without those writes",
             _ => "each data dir contains writes that are missing from the other",
         };

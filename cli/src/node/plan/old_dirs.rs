@@ -46,62 +46,6 @@ pub(super) struct ReplacementData<'d> {
     pub is_running_cluster_that_node_joined: bool,
 }
 
-/// Literal names for the released fields of an [`OldDir`].
-pub(super) trait OldDirFacts {
-    fn has_readable_db(&self) -> bool;
-    fn has_readable_wal(&self) -> bool;
-    fn has_data_dir_layout(&self) -> bool;
-    fn is_used_by_running_etcd(&self) -> bool;
-    fn is_earlier_state_of_current_data(&self) -> bool;
-    fn has_writes_missing_from_current_data(&self) -> bool;
-    fn has_client_writes(&self) -> bool;
-    fn is_last_write_known(&self) -> bool;
-    fn was_replaced_by_another_old_dir(&self) -> bool;
-    fn relation_to_current_data(&self) -> Relation;
-}
-
-impl OldDirFacts for OldDir {
-    fn has_readable_db(&self) -> bool {
-        self.revision.is_some()
-    }
-
-    fn has_readable_wal(&self) -> bool {
-        self.cluster.is_some()
-    }
-
-    fn has_data_dir_layout(&self) -> bool {
-        self.path.ends_with("member")
-    }
-
-    fn is_used_by_running_etcd(&self) -> bool {
-        self.is_running
-    }
-
-    fn is_earlier_state_of_current_data(&self) -> bool {
-        self.relation == Relation::Behind
-    }
-
-    fn has_writes_missing_from_current_data(&self) -> bool {
-        matches!(self.relation, Relation::Ahead | Relation::Forked)
-    }
-
-    fn has_client_writes(&self) -> bool {
-        !self.is_unused
-    }
-
-    fn is_last_write_known(&self) -> bool {
-        self.modified != 0 && self.last_index != 0
-    }
-
-    fn was_replaced_by_another_old_dir(&self) -> bool {
-        self.has_successor
-    }
-
-    fn relation_to_current_data(&self) -> Relation {
-        self.relation
-    }
-}
-
 /// The path that people know: that of the data dir, unless `member` itself was renamed.
 pub(super) fn data_dir_of(dir: &OldDir) -> &Path {
     match dir.path.parent() {
@@ -123,14 +67,13 @@ impl Observation {
     }
 
     pub(super) fn other_dir_used_by_etcd(&self) -> Option<&OldDir> {
-        self.old_dirs.iter().find(|dir| dir.is_used_by_running_etcd())
+        self.old_dirs.iter().find(|dir| dir.is_running)
     }
 
     /// The old dir that continues the history of the current data, if that has taken no writes
     /// since.
     pub(super) fn old_dir_with_newer_writes(&self) -> Option<&OldDir> {
-        self.old_dirs_not_ignored_by_user()
-            .find(|dir| dir.relation_to_current_data() == Relation::Ahead)
+        self.old_dirs_not_ignored_by_user().find(|dir| dir.relation == Relation::Ahead)
     }
 
     /// The most promising comes first.
@@ -149,7 +92,7 @@ impl Observation {
             let still_needs_db = !inputs.iter().any(|input| input.has_readable_db());
             if still_needs_db
                 && (other_dir.is_file || other_dir.cluster == best_dir.cluster)
-                && other_dir.has_client_writes()
+                && !other_dir.is_unused
             {
                 inputs.push(other_dir);
             }
@@ -172,7 +115,7 @@ impl Observation {
 
         self.old_dirs_not_ignored_by_user().find(|dir| {
             let has_db_without_wal = dir.has_readable_db() && !dir.has_readable_wal();
-            has_db_without_wal && dir.has_client_writes() && dir.is_earlier_state_of_current_data()
+            has_db_without_wal && !dir.is_unused && dir.is_earlier_state_of_current_data()
         })
     }
 
@@ -188,14 +131,14 @@ impl Observation {
     }
 
     fn describe_writes_only_in(&self, dir: &OldDir) -> Option<&'static str> {
-        if !dir.has_client_writes() {
+        if dir.is_unused {
             return None;
         }
         if self.has_lost_data() {
             return Some("may contain writes that are not in any backup");
         }
 
-        match dir.relation_to_current_data() {
+        match dir.relation {
             Relation::Behind => None,
             Relation::Ahead => Some("contains newer writes than the current data"),
             Relation::Forked => Some(
@@ -240,7 +183,7 @@ impl Observation {
 
     fn needs_consent_to_discard(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let comparison = replacement.comparison_with(dir);
-        let has_no_readable_writes_to_lose = !dir.has_client_writes()
+        let has_no_readable_writes_to_lose = dir.is_unused
             || comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
         if has_no_readable_writes_to_lose || self.was_discarded_on_purpose(dir, replacement) {
             return false;
@@ -255,8 +198,8 @@ impl Observation {
 
     fn was_discarded_on_purpose(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let was_replaced_by_current_data =
-            dir.relation_to_current_data() == Relation::Replaced && !self.has_lost_data();
-        let was_replaced = was_replaced_by_current_data || dir.was_replaced_by_another_old_dir();
+            dir.relation == Relation::Replaced && !self.has_lost_data();
+        let was_replaced = was_replaced_by_current_data || dir.has_successor;
         let was_recently_used = !was_idle_for_a_day_before(dir, replacement.last_write_time);
         // Whoever has just replaced a damaged db did not want to go back.
         let may_have_been_replaced_for_damage = !dir.has_readable_db() && was_recently_used;
@@ -368,7 +311,7 @@ fn recovered_raft_index_encoded_in(
 fn describe_dir(dir: &OldDir) -> String {
     let description = if dir.is_file {
         "a copy of this member's db"
-    } else if dir.is_used_by_running_etcd() {
+    } else if dir.is_running {
         "the data dir that etcd uses"
     } else {
         "an old data dir of this member"

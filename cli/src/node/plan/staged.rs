@@ -6,7 +6,7 @@ use etcdsnap_engine::{internal::node::Relation, schema::servers::Server};
 
 use super::{
     apply::require_others_stopped_flag,
-    old_dirs::{OldDirFacts as _, OldDirRisk, ReplacementData, data_dir_of},
+    old_dirs::{OldDirRisk, ReplacementData, data_dir_of},
     only_copy::step_to_save_live_data,
     types::{PlanRefusal, RefusalKind},
 };
@@ -238,8 +238,8 @@ impl LossAssessment {
 
         for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&replacement) {
             // The recovery itself accounts for every write of its inputs.
-            let is_read_through_etcd_process = dir.is_used_by_running_etcd()
-                && reads_deleted_db_through_etcd_process(node, request);
+            let is_read_through_etcd_process =
+                dir.is_running && reads_deleted_db_through_etcd_process(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
             let is_covered_by_recovery = is_read_through_etcd_process || is_input;
             if is_covered_by_recovery {
@@ -252,8 +252,8 @@ impl LossAssessment {
                 self.dirs_to_ignore_after_consent.push(IgnoredDir::of(dir));
             }
 
-            let conflicts_with_an_input = dir.relation_to_current_data() == Relation::Forked
-                && reads_own_data_dir(node, request);
+            let conflicts_with_an_input =
+                dir.relation == Relation::Forked && reads_own_data_dir(node, request);
             if !is_loss {
                 self.warnings.push(text);
             } else if conflicts_with_an_input {

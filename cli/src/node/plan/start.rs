@@ -7,7 +7,7 @@ use etcdsnap_engine::{
 
 use super::{
     facts::join_with_commas,
-    old_dirs::{OldDirFacts as _, OldDirWarning, data_dir_of},
+    old_dirs::{OldDirWarning, data_dir_of},
     types::{NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{

@@ -57,7 +57,7 @@ impl Entries {
             members::members(store)?.records.iter().map(|member| member.id).collect();
         known.extend(members::removed(store)?.records);
         let leases: Vec<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
-        let log = opened.report().zip(opened.raft_files());
+        let log = opened.wal_replay().zip(opened.raft_files());
         let log = log.map(|(report, raft)| (report.applied_to(), raft.as_log()));
         let Some((applied_to, log)) = log else {
             let processes = Processes::new(None, std::iter::empty(), known, &leases);
@@ -87,7 +87,7 @@ impl Entries {
         // A lost entry may have repeated the content of an earlier one.
         let newest_first = applied.iter().rev().zip((0..=applied_to).rev());
         let unbroken = newest_first.take_while(|(entry, index)| entry.index == *index).count();
-        if unbroken == applied.len() && opened.wal().is_some_and(WalFacts::is_complete) {
+        if unbroken == applied.len() && opened.wal().is_some_and(WalFacts::can_rebuild_db) {
             return Ok(Self { applied, first_proven: 0, processes });
         }
         applied.drain(..applied.len() - unbroken);

@@ -58,7 +58,7 @@ impl Clock {
         let floor = space.compact_revision().max(newest.saturating_sub(most));
         let mut records = Records::new(&entries.processes);
         let first = entries.processes.starts().first().map(|start| start.time);
-        if let Some(first) = first.filter(|_| opened.wal().is_some_and(WalFacts::is_complete)) {
+        if let Some(first) = first.filter(|_| opened.wal().is_some_and(WalFacts::can_rebuild_db)) {
             // The log is complete, so one of these processes proposed every revision.
             records.evidence.not_before(0, first, Source::Server);
         }

@@ -62,7 +62,7 @@ pub(super) fn open_db_with_wal(
             member.check()?;
             failure.to_string()
         }
-        Err(error) if matches!(error, Error::Interrupted(_)) || error.has_moved() => {
+        Err(error) if matches!(error, Error::Interrupted(_)) || error.is_due_to_changed_files() => {
             return Err(error);
         }
         Err(error) => message_with_cause(&error),

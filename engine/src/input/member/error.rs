@@ -156,7 +156,7 @@ impl Error {
 
     /// Whether a server changed, replaced or removed a file while it was read. If so, trying again
     /// may succeed.
-    pub fn has_moved(&self) -> bool {
+    pub fn is_due_to_changed_files(&self) -> bool {
         match self {
             Error::Moved { .. } => true,
             Error::Open { source, .. } | Error::Wal(source) | Error::Apply(source) => {

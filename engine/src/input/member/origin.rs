@@ -9,7 +9,7 @@ use self::StateOrigin::{ContinuousArchive, Deltas, EarlierRevision, File, Rebuil
 use super::{ArchivePosition, Losses, Opened};
 use crate::base::source::Source;
 
-/// Where the data of an [`Opened`] came from. [`Opened::report`] says whether a WAL was then
+/// Where the data of an [`Opened`] came from. [`Opened::wal_replay`] says whether a WAL was then
 /// applied.
 #[derive(Debug)]
 pub(super) enum StateOrigin {

@@ -49,7 +49,8 @@ pub(crate) fn query_with_retry_if_files_change<Input: AsRef<Opened>, T>(
             Ok((input, answer))
         });
 
-        let should_retry = result.as_ref().is_err_and(Error::has_moved) && !is_last_attempt;
+        let should_retry =
+            result.as_ref().is_err_and(Error::is_due_to_changed_files) && !is_last_attempt;
         if should_retry { None } else { Some(result) }
     })
 }

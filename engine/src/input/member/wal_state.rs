@@ -63,22 +63,14 @@ pub struct WalFacts {
 impl WalFacts {
     /// Whether the log can replace a db: it has all entries since the first, and began with an
     /// empty db.
-    pub fn is_complete(&self) -> bool {
-        self.can_rebuild_db()
-    }
-
-    pub(crate) fn can_rebuild_db(&self) -> bool {
+    pub fn can_rebuild_db(&self) -> bool {
         self.begins_at_first && self.restored.is_none() && !self.was_recreated_for_existing_db
     }
 }
 
 impl Opened {
     /// The files of the member, if its log was read.
-    pub fn files(&self) -> Option<&MemberFiles> {
-        self.member_files()
-    }
-
-    pub(crate) fn member_files(&self) -> Option<&MemberFiles> {
+    pub fn member_files(&self) -> Option<&MemberFiles> {
         self.wal_state.as_ref().map(|wal| &wal.member_files)
     }
 
@@ -94,11 +86,7 @@ impl Opened {
 
     /// Describes what was applied from the log, or `None` if the log was not read or could not be
     /// applied.
-    pub fn report(&self) -> Option<&Report> {
-        self.wal_replay()
-    }
-
-    pub(crate) fn wal_replay(&self) -> Option<&Report> {
+    pub fn wal_replay(&self) -> Option<&Report> {
         match &self.wal_state.as_ref()?.replay_outcome {
             ReplayOutcome::Replayed(report) => Some(report),
             ReplayOutcome::DbDamaged | ReplayOutcome::Failed(_) => None,
@@ -113,10 +101,6 @@ impl Opened {
     }
 
     /// Why the log was not applied, if it should have been.
-    pub(crate) fn not_replayed(&self) -> Option<&NotReplayed> {
-        self.wal_replay_failure()
-    }
-
     pub(crate) fn wal_replay_failure(&self) -> Option<&NotReplayed> {
         match &self.wal_state.as_ref()?.replay_outcome {
             ReplayOutcome::Failed(reason) => Some(reason),
@@ -134,11 +118,7 @@ impl Opened {
 
     /// Describes the damage if the log is damaged before its end, unless an earlier end was
     /// requested.
-    pub fn lacking(&self) -> Option<Lacking> {
-        self.wal_damage()
-    }
-
-    pub(crate) fn wal_damage(&self) -> Option<Lacking> {
+    pub fn wal_damage(&self) -> Option<Lacking> {
         let replay_to_end_of_wal = self.wal_replay().filter(|replay| replay.target.to.is_none())?;
         let wal_damage = replay_to_end_of_wal.broken.clone();
         wal_damage.map(Lacking)

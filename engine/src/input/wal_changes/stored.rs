@@ -34,7 +34,7 @@ impl<'a> StoredState<'a> {
         // A salvaged db has the results of a replay on incomplete data, so the damaged file is the better evidence.
         let (image, report) = match opened.losses() {
             Some(_) => (Image::of_member(opened.db_before_rebuild()?), None),
-            None => (opened.image(), opened.report()),
+            None => (opened.image(), opened.wal_replay()),
         };
         let db = image
             .db(Limits::default())
@@ -42,7 +42,7 @@ impl<'a> StoredState<'a> {
             .filter(|db| ValueEncoding::of(db) == ValueEncoding::Bytes)?;
         let store = Store::new(db);
         let Some(report) = report else {
-            let misfit = opened.not_replayed().and_then(|why| why.boot());
+            let misfit = opened.wal_replay_failure().and_then(|why| why.boot());
             if !matches!(misfit, None | Some(BootError::LogBehind { .. } | BootError::Gap(_))) {
                 return None;
             }

@@ -224,7 +224,7 @@ fn rewrite<'a>(
 ) -> Result<Rewrite<'a>, Error> {
     let Some(to) = to else { return Ok(Rewrite::new(db)) };
     let cut = Cut::compacted(space, to, progress);
-    let cut = cut.map_err(|error| Error::new(error).while_doing("compact the history"))?;
+    let cut = cut.map_err(|error| Error::new(error).with_message_prefix("compact the history"))?;
     Ok(Rewrite::with_cut(db, cut)?)
 }
 

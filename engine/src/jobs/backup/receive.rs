@@ -312,7 +312,7 @@ impl Transfer<'_> {
             let findings = vec![Finding::damage(Code::Digest, Place::File, message)];
             return Err(Error::new(snapshot::Error::Damaged { findings })
                 .at(label)
-                .while_doing("nothing was written"));
+                .with_message_prefix("nothing was written"));
         }
         let (source, stage) = match file {
             Landing::Output(stage, mut piece) => {

@@ -360,9 +360,11 @@ pub(crate) fn about(error: mvcc::Error, before: One<'_, '_>, after: One<'_, '_>)
     let error = Error::new(error);
     let error = match path {
         Some(path) => error.at(path),
-        None if hint.is_some() => {
-            error.while_doing(format!("{} or {}", before.path.display(), after.path.display()))
-        }
+        None if hint.is_some() => error.with_message_prefix(format!(
+            "{} or {}",
+            before.path.display(),
+            after.path.display()
+        )),
         None => error,
     };
     hint.into_iter().fold(error, Error::hint)

@@ -40,10 +40,10 @@ pub(super) fn changed_values(
     }
     let against = against_log(input, reading, progress)?;
     let compared = match &against {
-        Some(against) if against.is_whole => Compared::All,
-        Some(_) if input.report().is_some_and(|it| it.broken.is_some()) => Compared::Oldest,
+        Some(against) if against.has_compared_all_records => Compared::All,
+        Some(_) if input.wal_replay().is_some_and(|it| it.broken.is_some()) => Compared::Oldest,
         Some(_) => Compared::Newest,
-        None if input.report().is_some_and(|it| it.base == Base::Empty) => Compared::All,
+        None if input.wal_replay().is_some_and(|it| it.base == Base::Empty) => Compared::All,
         None => Compared::Nothing,
     };
     let mut findings = against.map(|it| it.findings).unwrap_or_default();

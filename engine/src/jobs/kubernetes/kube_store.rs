@@ -322,7 +322,9 @@ pub(super) fn ask_checked_past_store<T>(
         if store.input.checksum_damage(progress)?.is_some() && !accepts_damage {
             store.input.refuse_checksum_damage().map_err(|error| {
                 error
-                    .while_doing("nothing was written because the SHA-256 checksum does not match")
+                    .with_message_prefix(
+                        "nothing was written because the SHA-256 checksum does not match",
+                    )
                     .hint(Hint::WrongDigest)
             })?;
         }

@@ -97,13 +97,13 @@ fn with_first_finding(error: Error) -> Error {
         return error;
     };
     match findings.first().map(|finding| finding.message.clone()) {
-        Some(message) => error.while_doing(message),
+        Some(message) => error.with_message_prefix(message),
         None => error,
     }
 }
 
 fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
-    let is_damage_harmless = input.lacking().is_some_and(|lacking| lacking.0.bridged);
+    let is_damage_harmless = input.wal_damage().is_some_and(|lacking| lacking.0.bridged);
     if !is_damage_harmless || input.highest_revision_lost_from_backup.is_some() {
         input.require_all_entries()?;
     }

@@ -316,7 +316,9 @@ fn may_mean_not_found(error: &Error) -> bool {
 /// A namespace or revision may only seem to be missing, because its record has changed.
 fn attribute_error_to_checksum(input: &Input, error: Error) -> Error {
     match input.refuse_checksum_damage() {
-        Err(damage) if may_mean_not_found(&error) => damage.while_doing(error.cause().to_string()),
+        Err(damage) if may_mean_not_found(&error) => {
+            damage.with_message_prefix(error.cause().to_string())
+        }
         _ => error,
     }
 }

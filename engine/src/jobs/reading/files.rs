@@ -36,7 +36,7 @@ pub(in crate::jobs) fn files(
 ) -> Result<Vec<FileFact>, Error> {
     let db = if input.is_packed_member() { &input.located().path } else { &input.located().db };
     // The hash of an archive covers the member's files in it.
-    let member = input.files().filter(|_| !input.is_packed_member());
+    let member = input.member_files().filter(|_| !input.is_packed_member());
     // A member may have lost its db.
     let mut paths = Vec::from_iter((member.is_none() || is_there(db)?).then(|| db.clone()));
     if let Some(member) = member {

@@ -329,7 +329,7 @@ impl Input {
     /// a running member are not a copy, so nothing can have cut them off.
     pub(crate) fn require_end_of_wal(&self, reading: &Options) -> Result<(), Error> {
         if let Some(finding) = truncated_wal_warning(self)
-            && let Some(report) = self.report()
+            && let Some(report) = self.wal_replay()
             && reading.to.is_none()
             && !self.is_running()
         {

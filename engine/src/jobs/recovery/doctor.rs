@@ -16,10 +16,11 @@ use crate::{
 
 use crate::keyspace::schema::servers::Server;
 pub use crate::recovery::diagnose::{
-    Way,
+    Verdict, Way,
     cluster::{
-        Answer, Choice, DifferenceAnswer, LackingAnswer, LedgerLine, LedgerStatus, LeftOut,
-        MemberAnswer, NodeAction, QuorumAnswer, Recovery, Refusal, Step, Taken, Task,
+        Answer, Choice, DifferenceAnswer, LackingAnswer, LedgerLine, LedgerPart, LedgerStatus,
+        LeftOut, MemberAnswer, MemberRole, NodeAction, QuorumAnswer, Recovery, RecoveryRule,
+        Refusal, Step, Taken, Task,
     },
 };
 

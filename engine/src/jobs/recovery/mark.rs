@@ -31,6 +31,7 @@ pub enum Mark {
 
 impl Mark {
     /// The id for a cluster that follows the `old` one.
+    #[cfg(any(feature = "kube", test))]
     pub(super) fn id(self, old: Option<ClusterId>, salt: u64) -> ClusterId {
         let payload = match self {
             Self::Recovered { index, term } => {
@@ -51,6 +52,7 @@ impl Mark {
 
     /// Whether `id`, which has the mark of a recovery, says which cluster was recovered. A backup alone does not show that, so the
     /// index in such a mark may belong to any cluster.
+    #[cfg(feature = "kube")]
     pub fn names_old_cluster(id: ClusterId) -> bool {
         low(id.0 >> 14, 7) != 0
     }

@@ -5,7 +5,6 @@ pub mod doctor;
 mod doctor_launch;
 #[cfg(feature = "kube")]
 mod known_voters;
-#[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only `node` writes marks"))]
 mod mark;
 #[cfg(feature = "kube")]
 pub(crate) mod node;

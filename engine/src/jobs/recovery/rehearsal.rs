@@ -48,7 +48,7 @@ impl Rehearsal {
         let located = input.located();
         let is_one_file = input.is_packed_member()
             || (located.db == located.path
-                && input.files().is_none()
+                && input.member_files().is_none()
                 && !input.is_continuous_archive());
         if !is_one_file {
             return Ok(None);

@@ -156,7 +156,7 @@ impl<T> Serialize for Report<T> {
         let Answer { entries_uncommitted, revision_committed, .. } = self.answer;
         SeveralJson {
             sound: self.is_sound(),
-            verdict: self.answer.verdict,
+            verdict: self.answer.verdict.as_str(),
             recover_from: self.answer.recover_from.as_deref(),
             committed: Committed { entries_uncommitted, revision_committed },
             members: self.parts.iter().map(MemberJson::from).collect(),

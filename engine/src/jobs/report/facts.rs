@@ -183,7 +183,7 @@ pub(super) fn gather<'a>(
     let verification = run_checks_after_db(input, of_db, reading, progress)?;
     let db = store.as_ref().map(|store| database(store, sound, progress)).transpose()?;
     // The diagnosis of a member includes the findings of its checks.
-    let is_member = input.files().is_some();
+    let is_member = input.member_files().is_some();
     let all = if is_member { &judged.findings } else { &verification.findings };
     let mut found = all.clone();
     if input.rebuilt().is_some() {
@@ -235,7 +235,7 @@ fn place_on_disk(
 ) -> Result<(Option<FilePages>, Vec<PlacedFinding>), Error> {
     let is_data = input.located().member.is_none()
         || matches!(input.db_on_disk(), DbOnDisk::Unchanged)
-        || input.report().is_none_or(|report| report.base == Base::Db && report.applied == 0);
+        || input.wal_replay().is_none_or(|report| report.base == Base::Db && report.applied == 0);
     let failed = |error| explain_open_error(&input.located().db, error);
     let file =
         if is_data { None } else { Some(input.reopen_db_file(reading.access).map_err(failed)?) };

@@ -104,13 +104,13 @@ pub fn deletion(
     let reading =
         Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
     let found = ask(path, &reading.without_hash_check(), progress, |input| {
-        let Some(report) = input.report() else { return Ok(None) };
+        let Some(report) = input.wal_replay() else { return Ok(None) };
         if !wal_names(input, which) {
             return Ok(None);
         }
 
         let wal = WalChanges::read(input, progress)?;
-        let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
+        let is_replayable = input.wal().is_some_and(WalFacts::can_rebuild_db);
         let last = wal.deleted_keys().iter().rev().find_map(|deleted| {
             let index = deleted.deleted_by.filter(|index| *index <= report.applied_to())?;
             which.has(deleted.key).then_some((index, deleted))

@@ -44,7 +44,7 @@ impl SnapshotProvenance {
         created: Option<Time>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        if let Some(manifest) = input.manifest().filter(|_| input.report().is_none()) {
+        if let Some(manifest) = input.manifest().filter(|_| input.wal_replay().is_none()) {
             return Ok(Self::stated(&manifest.facts));
         }
         let raft = input.raft_identity(reading);

@@ -30,7 +30,7 @@ impl Planned {
     /// If a filesystem has too little free space.
     pub fn check(&self) -> Result<(), Error> {
         let checked = self.space.iter().try_for_each(Space::check);
-        checked.map_err(|error| Error::new(error).while_doing("nothing was written"))
+        checked.map_err(|error| Error::new(error).with_message_prefix("nothing was written"))
     }
 }
 

@@ -49,7 +49,7 @@ fn explain_planning_error(error: restore::Error, output_dirs: &[PathBuf]) -> Err
     if let Some(files_in_the_way) = files_in_the_way {
         context += &format!("; {files_in_the_way}");
     }
-    restore_error(error).while_doing(context)
+    restore_error(error).with_message_prefix(context)
 }
 
 /// Adds a hint to an error of a restore.

@@ -59,7 +59,7 @@ pub(crate) fn verified_with(
 fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
     Error::new(snapshot::Error::Damaged { findings })
         .at(&input.located().path)
-        .while_doing("nothing was written")
+        .with_message_prefix("nothing was written")
         .hint(Hint::Verify)
 }
 

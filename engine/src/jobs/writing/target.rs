@@ -76,7 +76,7 @@ pub fn directory(given: &Path) -> Result<PathBuf, Error> {
         let message = "a data dir cannot be written to standard output: pass a directory";
         return Err(Cause::Option(message.into()).into());
     }
-    followed(given).map_err(|error| Error::new(error).while_doing("nothing was written"))
+    followed(given).map_err(|error| Error::new(error).with_message_prefix("nothing was written"))
 }
 
 /// Like [`directory`], for one that must not exist yet. `sources` are the paths of the input.

@@ -46,7 +46,7 @@ pub enum AgainstError {
 pub struct Against {
     /// Whether everything was compared. If the log lacks its beginning, only the newest records
     /// are.
-    pub is_whole: bool,
+    pub has_compared_all_records: bool,
     /// The differences.
     pub findings: Vec<Finding>,
     /// The ways to read the files that give a right state, if the comparison shows that.
@@ -56,15 +56,11 @@ pub struct Against {
 impl Against {
     fn full_comparison(findings: Vec<Finding>) -> Self {
         let ways = recovery_methods_if_damaged(&findings);
-        Self { is_whole: true, findings, ways }
-    }
-
-    pub(crate) fn has_compared_all_records(&self) -> bool {
-        self.is_whole
+        Self { has_compared_all_records: true, findings, ways }
     }
 
     pub(super) fn partial_comparison(findings: Vec<Finding>) -> Self {
-        Self { is_whole: false, findings, ways: None }
+        Self { has_compared_all_records: false, findings, ways: None }
     }
 
     pub(super) fn recovery_methods(&self) -> Option<&[Way]> {

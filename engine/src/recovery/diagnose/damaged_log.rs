@@ -55,7 +55,7 @@ pub(super) fn is_replay_deterministic(replay: &Report) -> bool {
 fn last_index_in_both_db_and_intact_wal(opened: &Opened) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
     let replay = opened.wal_replay()?;
-    if !opened.wal()?.is_complete() || force_new_cluster_position(opened, replay).is_some() {
+    if !opened.wal()?.can_rebuild_db() || force_new_cluster_position(opened, replay).is_some() {
         return None;
     }
 

@@ -19,23 +19,9 @@ pub struct Evidence<'e> {
     /// Whether a server is using the files, or `None` if that is unknown.
     pub running: Option<bool>,
     /// The comparison of the db with its log, if that is possible.
-    pub against: Option<&'e Against>,
+    pub wal_comparison: Option<&'e Against>,
     /// The databases that a leader sent.
-    pub received: &'e [ReceivedDb],
+    pub received_dbs: &'e [ReceivedDb],
     /// The data that no server reads.
-    pub strays: &'e [Stray],
-}
-
-impl<'e> Evidence<'e> {
-    pub(super) fn db_wal_comparison(&self) -> Option<&'e Against> {
-        self.against
-    }
-
-    pub(super) fn data_files_ignored_by_etcd(&self) -> &'e [Stray] {
-        self.strays
-    }
-
-    pub(super) fn dbs_received_from_leader(&self) -> &'e [ReceivedDb] {
-        self.received
-    }
+    pub unused_files: &'e [Stray],
 }

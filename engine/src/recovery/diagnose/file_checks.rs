@@ -423,10 +423,9 @@ fn describe_comparison(opened: &Opened, record_comparison: &Against) -> &'static
         "part of the WAL was moved away, and those entries are missing from the data"
     } else if opened.wal_replay().is_some_and(|replay| replay.broken.is_some()) {
         "the WAL is damaged, and the db differs from the intact part of the WAL"
-    } else if record_comparison.has_compared_all_records() && record_comparison.findings.is_empty()
-    {
+    } else if record_comparison.has_compared_all_records && record_comparison.findings.is_empty() {
         "the db matches the data rebuilt from the WAL"
-    } else if record_comparison.has_compared_all_records() {
+    } else if record_comparison.has_compared_all_records {
         "the db differs from the data rebuilt from the WAL"
     } else if record_comparison.findings.iter().any(|finding| finding.severity == Severity::Damage)
     {

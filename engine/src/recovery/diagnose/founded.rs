@@ -62,7 +62,7 @@ fn unexpected_kubernetes_bootstrap_warning(
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
-    if !opened.wal().is_some_and(WalFacts::is_complete) {
+    if !opened.wal().is_some_and(WalFacts::can_rebuild_db) {
         return Ok(None);
     }
     let Some(bootstrap_time) = clock.first_kubernetes_timestamp() else { return Ok(None) };

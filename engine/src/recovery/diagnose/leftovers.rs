@@ -30,13 +30,11 @@ pub(super) fn check_locks_and_unused_data(
         diagnosis.add_warning(Verdict::Recoverable, Code::DbLocked, message);
     }
 
-    for finding in findings_about_data_only_in_unused_files(
-        evidence.opened,
-        evidence.data_files_ignored_by_etcd(),
-    ) {
+    for finding in findings_about_data_only_in_unused_files(evidence.opened, evidence.unused_files)
+    {
         diagnosis.add(verdict_for_unused_data(&finding), finding);
     }
-    for received_db in evidence.dbs_received_from_leader() {
+    for received_db in evidence.received_dbs {
         diagnosis.add_without_changing_verdict(received_db_finding(evidence.opened, received_db));
     }
 }

@@ -29,12 +29,9 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
     let mut diagnosis = diagnose_without_listing_leftover_files(evidence)?;
 
     // Nothing interrupts silent work.
-    let leftover_findings = leftovers::describe_leftover_files(
-        evidence.opened,
-        evidence.data_files_ignored_by_etcd(),
-        &Silent,
-    )
-    .unwrap_or_default();
+    let leftover_findings =
+        leftovers::describe_leftover_files(evidence.opened, evidence.unused_files, &Silent)
+            .unwrap_or_default();
     diagnosis.findings.extend(leftover_findings);
 
     finding::sort(&mut diagnosis.findings);
@@ -52,7 +49,7 @@ pub(super) fn diagnose_without_listing_leftover_files(
     let mut diagnosis = DiagnosisBuilder::healthy();
     check_db(evidence, &mut diagnosis);
     check_raft_files(evidence.opened, &mut diagnosis);
-    if let Some(wal_comparison) = evidence.db_wal_comparison() {
+    if let Some(wal_comparison) = evidence.wal_comparison {
         add_wal_comparison(wal_comparison, &mut diagnosis);
     }
     leftovers::check_locks_and_unused_data(evidence, &mut diagnosis);
@@ -113,13 +110,12 @@ fn has_never_stored_data(evidence: &Evidence<'_>) -> bool {
     };
 
     // A server writes the raft snapshot first, then the WAL.
-    let readable_leader_dbs =
-        evidence.dbs_received_from_leader().iter().filter(|db| db.contents.is_some());
+    let readable_leader_dbs = evidence.received_dbs.iter().filter(|db| db.contents.is_some());
     let last_received_index = readable_leader_dbs.map(|db| db.index).max().unwrap_or_default();
     let can_interrupted_transfer_explain_snapshots =
         newest_raft_snapshot_index(opened) <= last_received_index;
     let has_signs_of_earlier_data = !can_interrupted_transfer_explain_snapshots
-        || evidence.data_files_ignored_by_etcd().iter().any(leftovers::has_data_that_member_lacks);
+        || evidence.unused_files.iter().any(leftovers::has_data_that_member_lacks);
 
     has_intact_empty_wal && is_db_empty && !has_signs_of_earlier_data
 }
@@ -170,8 +166,7 @@ fn diagnose_empty_member(evidence: &Evidence<'_>) -> Diagnosis {
 fn fall_back_to_db_received_from_leader(evidence: &Evidence<'_>, diagnosis: &mut DiagnosisBuilder) {
     let is_nothing_else_readable =
         diagnosis.recovery_methods.is_empty() && diagnosis.is_salvage_only_or_empty();
-    let newest_readable =
-        evidence.dbs_received_from_leader().iter().rev().find(|db| db.contents.is_some());
+    let newest_readable = evidence.received_dbs.iter().rev().find(|db| db.contents.is_some());
 
     if is_nothing_else_readable && let Some(db) = newest_readable {
         diagnosis.recovery_methods.push(Way::Received(db.path.clone()));

@@ -5,7 +5,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     formats::bolt,
     input::member::Opened,
-    input::replay::membership::proven as members_at_index,
+    input::replay::membership,
     keyspace::schema::{
         Store, bucket,
         members::{self, Member},
@@ -39,7 +39,7 @@ pub(super) fn check_member_roles_and_urls(
 pub(super) fn members_at_last_applied_entry(opened: &Opened) -> Option<Vec<Member>> {
     let applied_index = opened.wal_replay()?.applied_to();
     let raft_files = opened.raft_files()?;
-    members_at_index(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
+    membership::proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
 }
 
 pub(super) fn members_bucket() -> Place {

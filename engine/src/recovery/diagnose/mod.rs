@@ -12,7 +12,6 @@ pub mod cluster;
 mod compare;
 mod contents;
 mod damaged_log;
-mod deprecated;
 mod evidence;
 mod file_checks;
 mod founded;
@@ -37,8 +36,6 @@ mod wal_findings;
 
 pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};
-#[expect(deprecated, reason = "released paths stay")]
-pub use deprecated::Outcome;
 pub use evidence::Evidence;
 pub(crate) use file_checks::{
     AGAINST_WAL, check_files, checks_of_unopenable_db, describe_wal, unopenable_db_beside_wal,
@@ -112,6 +109,12 @@ impl Verdict {
             Verdict::SalvageOnly => "salvage-only",
             Verdict::Empty => "empty",
         }
+    }
+}
+
+impl serde::Serialize for Verdict {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
     }
 }
 

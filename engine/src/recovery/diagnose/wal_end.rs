@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Severity, counted},
-    formats::wal::{At as WalPosition, LogEnd, SEGMENT_BYTES, records},
+    formats::wal::{self, LogEnd, SEGMENT_BYTES, records},
     input::member::Opened,
 };
 
@@ -77,7 +77,7 @@ fn may_have_stopped_before_next_segment(opened: &Opened) -> bool {
 
 fn report_missing_next_segment(
     opened: &Opened,
-    wal_end: &WalPosition,
+    wal_end: &wal::At,
     diagnosis: &mut DiagnosisBuilder,
 ) {
     if let Some(next_segment) = undersized_next_segment(opened) {
@@ -109,7 +109,7 @@ fn report_missing_next_segment(
 }
 
 /// The size of the segment at `position`, if it has less than the space that a server allocates.
-fn truncated_segment_size(opened: &Opened, position: &WalPosition) -> Option<u64> {
+fn truncated_segment_size(opened: &Opened, position: &wal::At) -> Option<u64> {
     let files = opened.member_files()?;
     let (_, path) = files.segments.iter().find(|(name, _)| *name == position.segment)?;
     let size = opened.size_of(path)?;
@@ -124,7 +124,7 @@ fn truncated_segment_size(opened: &Opened, position: &WalPosition) -> Option<u64
 
 fn check_for_truncation_after_last_record(
     opened: &Opened,
-    wal_end: &WalPosition,
+    wal_end: &wal::At,
     diagnosis: &mut DiagnosisBuilder,
 ) {
     // etcd 2.x has no db, and does not preallocate its segments.
@@ -142,7 +142,7 @@ fn check_for_truncation_after_last_record(
     }
 }
 
-fn report_torn_write(opened: &Opened, position: &WalPosition, diagnosis: &mut DiagnosisBuilder) {
+fn report_torn_write(opened: &Opened, position: &wal::At, diagnosis: &mut DiagnosisBuilder) {
     if let Some(commit_index) = opened.committed_index_beyond_end_of_wal() {
         let message = format!(
             "the WAL ends with an incomplete record at {position}, although the files show that \
@@ -169,7 +169,7 @@ fn count_unsynced_entries_after_gap(opened: &Opened) -> u64 {
 
 fn report_partial_last_record(
     opened: &Opened,
-    position: &WalPosition,
+    position: &wal::At,
     diagnosis: &mut DiagnosisBuilder,
 ) {
     if let Some(size) = truncated_segment_size(opened, position) {
@@ -197,7 +197,7 @@ fn report_partial_last_record(
     diagnosis.add_note(Code::TornWal, message);
 }
 
-fn report_unsynced_entries(count: u64, position: &WalPosition, diagnosis: &mut DiagnosisBuilder) {
+fn report_unsynced_entries(count: u64, position: &wal::At, diagnosis: &mut DiagnosisBuilder) {
     let follow = if count == 1 { "follows" } else { "follow" };
     let them = if count == 1 { "it" } else { "them" };
 

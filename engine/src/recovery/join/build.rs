@@ -17,7 +17,7 @@ use crate::{
     formats::bolt::{
         Db, PageId, TxId, layout,
         patch::Patched,
-        salvage::Found as SalvagedLeaf,
+        salvage,
         write::{BucketOptions, BucketWriter, Options, PageSize, WriteError, Writer},
     },
     formats::pb::{entry::Decoded, raftpb::ConfState},
@@ -29,8 +29,6 @@ use crate::{
 
 const META_PAGE_COUNT: u64 = 2;
 const FIRST_TXID_AFTER_BBOLT_INIT: TxId = TxId(2);
-
-type PageBuffer = Cursor<Vec<u8>>;
 
 pub(super) fn build_db_at_replay_start(
     merged: &MergedDbsAndWals<'_, '_>,
@@ -47,8 +45,7 @@ pub(super) fn build_db_at_replay_start(
     let first_new_page = first_page_after_leaves(&base.db, reusable_leaf_pages);
 
     let options = Options { page_size, ..Options::default() };
-    let mut writer =
-        Writer::starting_at_page(PageBuffer::default(), options, PageId(first_new_page));
+    let mut writer = Writer::starting_at_page(Cursor::default(), options, PageId(first_new_page));
     for (name, records) in buckets_without_key_records(plan) {
         let mut bucket_writer = writer.bucket(&name, BucketOptions::default())?;
         for (key, value) in &records {
@@ -116,7 +113,7 @@ fn intact_leaf<'a>(
     db: &SalvagedContents<'a>,
     page: PageId,
     page_limit: u64,
-) -> Option<SalvagedLeaf<'a>> {
+) -> Option<salvage::Found<'a>> {
     let leaf = db.pages.leaf(page, page_limit)?;
     let header = db.pages.header(page)?;
 
@@ -129,20 +126,20 @@ fn intact_leaf<'a>(
 
 struct ReusableLeaf<'a> {
     first_key: RecordKey,
-    leaf: SalvagedLeaf<'a>,
+    leaf: salvage::Found<'a>,
 }
 
 impl<'a> ReusableLeaf<'a> {
-    fn new(leaf: SalvagedLeaf<'a>) -> Option<Self> {
+    fn new(leaf: salvage::Found<'a>) -> Option<Self> {
         let (first_key, _) = leaf.ends()?;
         Some(Self { first_key: RecordKey::parse(first_key).ok()?, leaf })
     }
 }
 
 fn write_records_reusing_leaves<'a>(
-    writer: &mut BucketWriter<'_, PageBuffer>,
+    writer: &mut BucketWriter<'_, Cursor<Vec<u8>>>,
     records: &[&HistoryItem<'a>],
-    leaves: impl Iterator<Item = SalvagedLeaf<'a>>,
+    leaves: impl Iterator<Item = salvage::Found<'a>>,
 ) -> Result<(), WriteError> {
     let mut leaves = leaves.filter_map(ReusableLeaf::new).peekable();
     let mut unwritten = records;
@@ -165,7 +162,7 @@ fn write_records_reusing_leaves<'a>(
     Ok(())
 }
 
-fn starts_with_records_of_leaf(records: &[&HistoryItem<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
+fn starts_with_records_of_leaf(records: &[&HistoryItem<'_>], leaf: &salvage::Found<'_>) -> bool {
     let borrowed_from_leaf =
         leaf.items().zip(records).filter(|(in_leaf, item)| match item.content {
             ItemContent::FromDb(encoded) => std::ptr::eq(encoded, in_leaf.value),

@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use super::{
     family::BASE_DB_POSITION,
     slot::{
-        GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, sentinel_before_txn,
+        GapKind, HistoryItem, UnverifiedReason, last_txn_with_records_before, start_of_revision,
     },
 };
 
@@ -29,7 +29,7 @@ pub(super) fn gaps_up_to(
     history: &[HistoryItem<'_>],
     revision: i64,
 ) -> impl Iterator<Item = HistoryGap> {
-    let limit = sentinel_before_txn(revision.saturating_add(1));
+    let limit = start_of_revision(revision.saturating_add(1));
     let next_revisions = history.iter().skip(1).map(|next| next.revision).chain([limit]);
 
     history

@@ -14,7 +14,7 @@ use crate::{
         txnpb::{Request, Txn, TxnId, TxnRequest},
         wire::KeyValueRef,
     },
-    input::replay::{kv::Interval, matching::writes::keeps as keeps_old_value_or_lease},
+    input::replay::{kv::Interval, matching::writes::keeps_old_value_or_lease},
     keyspace::schema::Revision,
 };
 

@@ -12,7 +12,7 @@ use super::{
     requests::decode_request,
     slot::{
         EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, GapKind, HistoryItem, NEVER_COMPACTED,
-        UnverifiedReason, gap_after_revision, history_between, sentinel_before_txn, sort_and_dedup,
+        UnverifiedReason, gap_after_revision, history_between, sort_and_dedup, start_of_revision,
     },
     transaction::{ConflictPolicy, RebuiltTxn, TxnReconciler},
 };
@@ -452,7 +452,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
             return;
         }
 
-        let already_appended_sentinel = sentinel_before_txn(self.last_rebuilt_revision + 1);
+        let already_appended_sentinel = start_of_revision(self.last_rebuilt_revision + 1);
         let db_history =
             history_between(self.db_history, self.last_rebuilt_revision, last_revision).iter();
         let mut items =

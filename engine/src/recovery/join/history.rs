@@ -7,9 +7,9 @@ use super::{
     family::{CopySet, RelatedCopy, SameHistoryCopies},
     slot::{
         FIRST_WRITE_REVISION, GapKind, HistoryItem, ItemContent, UnverifiedReason,
-        are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_sentinel_before_txn,
-        last_txn_with_records_before, last_txn_with_records_up_to, position_of,
-        sentinel_before_txn, sort_and_dedup,
+        are_consecutive_in_txn, gap_after_revision, is_on_txn_boundary, is_start_of_revision,
+        last_txn_with_records_before, last_txn_with_records_up_to, position_of, sort_and_dedup,
+        start_of_revision,
     },
 };
 use crate::{
@@ -45,14 +45,14 @@ pub(super) fn merge_db_records<'a>(
 
 /// The revisions of all records, and a sentinel where a readable range ends between transactions.
 fn revisions_of_records_and_range_ends(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
-    let mut revisions = vec![sentinel_before_txn(FIRST_WRITE_REVISION)];
+    let mut revisions = vec![start_of_revision(FIRST_WRITE_REVISION)];
 
     for source in &inputs.copies {
         let record_revisions = source.copy.db.records.iter().map(SalvagedRecord::revision);
         let range_ends = source.copy.db.gapless_ranges.iter().map(|range| range.revisions.end);
         let txn_boundaries = range_ends
             .filter(|end| is_on_txn_boundary(*end))
-            .map(|end| sentinel_before_txn(end.main));
+            .map(|end| start_of_revision(end.main));
         let is_in_common_history = |revision: &Revision| {
             revision.main >= FIRST_WRITE_REVISION
                 && last_txn_with_records_up_to(*revision)
@@ -138,7 +138,7 @@ impl<'a> RecordMerger<'a> {
     ) {
         let last_revision_of_common_history = source.last_revision_of_common_history();
         let range_end =
-            range.revisions.end.min(sentinel_before_txn(last_revision_of_common_history + 1));
+            range.revisions.end.min(start_of_revision(last_revision_of_common_history + 1));
         let compact_revision_bound = self.known_upper_bound_of_compact_revision(range, source);
         let superseded_records_removed_up_to =
             last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
@@ -268,7 +268,7 @@ fn mark_gap_as_compacted_or_empty(
     let may_be_compacted = last_txn_with_records_before(next_revision) <= compact_revision;
     let next_txn_follows =
         is_on_txn_boundary(next_revision) && next_revision.main - 1 == item.revision.main;
-    let is_last_record_of_txn = next_txn_follows && !is_sentinel_before_txn(item.revision);
+    let is_last_record_of_txn = next_txn_follows && !is_start_of_revision(item.revision);
 
     if may_be_compacted {
         item.gap_after =

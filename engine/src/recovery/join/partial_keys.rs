@@ -9,7 +9,7 @@ use super::slot::{
 use crate::{
     formats::pb::{
         kvpb::{Compare, CompareTarget},
-        writes::demanded as operand_of_mod_revision_equals,
+        writes::demanded,
     },
     input::replay::kv::{Condition, Interval},
 };
@@ -134,7 +134,7 @@ impl<'a> PartialKeySpace<'a> {
         }
 
         let expects_existing_key = |mod_revision: &i64| *mod_revision > 0;
-        match operand_of_mod_revision_equals(compare).filter(expects_existing_key) {
+        match demanded(compare).filter(expects_existing_key) {
             Some(expected_revision) => self.evaluate_mod_revision_if_records_may_be_lost(
                 key,
                 expected_revision,

@@ -10,9 +10,7 @@ use crate::{
     },
     input::replay::{
         kv::Interval,
-        matching::writes::{
-            is_plain as needs_no_lease_or_old_record, keeps as keeps_old_value_or_lease,
-        },
+        matching::writes::{keeps_old_value_or_lease, needs_no_lease_or_old_record},
     },
 };
 

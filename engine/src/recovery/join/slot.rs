@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::family::CopySet;
-pub(super) use crate::forensics::salvage::start_of_revision as sentinel_before_txn;
+pub(super) use crate::forensics::salvage::start_of_revision;
 use crate::{formats::pb::wire::KeyValueRef, input::member::Proof, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
@@ -119,7 +119,7 @@ impl<'a> HistoryItem<'a> {
     }
 
     pub fn sentinel_to_hold_gap_at_start_of_txn(main_revision: i64) -> Self {
-        Self::without_record(sentinel_before_txn(main_revision), GapKind::NO_GAP)
+        Self::without_record(start_of_revision(main_revision), GapKind::NO_GAP)
     }
 
     /// Whether a db that was compacted to at most `revision` lacks the record.
@@ -190,12 +190,12 @@ impl<'a> HistoryItem<'a> {
     }
 }
 
-pub(super) fn is_sentinel_before_txn(revision: Revision) -> bool {
+pub(super) fn is_start_of_revision(revision: Revision) -> bool {
     revision.sub < FIRST_SUB_REVISION
 }
 
 pub(super) fn is_on_txn_boundary(revision: Revision) -> bool {
-    is_sentinel_before_txn(revision) || revision.sub == FIRST_SUB_REVISION
+    is_start_of_revision(revision) || revision.sub == FIRST_SUB_REVISION
 }
 
 /// The highest transaction that can have a record before `revision`.
@@ -205,7 +205,7 @@ pub(super) fn last_txn_with_records_before(revision: Revision) -> i64 {
 
 /// The highest transaction that can have a record at or before `revision`.
 pub(super) fn last_txn_with_records_up_to(revision: Revision) -> i64 {
-    if is_sentinel_before_txn(revision) { revision.main - 1 } else { revision.main }
+    if is_start_of_revision(revision) { revision.main - 1 } else { revision.main }
 }
 
 pub(super) fn are_consecutive_in_txn(revision: Revision, next: Revision) -> bool {
@@ -243,7 +243,7 @@ pub(super) fn gap_after_revision(history: &[HistoryItem<'_>], revision: Revision
     let (earlier, later) =
         history.split_at(history.partition_point(|item| item.revision <= revision));
 
-    let does_first_record_of_txn_follow = is_sentinel_before_txn(revision)
+    let does_first_record_of_txn_follow = is_start_of_revision(revision)
         && later.first().is_some_and(|next| are_consecutive_in_txn(revision, next.revision));
     if does_first_record_of_txn_follow {
         return GapKind::NO_GAP;

@@ -7,7 +7,7 @@ use super::{
     requests::can_have_written,
     slot::{
         GapKind, HistoryItem, ItemContent, UnverifiedReason, gap_after_revision, history_of_txn,
-        position_of, sentinel_before_txn,
+        position_of, start_of_revision,
     },
 };
 use crate::{
@@ -133,7 +133,7 @@ impl<'a> TxnReconciler<'_, 'a> {
 
     fn gap_least_explained_by_compaction(&self, txn_items: &[HistoryItem<'_>]) -> GapKind {
         let gap_before_items =
-            gap_after_revision(self.db_history, sentinel_before_txn(self.revision));
+            gap_after_revision(self.db_history, start_of_revision(self.revision));
         txn_items.iter().map(|item| item.gap_after).fold(gap_before_items, GapKind::worse_of)
     }
 

@@ -10,7 +10,7 @@ use super::{
     account::DataLossLedger,
     folder::RevisionDropCause,
     intact_db::IntactDb,
-    line::{LedgerLine, ReportedFileKind},
+    line::{LedgerLine, LedgerPart},
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     reason::LossCheckOutcome,
@@ -51,7 +51,7 @@ impl DataLossLedger {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if report.has_diverged() {
-                let would_differ_even_after_lossless_restore = report.kind == ReportedFileKind::Wal;
+                let would_differ_even_after_lossless_restore = report.part == LedgerPart::Wal;
                 !would_differ_even_after_lossless_restore
             } else {
                 report.contradicts_recovered_data()
@@ -101,7 +101,7 @@ impl UnusedFileChecker<'_> {
             ledger.replace_reports_from(
                 first_report_index,
                 input.path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::SupersededByDeliberateRestore,
             );
         }

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 use super::{
     applied_wals::AppliedWal,
     intact_db::IntactDb,
-    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
+    line::{LedgerLine, LedgerPart, ReportedFileOrigin},
     log_entries::WalEntries,
     member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
@@ -213,7 +213,7 @@ impl DataLossLedger {
             let report = LedgerLine::new(LossCheckOutcome::DeltaSnapshotInRecoveredData);
             self.add_report(
                 delta_path,
-                ReportedFileKind::Delta,
+                LedgerPart::Delta,
                 LedgerLine { origin: ReportedFileOrigin::AppliedToInput, ..report },
             );
         }
@@ -223,15 +223,15 @@ impl DataLossLedger {
         self.possible_losses_in_reports_since(first_report_index).next().is_some()
     }
 
-    pub(super) fn add_report(&mut self, path: &Path, kind: ReportedFileKind, report: LedgerLine) {
+    pub(super) fn add_report(&mut self, path: &Path, kind: LedgerPart, report: LedgerLine) {
         let path = path.display().to_string();
-        self.reports.push(LedgerLine { path, kind, part: kind.as_str(), ..report });
+        self.reports.push(LedgerLine { path, part: kind, ..report });
     }
 
     pub(super) fn add_report_with_reason(
         &mut self,
         path: &Path,
-        kind: ReportedFileKind,
+        kind: LedgerPart,
         reason: LossCheckOutcome,
     ) {
         self.add_report(path, kind, LedgerLine::new(reason));
@@ -243,7 +243,7 @@ impl DataLossLedger {
         &mut self,
         first_report_index: usize,
         path: &Path,
-        kind: ReportedFileKind,
+        kind: LedgerPart,
         reason: LossCheckOutcome,
     ) {
         self.reports.truncate(first_report_index);
@@ -259,16 +259,12 @@ impl DataLossLedger {
     /// Anything else may hide any revision, so the highest revision of the inputs is then unknown.
     pub(super) fn report_unreadable(&mut self, path: &Path, error: &str) {
         if is_empty_dir(path) {
-            self.add_report_with_reason(
-                path,
-                ReportedFileKind::File,
-                LossCheckOutcome::EmptyDirectory,
-            );
+            self.add_report_with_reason(path, LedgerPart::File, LossCheckOutcome::EmptyDirectory);
         } else {
             self.is_highest_served_revision_unknown = true;
             self.add_report_with_reason(
                 path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::Unreadable { error: error.to_owned() },
             );
         }

@@ -14,19 +14,26 @@ use crate::{keyspace::mvcc::KeyName, recovery::input_index::InputIndex};
 /// Maximum number of keys to list.
 pub(super) const MAX_LISTED: usize = 20;
 
-/// The kinds of parts.
+/// The part of an input that a [`LedgerLine`] is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ReportedFileKind {
+#[non_exhaustive]
+pub enum LedgerPart {
+    /// A db or a snapshot.
     #[default]
     Db,
+    /// A WAL.
     Wal,
+    /// A db together with its WAL.
     DbAndWal,
+    /// A timeline of a continuous archive.
     ArchivedTimeline,
+    /// A delta snapshot.
     Delta,
+    /// Any other file.
     File,
 }
 
-impl ReportedFileKind {
+impl LedgerPart {
     /// The name in the JSON report.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -37,6 +44,12 @@ impl ReportedFileKind {
             Self::Delta => "delta",
             Self::File => "file",
         }
+    }
+}
+
+impl Serialize for LedgerPart {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
     }
 }
 
@@ -93,8 +106,8 @@ pub struct LedgerLine {
     pub input: String,
     /// The input again, or the file or folder inside it.
     pub path: String,
-    /// `db`, `log`, `db and log`, `history`, `delta` or `file`.
-    pub part: &'static str,
+    /// The kind of data at `path`.
+    pub part: LedgerPart,
     /// Whether the recovered data has its writes.
     pub status: LedgerStatus,
     /// The evidence, or what is missing for it.
@@ -113,9 +126,6 @@ pub struct LedgerLine {
     pub keys: Vec<KeyName>,
     /// The first of the leases, users and roles that they change, and the switch of authentication.
     pub others: Vec<String>,
-    /// What `part` names.
-    #[serde(skip)]
-    pub(crate) kind: ReportedFileKind,
     #[serde(skip)]
     pub(crate) origin: ReportedFileOrigin,
     /// Index of the input.
@@ -163,8 +173,8 @@ impl LedgerLine {
 
     /// Whether the recovered data lacks, or may lack, an acknowledged write of the db, WAL or file
     /// that this report is about. Writes that the caller chose to leave out do not count.
-    pub fn is_open(&self) -> bool {
-        self.is_possible_loss()
+    pub fn is_possible_loss(&self) -> bool {
+        self.is_proven_loss() || self.is_inconclusive()
     }
 
     /// Whether the file is shown to have writes that the recovered data lacks.
@@ -183,15 +193,6 @@ impl LedgerLine {
 
     pub(crate) fn is_file_without_etcd_data(&self) -> bool {
         self.status == LedgerStatus::Companion
-    }
-
-    /// The first and the last raft index of the entries that the recovered data may lack.
-    pub(crate) fn unrecovered_entry_range(&self) -> Option<(u64, u64)> {
-        self.entries
-    }
-
-    pub(crate) fn is_possible_loss(&self) -> bool {
-        self.is_proven_loss() || self.is_inconclusive()
     }
 
     /// Whether the file that this report is about has writes that the recovered data lacks, or data

@@ -4,7 +4,7 @@ use super::{
     account::DataLossLedger,
     damaged_db::DamagedDbScan,
     intact_db::DbPosition,
-    line::{LedgerLine, RelationToRecoveredData, ReportedFileKind},
+    line::{LedgerLine, LedgerPart, RelationToRecoveredData},
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
@@ -48,7 +48,7 @@ impl DataLossLedger {
 
         self.report_db(evidence, input, finished_checks, is_whole_wal_recovered)?;
         for report in wal_reports {
-            self.add_report(&input.path, ReportedFileKind::Wal, report);
+            self.add_report(&input.path, LedgerPart::Wal, report);
         }
 
         self.merge_reports_that_rely_on_restored_backup(input, first_report_index);
@@ -74,11 +74,11 @@ impl DataLossLedger {
         let is_merged =
             |report: &mut LedgerLine| is_assumed(report) || report.are_all_writes_recovered();
         let merged_reports = self.reports.extract_if(first_report_index.., is_merged);
-        let merged_kinds = Vec::from_iter(merged_reports.map(|report| report.kind));
+        let merged_kinds = Vec::from_iter(merged_reports.map(|report| report.part));
         let kind = match merged_kinds.as_slice() {
             [only_kind] => *only_kind,
-            _ if input.is_continuous_archive => ReportedFileKind::ArchivedTimeline,
-            _ => ReportedFileKind::DbAndWal,
+            _ if input.is_continuous_archive => LedgerPart::ArchivedTimeline,
+            _ => LedgerPart::DbAndWal,
         };
 
         let reason = if input.is_member_dir {
@@ -169,7 +169,7 @@ impl DataLossLedger {
             match loss_in_replacement_db {
                 Some(loss) => {
                     if damaged_file_report.is_possible_loss() {
-                        self.add_report(&input.path, ReportedFileKind::Db, damaged_file_report);
+                        self.add_report(&input.path, LedgerPart::Db, damaged_file_report);
                     }
                     Some(loss)
                 }
@@ -184,9 +184,9 @@ impl DataLossLedger {
 
         if let Some(report) = db_report {
             let kind = if input.is_continuous_archive {
-                ReportedFileKind::ArchivedTimeline
+                LedgerPart::ArchivedTimeline
             } else {
-                report.kind
+                report.part
             };
             self.add_report(&input.path, kind, report);
         }
@@ -255,8 +255,7 @@ impl DataLossLedger {
         wal_overlaps_recovered_data: bool,
     ) {
         if wal_report.is_possible_loss() {
-            let (first_missing_index, last_missing_index) =
-                wal_report.unrecovered_entry_range().unwrap_or_default();
+            let (first_missing_index, last_missing_index) = wal_report.entries.unwrap_or_default();
             let position_to_count_from = match input.replayed_db() {
                 Some(db) => db.position(),
                 None => DbPosition {
@@ -344,5 +343,5 @@ fn merge_reports_of_same_loss(
         );
         *db_report = LedgerLine { revisions: db_report.revisions, timeline, ..wal_report };
     }
-    db_report.kind = ReportedFileKind::DbAndWal;
+    db_report.part = LedgerPart::DbAndWal;
 }

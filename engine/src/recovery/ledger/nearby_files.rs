@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     account::DataLossLedger,
     folder::{RevisionDropCause, UnchosenBackupFile},
-    line::{ReportedFileKind, ReportedFileOrigin},
+    line::{LedgerPart, ReportedFileOrigin},
     parts::{LedgerError, RecoveryInput},
     proof::RecoveryEvidence,
     reason::LossCheckOutcome,
@@ -190,20 +190,18 @@ impl<'s> UnusedFileChecker<'s> {
         match (&entry.kind, entry.read_error()) {
             (EntryKind::DirMovedAsideByEtcdsnap, _) => ledger.add_report_with_reason(
                 path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::MovedAsideAtUserRequest,
             ),
-            (EntryKind::Special, _) => ledger.add_report_with_reason(
-                path,
-                ReportedFileKind::File,
-                LossCheckOutcome::SpecialFile,
-            ),
+            (EntryKind::Special, _) => {
+                ledger.add_report_with_reason(path, LedgerPart::File, LossCheckOutcome::SpecialFile)
+            }
             (_, Some(read_error)) if entry.may_hold_data() => {
                 ledger.report_unreadable(path, read_error)
             }
             (_, Some(error)) => {
                 let reason = LossCheckOutcome::UnreadableSidecarFile { error: error.to_owned() };
-                ledger.add_report_with_reason(path, ReportedFileKind::File, reason);
+                ledger.add_report_with_reason(path, LedgerPart::File, reason);
             }
             (EntryKind::Member | EntryKind::ContinuousArchiveDir, None) => match self
                 .open_path(path)?
@@ -307,7 +305,7 @@ impl<'s> UnusedFileChecker<'s> {
             ledger.replace_reports_from(
                 first_report_index,
                 path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::SupersededByDeliberateRestore,
             );
             ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
@@ -323,7 +321,7 @@ impl<'s> UnusedFileChecker<'s> {
             ledger.is_highest_served_revision_unknown = true;
             ledger.add_report_with_reason(
                 path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::NestedTooDeeply,
             );
             return Ok(());

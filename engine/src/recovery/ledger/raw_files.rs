@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     account::DataLossLedger,
     damaged_db::DamagedDbScan,
-    line::ReportedFileKind,
+    line::LedgerPart,
     log_entries::WalEntries,
     member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
@@ -72,7 +72,7 @@ impl UnusedFileChecker<'_> {
                 ledger.is_highest_served_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
-                    ReportedFileKind::File,
+                    LedgerPart::File,
                     LossCheckOutcome::DamagedAndCompactedLater,
                 );
             } else if let Some(highest_revision) = page_scan.highest_revision {
@@ -80,18 +80,18 @@ impl UnusedFileChecker<'_> {
                     .check_for_unrecovered_writes(self.evidence, are_its_wal_entries_recovered)?;
                 ledger.raise_highest_revision(highest_revision);
                 ledger.is_highest_served_revision_unknown |= report.is_possible_loss();
-                ledger.add_report(path, ReportedFileKind::File, report);
+                ledger.add_report(path, LedgerPart::File, report);
             } else if is_lack_of_records_suspicious && !are_its_wal_entries_recovered {
                 ledger.is_highest_served_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
-                    ReportedFileKind::File,
+                    LedgerPart::File,
                     reason_for_file_without_records(file),
                 );
             } else {
                 ledger.add_report_with_reason(
                     path,
-                    ReportedFileKind::File,
+                    LedgerPart::File,
                     LossCheckOutcome::HasNoRecordsOrEntries,
                 );
                 // This may be a server's text log, which grows meanwhile. So a change of it is no
@@ -167,7 +167,7 @@ impl UnusedFileChecker<'_> {
                 ledger.replace_reports_from(
                     first_report_index,
                     path,
-                    ReportedFileKind::Wal,
+                    LedgerPart::Wal,
                     LossCheckOutcome::SegmentContradictsDb,
                 );
             }

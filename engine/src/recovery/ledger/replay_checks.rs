@@ -5,7 +5,7 @@ use super::{
     account::DataLossLedger,
     damaged_db::DamagedDbScan,
     intact_db::IntactDb,
-    line::ReportedFileKind,
+    line::LedgerPart,
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError},
     proof::RecoveryEvidence,
@@ -58,7 +58,7 @@ impl DataLossLedger {
             let report =
                 page_scan.check_for_unrecovered_writes(evidence, does_wal_reach_lost_commit)?;
             self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-            self.add_report(&input.path, ReportedFileKind::Db, report);
+            self.add_report(&input.path, LedgerPart::Db, report);
         }
 
         db_file.check().map_err(|change| opened.file_changed_error(change))?;
@@ -121,7 +121,7 @@ impl DataLossLedger {
         if index_may_have_gone_backwards || raft_snapshot_shows_stale_index {
             self.add_report_with_reason(
                 &input.path,
-                ReportedFileKind::Wal,
+                LedgerPart::Wal,
                 LossCheckOutcome::MayBeAppliedTwice,
             );
         }

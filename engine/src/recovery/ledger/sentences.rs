@@ -2,7 +2,7 @@
 
 use super::{
     folder::SkipCause,
-    line::{LedgerLine, MAX_LISTED, ReportedFileKind},
+    line::{LedgerLine, LedgerPart, MAX_LISTED},
     reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::base::finding::{counted, describe_range, join_first_of_total};
@@ -308,13 +308,12 @@ impl LedgerLine {
             return format!("{revisions} of {path}");
         }
 
-        let name_in_json_report = self.part;
-        let part_name = match self.kind {
-            ReportedFileKind::File => return path.clone(),
-            ReportedFileKind::Wal => "WAL",
-            ReportedFileKind::DbAndWal => "db and WAL",
-            ReportedFileKind::ArchivedTimeline => "timeline",
-            ReportedFileKind::Db | ReportedFileKind::Delta => name_in_json_report,
+        let part_name = match self.part {
+            LedgerPart::File => return path.clone(),
+            LedgerPart::Wal => "WAL",
+            LedgerPart::DbAndWal => "db and WAL",
+            LedgerPart::ArchivedTimeline => "timeline",
+            LedgerPart::Db | LedgerPart::Delta => self.part.as_str(),
         };
         format!("the {part_name} of {path}")
     }

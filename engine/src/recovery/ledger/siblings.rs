@@ -6,7 +6,7 @@ use super::{
     abandoned::{UNKNOWN_REVISION, last_write_time},
     account::DataLossLedger,
     folder::{RevisionDropCause, UnchosenBackupFile, WhyNotChosen},
-    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
+    line::{LedgerLine, LedgerPart, ReportedFileOrigin},
     nearby_files::UnusedFileChecker,
     parts::LedgerError,
     reason::LossCheckOutcome,
@@ -51,7 +51,7 @@ impl UnusedFileChecker<'_> {
             ledger.replace_reports_from(
                 first_report_index,
                 path,
-                ReportedFileKind::File,
+                LedgerPart::File,
                 LossCheckOutcome::UnusableButWalsComplete,
             );
             ledger.is_highest_served_revision_unknown = was_highest_revision_unknown;
@@ -119,7 +119,7 @@ impl UnusedFileChecker<'_> {
         };
 
         if let Some(report) = report {
-            ledger.add_report(&entry.path, ReportedFileKind::File, report);
+            ledger.add_report(&entry.path, LedgerPart::File, report);
         }
         Ok(())
     }

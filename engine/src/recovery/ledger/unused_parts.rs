@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{
     account::DataLossLedger,
     intact_db::IntactDb,
-    line::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
+    line::{LedgerLine, LedgerPart, ReportedFileOrigin},
     nearby_files::UnusedFileChecker,
     parts::{LedgerError, RecoveryInput},
     reason::LossCheckOutcome,
@@ -67,7 +67,7 @@ impl DataLossLedger {
             if has_user_chosen_point_in_time {
                 self.add_report_with_reason(
                     &run.path,
-                    ReportedFileKind::ArchivedTimeline,
+                    LedgerPart::ArchivedTimeline,
                     LossCheckOutcome::UserChoseOtherArchiverRun,
                 );
             } else {
@@ -111,7 +111,7 @@ impl DataLossLedger {
             if !is_whole_wal_recovered && may_have_writes {
                 self.add_report_with_reason(
                     &run.path,
-                    ReportedFileKind::ArchivedTimeline,
+                    LedgerPart::ArchivedTimeline,
                     LossCheckOutcome::NoBaseSnapshotReadable,
                 );
             }
@@ -126,7 +126,7 @@ impl DataLossLedger {
             self.replace_reports_from(
                 first_report_index,
                 &run.path,
-                ReportedFileKind::ArchivedTimeline,
+                LedgerPart::ArchivedTimeline,
                 LossCheckOutcome::SupersededByDeliberateRestore,
             );
         }
@@ -149,7 +149,7 @@ impl DataLossLedger {
             self.replace_reports_from(
                 first_report_index,
                 &run.path,
-                ReportedFileKind::ArchivedTimeline,
+                LedgerPart::ArchivedTimeline,
                 reason,
             );
         }
@@ -181,10 +181,10 @@ impl DataLossLedger {
 
         if let Some(last_revision_of_delta) = file.last_revision {
             self.raise_highest_revision(last_revision_of_delta);
-            self.add_report(&file.path, ReportedFileKind::Delta, report);
+            self.add_report(&file.path, LedgerPart::Delta, report);
         } else {
             self.is_highest_served_revision_unknown |= report.is_possible_loss();
-            self.add_report(&file.path, ReportedFileKind::File, report);
+            self.add_report(&file.path, LedgerPart::File, report);
         }
     }
 }

@@ -124,7 +124,8 @@ impl Plan {
         // If the files changed, an error may only be a consequence of that.
         db.check().and_then(|()| whole.check())?;
         let (changes, records) = compared?;
-        let files = whole.files().cloned().ok_or_else(|| Error::NoProof { path: path.into() })?;
+        let files =
+            whole.member_files().cloned().ok_or_else(|| Error::NoProof { path: path.into() })?;
         // The repaired dir contains the whole log, so its server will show the same state as the member.
         Ok(Self {
             changes,
@@ -155,7 +156,7 @@ impl Plan {
         let then = Options { to: Some(contained), ..options.clone() };
         let judged = member::open(path, &then, progress)?;
         judged.check()?;
-        let conf = judged.report().map(|report| report.conf()).ok_or_else(no_proof)?;
+        let conf = judged.wal_replay().map(|report| report.conf()).ok_or_else(no_proof)?;
         if conf.voters.is_empty() {
             return Err(no_proof());
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{IdentityError, ReleaseLine, UrlError};
 use crate::{
-    base::finding::{Finding, counted},
+    base::finding::counted,
     base::progress::Interrupted,
     base::staging::{IoError, SpaceError, TargetError},
     formats::bolt::{self, patch::PatchError},
@@ -112,17 +112,6 @@ pub enum Error {
     /// A system call failed.
     #[error(transparent)]
     Io(#[from] IoError),
-    /// The input is damaged. For callers that verify the input themselves.
-    #[deprecated(note = "`jobs::restore` verifies the input and reports `ErrorKind::Damage`")]
-    #[error("the input is damaged ({}), so nothing was written", counted(findings.len() as u64, "finding", "findings"))]
-    Damaged {
-        /// All findings.
-        findings: Vec<Finding>,
-    },
-    /// The caller of `Prepared::execute` does not trust what was read.
-    #[deprecated(note = "call `Source::check` between `Prepared::write` and `Written::publish`")]
-    #[error("the input changed while it was read")]
-    Unsettled(#[source] std::io::Error),
     /// The text names no release whose data is known.
     #[error("expected an etcd release from 3.4 to 3.7, such as 3.6 or 3.6.16")]
     UnknownRelease,
@@ -146,8 +135,6 @@ impl Error {
             Error::Patch(PatchError::MissingTail { .. }) => true,
             Error::KeySpace(error) => error.is_damage(),
             Error::Rewrite(error) => error.is_damage(),
-            #[expect(deprecated, reason = "programs still create it")]
-            Error::Damaged { .. } => true,
             _ => false,
         }
     }

@@ -18,7 +18,7 @@ use crate::{
 const RECORDS_AT_EACH_END: usize = 10_000;
 
 /// Live keys of nearly every Kubernetes store, which can be looked up in an index.
-pub(crate) const USUAL_KEYS: [&[u8]; 3] = [
+pub(crate) const USUAL_KUBERNETES_KEYS: [&[u8]; 3] = [
     b"/registry/namespaces/kube-system",
     b"/kubernetes.io/namespaces/kube-system",
     b"compact_rev_key",
@@ -54,7 +54,7 @@ fn is_kubernetes_key(key: &[u8]) -> bool {
     const PARTS: [&[u8]; 3] =
         [b"/masterleases/", b"/leases/kube-system/", b"/leases/kube-node-lease/"];
 
-    USUAL_KEYS.contains(&key)
+    USUAL_KUBERNETES_KEYS.contains(&key)
         || SUFFIXES.iter().any(|suffix| key.ends_with(suffix))
         || PARTS.iter().any(|part| memmem::find(key, part).is_some())
         || is_event_key(key)

@@ -16,12 +16,6 @@ mod execute;
 pub mod identity;
 mod json;
 mod kubernetes;
-#[deprecated(note = "use the module `url`")]
-pub mod peer_url {
-    //! The URLs of members.
-
-    pub use crate::base::url::{PeerUrl, UrlError, UrlReason};
-}
 mod owner;
 mod place;
 mod plan;
@@ -37,10 +31,10 @@ pub(crate) use self::{
     db::add_revision_bump,
     defaults::LaterHistory,
     execute::UnverifiedRestoreFiles,
-    kubernetes::USUAL_KEYS as USUAL_KUBERNETES_KEYS,
+    kubernetes::USUAL_KUBERNETES_KEYS,
     place::describe_files_in_the_way,
-    start::start_with_quota,
-    warnings::{dropped_members, warnings_given_old_cluster_revision},
+    start::start_commands,
+    warnings::{dropped_members, warnings},
 };
 pub use self::{
     execute::Written,
@@ -48,11 +42,9 @@ pub use self::{
     json::member_json,
     plan::{Plan, Restoring},
     prepare::{Outcome, Prepared},
-    start::start,
-    warnings::warnings,
 };
 pub use crate::base::url::PeerUrl;
-pub use crate::base::url::{UrlError, UrlReason};
+pub use crate::base::url::UrlError;
 pub use error::Error;
 pub use identity::{IdentityError, Member};
 #[cfg(feature = "kube")]

@@ -8,18 +8,8 @@ use crate::{
 
 /// Returns the command line for each member of `plan`. `options` and `outcome` must belong to this
 /// plan. `old_members` are the members in the source: a new member with the name of an old one
-/// keeps its client URLs.
-pub fn start(
-    plan: &Plan,
-    options: &Options,
-    outcome: &Outcome,
-    old_members: &[members::Member],
-) -> Vec<Vec<String>> {
-    start_with_quota(plan, options, outcome, old_members, None)
-}
-
-/// Like [`start`], with the quota that the old servers had.
-pub(crate) fn start_with_quota(
+/// keeps its client URLs. `quota_bytes` is the quota that the old servers had.
+pub(crate) fn start_commands(
     plan: &Plan,
     options: &Options,
     outcome: &Outcome,
@@ -39,7 +29,7 @@ pub(crate) fn start_with_quota(
     plan.members
         .iter()
         .map(|restoring| {
-            command_builder.with_quota(
+            command_builder.words(
                 &to_node(&restoring.member),
                 &restoring.data_dir,
                 restoring.wal_dir.as_deref(),

@@ -23,28 +23,9 @@ const MAX_LISTED_MEMBERS: usize = 9;
 /// Returns a finding for everything in `store` that survives the restore and changes how the new
 /// cluster behaves.
 ///
-/// `old_cluster_id` is the cluster id in the source's WAL, if it has one.
-///
-/// # Errors
-/// If a page is damaged.
-pub fn warnings(
-    store: &Store<'_>,
-    plan: &Plan,
-    outcome: &Outcome,
-    old_cluster_id: Option<ClusterId>,
-) -> Result<Vec<Finding>, bolt::Error> {
-    warnings_given_old_cluster_revision(
-        store,
-        plan,
-        outcome,
-        old_cluster_id,
-        outcome.source_revision,
-    )
-}
-
-/// The same for a state that is not the newest: the old cluster may have reached the revision
-/// `highest_old_revision`.
-pub(crate) fn warnings_given_old_cluster_revision(
+/// `old_cluster_id` is the cluster id in the source's WAL, if it has one. The old cluster may have
+/// reached `highest_old_revision`, which is above that of `store` if this is not the newest state.
+pub(crate) fn warnings(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,

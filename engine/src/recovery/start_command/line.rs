@@ -58,13 +58,9 @@ impl<'s> Start<'s> {
         Self { initial_cluster, token: None, db_bytes: 0, clients }
     }
 
-    /// The command line of `node`, one item per word.
-    pub fn words(&self, node: &Node, data_dir: &Path, wal_dir: Option<&Path>) -> Vec<String> {
-        self.with_quota(node, data_dir, wal_dir, None)
-    }
-
-    /// Like [`Start::words`], with the quota that the old servers had, if that is known and enough.
-    pub(crate) fn with_quota(
+    /// The command line of `node`, one item per word. It has `quota_bytes`, the quota of the old
+    /// servers, if that is known and enough.
+    pub fn words(
         &self,
         node: &Node,
         data_dir: &Path,
@@ -142,7 +138,7 @@ mod tests {
             let nodes = [node.clone()];
             let mut start = Start::new(&nodes, &[old(clients)], "a=https://h:2380");
             start.token = Some("t");
-            start.words(&node, "/nowhere/a".as_ref(), Some("/nowhere/wal".as_ref())).join(" ")
+            start.words(&node, "/nowhere/a".as_ref(), Some("/nowhere/wal".as_ref()), None).join(" ")
         };
         let text = line("https://h:2379");
         for (name, placeholder) in PEER_CERTIFICATES.into_iter().chain(CLIENT_CERTIFICATES) {

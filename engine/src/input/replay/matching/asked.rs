@@ -1,6 +1,8 @@
 //! Reduces entries to what a comparison with the records of a db needs.
 
-use super::writes::{digest, is_plain, keeps, key_digest, prefix_digest};
+use super::writes::{
+    digest, keeps_old_value_or_lease, key_digest, needs_no_lease_or_old_record, prefix_digest,
+};
 use crate::base::parallel;
 use crate::formats::{
     pb::{
@@ -51,7 +53,8 @@ impl Asked {
         for write in request.writes() {
             may_write = true;
             let KeyWrite::Put(put) = write else { continue };
-            let content = (!keeps(put)).then(|| digest(&put.key, put.lease, &put.value));
+            let content =
+                (!keeps_old_value_or_lease(put)).then(|| digest(&put.key, put.lease, &put.value));
             puts.push(Put { key: key_digest(&put.key), prefix: prefix_digest(&put.key), content });
         }
         Self {
@@ -59,10 +62,12 @@ impl Asked {
                 || request.auth_enable.is_some()
                 || request.auth_disable.is_some(),
             may_write,
-            is_certain: request.put.as_ref().is_some_and(is_plain),
+            is_certain: request.put.as_ref().is_some_and(needs_no_lease_or_old_record),
             read: request.txn.as_ref().map_or(Some(0), read_revision),
             has_only_plain_puts: !puts.is_empty()
-                && request.writes().all(|it| matches!(it, KeyWrite::Put(put) if is_plain(put))),
+                && request.writes().all(
+                    |it| matches!(it, KeyWrite::Put(put) if needs_no_lease_or_old_record(put)),
+                ),
             puts,
         }
     }

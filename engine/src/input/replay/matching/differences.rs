@@ -16,7 +16,7 @@ use super::{
     asked::Asked,
     contents::{ContentId, ContentTable, EntryNumbers, LoggedContents},
     outcomes::{LostWriteFinder, PlainPut, Refused},
-    writes::{digest, keeps, key_digest, may_refuse},
+    writes::{digest, keeps_old_value_or_lease, key_digest, may_refuse},
     zeroed::{has_zeros, is_zeroed},
 };
 use crate::{
@@ -194,7 +194,7 @@ pub fn right_values(
         }
         let mut puts = puts.into_iter();
         let Some((entry, put)) = puts.next() else { continue };
-        if keeps(&put) || puts.any(|(_, other)| other != put) {
+        if keeps_old_value_or_lease(&put) || puts.any(|(_, other)| other != put) {
             continue;
         }
         let KeyValueRef { create_revision, mod_revision, version, .. } = record.kv;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::writes::{is_plain, may_refuse};
+use super::writes::{may_refuse, needs_no_lease_or_old_record};
 use crate::{
     base::{crc32c::crc32c, progress::Progress},
     formats::bolt::{self, Db},
@@ -204,7 +204,7 @@ impl Written {
 
     fn put(&mut self, put: &PutRequest) {
         // When a lease ends, its keys are deleted, but that entry does not name them.
-        if !is_plain(put) {
+        if !needs_no_lease_or_old_record(put) {
             self.0.remove(&put.key);
         } else {
             self.0.entry(put.key.clone()).or_default().push(crc32c(&put.value));

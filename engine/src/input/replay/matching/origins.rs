@@ -8,7 +8,7 @@
 //! Equal content proves nothing about a revision that may be older than the log, because a failed
 //! request can repeat an old write. [`first_applied`] finds the entry from which that is excluded.
 
-use super::writes::{digest, keeps};
+use super::writes::{digest, keeps_old_value_or_lease};
 use crate::{
     formats::pb::{entry::Decoded, requestpb::KeyWrite, writes::Operation},
     input::replay::kv::Interval,
@@ -81,7 +81,9 @@ impl Write {
 
     fn of(operation: Operation<'_>, is_conditional: bool, user: u64) -> Self {
         let what = match operation.change {
-            KeyWrite::Put(put) if keeps(put) => What::Keep(put.key.as_slice().into()),
+            KeyWrite::Put(put) if keeps_old_value_or_lease(put) => {
+                What::Keep(put.key.as_slice().into())
+            }
             KeyWrite::Put(put) => What::Put(digest(&put.key, put.lease, &put.value)),
             KeyWrite::Delete(delete) => What::Delete {
                 key: delete.key.as_slice().into(),

@@ -14,7 +14,7 @@ use super::{
     admission::Admission,
     contents::ContentId,
     ranges::Ranges,
-    writes::{keeps, key_digest, prefix_digest},
+    writes::{keeps_old_value_or_lease, key_digest, prefix_digest},
 };
 use crate::{
     base::collections::{CollectTree, set_of},
@@ -348,7 +348,8 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         let id = put.lease.to_be_bytes();
         let is_unchanged =
             || self.knows_leases && !self.subjects.contains(&(bucket::LEASE, id.to_vec()));
-        Ok(!keeps(put) && (put.lease == 0 || (is_unchanged() && self.has(bucket::LEASE, &id)?)))
+        Ok(!keeps_old_value_or_lease(put)
+            && (put.lease == 0 || (is_unchanged() && self.has(bucket::LEASE, &id)?)))
     }
 
     fn has(&self, name: &'static str, key: &[u8]) -> Result<bool, Error> {

@@ -23,13 +23,13 @@ pub(super) fn prefix_digest(key: &[u8]) -> u64 {
 }
 
 /// Whether `put` keeps the old value or lease, so that the log does not show its record.
-pub fn keeps(put: &PutRequest) -> bool {
+pub fn keeps_old_value_or_lease(put: &PutRequest) -> bool {
     put.ignore_value || put.ignore_lease
 }
 
 /// Whether `put` depends neither on the old record nor on a lease.
-pub fn is_plain(put: &PutRequest) -> bool {
-    put.lease == 0 && !keeps(put)
+pub fn needs_no_lease_or_old_record(put: &PutRequest) -> bool {
+    put.lease == 0 && !keeps_old_value_or_lease(put)
 }
 
 /// Whether the server of `store` may have refused even plain puts.

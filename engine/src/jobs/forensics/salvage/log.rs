@@ -73,7 +73,7 @@ impl Saved {
             // same changes. Without the WAL, the result would therefore lack data.
             Err(error) if report.source.metas == 1 => {
                 return Err(Error::new(NotReplayed::new(error))
-                    .while_doing("nothing was written because the WAL cannot be applied")
+                    .with_message_prefix("nothing was written because the WAL cannot be applied")
                     .hint(Hint::DbAlone));
             }
             Err(error) => return Ok(Self::without_log(source, Some(error.to_string()))),

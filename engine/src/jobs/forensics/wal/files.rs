@@ -44,9 +44,9 @@ impl Files {
             return Err(Error::new(Cause::NoSegments).at(path).hint(Hint::WalDir));
         }
         let open = |(name, path): (SegmentName, PathBuf)| {
-            let source = unpacking
-                .source(&path, access)
-                .map_err(|error| Error::new(error).while_doing(format!("open {}", path.display())));
+            let source = unpacking.source(&path, access).map_err(|error| {
+                Error::new(error).with_message_prefix(format!("open {}", path.display()))
+            });
             Ok((name, source?))
         };
         let segments = found.into_iter().map(open).collect::<Result<_, Error>>()?;

@@ -38,11 +38,11 @@ pub(super) fn open(
 /// A sentence if the other files of the member show that the WAL once had more entries.
 pub(super) fn lost_end(opened: &Opened) -> Option<String> {
     let log = opened.raft_files()?.as_log();
-    if let Some(report) = opened.report() {
+    if let Some(report) = opened.wal_replay() {
         let damage = &report.broken.as_ref()?.damage;
         return matches!(damage, Damage::LostEnd { .. }).then(|| damage.to_string());
     }
-    let committed = match opened.not_replayed().map(|why| why.boot()) {
+    let committed = match opened.wal_replay_failure().map(|why| why.boot()) {
         Some(Some(BootError::LogBehind { committed, .. })) => *committed,
         Some(_) => return None,
         // The db is damaged, so the WAL was not compared with it.

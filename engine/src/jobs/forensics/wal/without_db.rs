@@ -17,7 +17,7 @@ pub(in crate::jobs) fn may_blame_db(error: &Error) -> bool {
         Cause::NotDatabase { .. }
             | Cause::Bolt(bolt::Error::NotBolt { .. } | bolt::Error::TooSmall { .. })
     );
-    is_no_db || (error.kind() == ErrorKind::Damage && !error.has_moved())
+    is_no_db || (error.kind() == ErrorKind::Damage && !error.is_due_to_changed_files())
 }
 
 /// If a job has failed with `error` because of the db of `input`, and there is a WAL: what is wrong with the db. The finding
@@ -36,7 +36,7 @@ pub(in crate::jobs) fn unusable_db(
         DbState::Blank => (Code::DbBlank, "is empty"),
         DbState::Unreadable => (Code::DbUnreadable, "cannot be opened"),
         // The db is intact, but does not fit the WAL.
-        DbState::Sound if input.not_replayed().is_some_and(|why| why.boot().is_some()) => {
+        DbState::Sound if input.wal_replay_failure().is_some_and(|why| why.boot().is_some()) => {
             return None;
         }
         DbState::Sound | DbState::Damaged => (Code::DbDamaged, "is damaged"),

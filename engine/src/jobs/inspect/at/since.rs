@@ -53,7 +53,7 @@ impl Since {
                 ),
             );
         }
-        let alone = input.position_in_wal_archive().filter(|_| input.report().is_none());
+        let alone = input.position_in_wal_archive().filter(|_| input.wal_replay().is_none());
         if let Some(end) = alone.and_then(|archived| archived.end_before(time)) {
             warn(
                 Code::MomentNotReached,

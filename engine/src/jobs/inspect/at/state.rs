@@ -89,7 +89,7 @@ pub(crate) fn exactly(
         };
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
-        let clock = input.report().map(|_| Clock::read(input, progress)).transpose()?;
+        let clock = input.wal_replay().map(|_| Clock::read(input, progress)).transpose()?;
         match clock.and_then(|clock| clock.entry_that_created_revision(revision)) {
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
@@ -113,5 +113,5 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends before the point you need, also specify the member's WAL dir";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
-        .while_doing("nothing was written"))
+        .with_message_prefix("nothing was written"))
 }

@@ -115,10 +115,10 @@ fn without_db(input: &Input, reading: &Options) -> Info {
         wal_last_index: input.wal().and_then(|wal| wal.last_index),
         wal_gaps: input.skipped_indexes(),
         wal_commit: input.wal().and_then(|wal| wal.commit),
-        entries_replayed: input.report().map_or(0, |report| report.applied),
+        entries_replayed: input.wal_replay().map_or(0, |report| report.applied),
         entries_uncommitted: committed.entries_uncommitted,
         revision_committed: committed.revision_committed,
-        written_by: input.report().map(|report| report.line.to_string()),
+        written_by: input.wal_replay().map(|report| report.line.to_string()),
         file_size: if input.db_state() == Some(DbState::Missing) { 0 } else { input.file_size() },
         trailer: checksum_state(input),
         v2_keys: input.read_v2_summary().keys,
@@ -187,7 +187,7 @@ fn read_settings(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
 }
 
 fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
-    if let Some(keys) = db.input.report().and_then(|report| report.keys) {
+    if let Some(keys) = db.input.wal_replay().and_then(|report| report.keys) {
         info.total_key = keys;
         return Ok(());
     }

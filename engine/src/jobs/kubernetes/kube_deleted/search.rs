@@ -183,7 +183,7 @@ impl<'i> Search<'i> {
         // The WAL may reach further than what is left of a damaged db.
         let is_newest = self.view.revision() == self.space.current_revision();
         let wants_all = !self.has_db || (self.input.has_holes() && is_newest);
-        let report = self.input.report().filter(|_| !wants_all);
+        let report = self.input.wal_replay().filter(|_| !wants_all);
         let last_index = report.map_or(u64::MAX, |report| report.applied_to());
         let latest = if wants_all { i64::MAX } else { self.view.revision() };
         // Only a complete db shows whether a key with a lease is gone, or a deletion with an unknown outcome was applied.

@@ -172,7 +172,7 @@ pub(crate) fn explain_open_error(path: &Path, error: member::Error) -> Error {
         member::Error::Locate(error) => error.into(),
         member::Error::Bolt(error) => error.into(),
         member::Error::Moved { path, source } => file_changed_error(&path, source),
-        error if error.has_moved() => file_changed_error(path, error),
+        error if error.is_due_to_changed_files() => file_changed_error(path, error),
         error => error.into(),
     };
 

@@ -146,7 +146,7 @@ impl<'a> WalHistory<'a> {
         let wal = WalChanges::read_and_cache_extent(input, progress)?;
         let (mut history, first_entry) =
             collect_changes(&wal, last_index_of_requested_state(input), is_key_wanted, progress)?;
-        history.starts_from_empty_store = input.wal().is_some_and(WalFacts::is_complete);
+        history.starts_from_empty_store = input.wal().is_some_and(WalFacts::can_rebuild_db);
 
         let is_db_intact = !input.has_holes();
         history.is_db_damaged = !is_db_intact;

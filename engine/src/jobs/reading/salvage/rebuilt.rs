@@ -36,7 +36,7 @@ pub(super) fn rebuild_from_complete_wal(
     };
     rebuilt.check()?;
 
-    let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::is_complete)
+    let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::can_rebuild_db)
         && rebuilt.wal_replay().is_some_and(|replay| {
             let omits_entries_after_zeroed_sector = replay.unsynced != 0;
             replay.broken.is_none() && !omits_entries_after_zeroed_sector

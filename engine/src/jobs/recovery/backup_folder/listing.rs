@@ -61,7 +61,7 @@ impl BackupFolder {
     ) -> Option<Self> {
         let has_ruin =
             opened.ignored_data_files.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
-        if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
+        if !has_ruin || opened.member_files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
         let tree = reading.unpacking.unpack_tree(path, Path::new(""), progress).ok()??;

@@ -111,7 +111,9 @@ impl BackupFolder {
             if facts.is_partial_salvage() {
                 salvaged.borrow_mut().push(facts.path.clone());
             }
-            facts.usable().is_some() && !facts.is_partial_salvage() && !facts.has(Code::Redacted)
+            facts.recoverable_state().is_some()
+                && !facts.is_partial_salvage()
+                && !facts.has(Code::Redacted)
         };
         let Chosen { timeline, position, attempt } =
             self.choose_backup(inputs, preference, progress, examine, is_intact)?;

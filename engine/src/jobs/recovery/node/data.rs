@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -11,15 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::{Node, settings::DEFAULT_PEER_URL, unasked::is_routine};
 use crate::{
     base::ids::{ClusterId, MemberId},
-    base::{
-        limits::Limits,
-        progress::{Progress, Silent},
-        source::Source,
-    },
+    base::{limits::Limits, progress::Progress, source::Source},
     error::{Error, ErrorKind},
-    input::archive::Unpacking,
     input::datadir::{self, MemberFiles},
-    input::inventory::{EntryKind, Inventory},
     input::member::Options,
     jobs::{
         Input, KeyName, ask_about_few,
@@ -109,14 +103,6 @@ pub struct NewerWrites {
 }
 
 impl Node {
-    /// The member dir that somebody has renamed within the data dir, if there is exactly one.
-    pub(crate) fn renamed_member(&self) -> Option<PathBuf> {
-        let (unpacking, is_other) = (Unpacking::default(), |path: &Path| path != self.member_dir());
-        let all = Inventory::new(&unpacking, &Silent).only(&is_other).below(&self.data_dir).ok()?;
-        let mut members = all.into_iter().filter(|entry| entry.kind == EntryKind::Member);
-        members.next().filter(|_| members.next().is_none()).map(|entry| entry.path)
-    }
-
     /// Those of `voters` that are not this node, each once. `own` is the member in its WAL.
     pub fn others(&self, voters: Vec<Voter>, own: Option<MemberId>) -> Vec<Voter> {
         let shares = |one: &[String], other: &[String]| one.iter().any(|url| other.contains(url));
@@ -251,7 +237,7 @@ impl Node {
         );
         checked.map_err(|error| match error.kind() {
             ErrorKind::Interrupted => error,
-            _ => error.while_doing("etcd must not be started with this data"),
+            _ => error.with_message_prefix("etcd must not be started with this data"),
         })
     }
 }

@@ -82,6 +82,38 @@ pub struct OldDir {
     pub relation: Relation,
 }
 
+impl OldDir {
+    /// Whether its db can be read.
+    pub fn has_readable_db(&self) -> bool {
+        self.revision.is_some()
+    }
+
+    /// Whether its WAL can be read.
+    pub fn has_readable_wal(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// Whether `path` is the folder `member` of a data dir, and not a renamed one.
+    pub fn has_data_dir_layout(&self) -> bool {
+        self.path.ends_with("member")
+    }
+
+    /// Whether the current data continues it.
+    pub fn is_earlier_state_of_current_data(&self) -> bool {
+        self.relation == Relation::Behind
+    }
+
+    /// Whether it is ahead of the current data, or has forked from it.
+    pub fn has_writes_missing_from_current_data(&self) -> bool {
+        matches!(self.relation, Relation::Ahead | Relation::Forked)
+    }
+
+    /// Whether both the time and the raft index of its last write are known.
+    pub fn is_last_write_known(&self) -> bool {
+        self.modified != 0 && self.last_index != 0
+    }
+}
+
 /// A cluster that etcd has founded on an empty data dir, and whose log is still in its first segment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

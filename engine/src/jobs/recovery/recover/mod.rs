@@ -240,7 +240,7 @@ impl Found {
         let has_log = self
             .state
             .as_ref()
-            .is_some_and(|state| state.located().member.is_some() || state.report().is_some());
+            .is_some_and(|state| state.located().member.is_some() || state.wal_replay().is_some());
         let has_joined_logs =
             recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some());
         if !has_log
@@ -262,7 +262,7 @@ impl Found {
     pub fn is_at_moment(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
             state.position_in_wal_archive().is_some_and(|it| it.requested_point_in_time.is_some())
-                && state.report().is_none_or(|report| report.applied == 0)
+                && state.wal_replay().is_none_or(|report| report.applied == 0)
         })
     }
 
@@ -378,7 +378,7 @@ impl Found {
         saved.state.rebuilt.clone_from(&self.rebuilt);
         let entries_replayed = recovery.entries_applied;
         Ok(Saved {
-            wal_applied: state.report().is_some(),
+            wal_applied: state.wal_replay().is_some(),
             entries_replayed,
             v2: state.read_v2_summary(),
             ..saved

@@ -40,7 +40,7 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
         return of_examined.or_else(|| {
             // Only the comparison with the WAL has shown that the db is damaged.
             let built = from_wal_alone(recovered)?;
-            let files = built.files()?;
+            let files = built.member_files()?;
             let (db, from) = (files.db.clone(), vec![files.wal_dir.clone()]);
             Some(Rebuilt {
                 db,
@@ -72,7 +72,7 @@ fn from_wal_alone(recovered: &RecoveryOutcome) -> Option<&Opened> {
     recovered
         .built_state
         .as_ref()
-        .filter(|built| built.report().is_some_and(|it| it.base == Base::Empty))
+        .filter(|built| built.wal_replay().is_some_and(|it| it.base == Base::Empty))
 }
 
 /// The input whose db the recovered data begins with.

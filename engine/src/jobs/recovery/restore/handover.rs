@@ -12,7 +12,7 @@ use crate::{
     input::member,
     jobs::{Input, writing::nearest_existing_ancestor},
     keyspace::schema::{MetaRecords, Store, members},
-    recovery::restore::{self, Outcome, Plan, Target, warnings_given_old_cluster_revision},
+    recovery::restore::{self, Outcome, Plan, Target, warnings},
     recovery::voters::OldMembership,
 };
 
@@ -80,7 +80,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
 
     /// The warnings to read before the new cluster starts.
     pub fn warnings(&self, plan: &Plan, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
-        let data_warnings = warnings_given_old_cluster_revision(
+        let data_warnings = warnings(
             self.store,
             plan,
             outcome,
@@ -91,7 +91,7 @@ impl<'h> ClusterStartupAdvisor<'h> {
     }
 
     pub fn data_dirs(&self, plan: &Plan, outcome: &Outcome) -> Vec<DataDir> {
-        let start_commands = restore::start_with_quota(
+        let start_commands = restore::start_commands(
             plan,
             self.options,
             outcome,

@@ -408,7 +408,7 @@ pub(crate) fn restore_with(
             .iter()
             .flat_map(Node::files)
             .try_for_each(|(path, copy)| write(&path, copy))
-            .map_err(|error| error.while_doing(context))?;
+            .map_err(|error| error.with_message_prefix(context))?;
         if let (None, [one]) = (&options.root, nodes.nodes.as_slice()) {
             copy_selinux_label(&one.old_data_dir, &one.data_dir)?;
             if let (Some(old), Some(new)) = (&one.old_wal_dir, &one.wal_dir) {

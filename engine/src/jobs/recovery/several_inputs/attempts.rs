@@ -9,7 +9,7 @@ use crate::{
     input::member::restored_cluster,
     input::{archive::real_path, datadir},
     recovery::diagnose::cluster::{Examined, Recovery, RecoveryOutcome},
-    recovery::ledger::{ReportedFileKind, ReportedFileOrigin},
+    recovery::ledger::{LedgerPart, ReportedFileOrigin},
     recovery::restore::identity::cluster_id,
 };
 
@@ -37,7 +37,7 @@ pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|it| {
         !it.ledger
             .iter()
-            .any(|line| line.is_open() && line.origin == ReportedFileOrigin::InputItself)
+            .any(|line| line.is_possible_loss() && line.origin == ReportedFileOrigin::InputItself)
     })
 }
 
@@ -67,8 +67,9 @@ impl Examiner<'_> {
             let are_all_readable =
                 self.slots.iter().skip(old_count).all(|slot| slot.refused.is_none());
             // While an earlier recovery is repeated, members of the clusters that came after it must stay out.
-            let is_of_later_cluster =
-                |it: &Examined| !it.facts.is_file && self.search.later.contains(&it.facts.cluster);
+            let is_of_later_cluster = |it: &Examined| {
+                !it.facts.is_backup_file && self.search.later.contains(&it.facts.cluster)
+            };
             let (examined, _) = &next;
             let is_better =
                 is_whole(&next) || recovery(&best).is_none() || revision(&next) > revision(&best);
@@ -111,7 +112,7 @@ impl Examiner<'_> {
         // The ledger has a line for each db, WAL or other file that the state was checked against.
         let has_log = recovery(&first).is_some_and(|state| {
             state.ledger.iter().any(|line| {
-                line.kind == ReportedFileKind::Wal && line.origin == ReportedFileOrigin::InputItself
+                line.part == LedgerPart::Wal && line.origin == ReportedFileOrigin::InputItself
             }) && !state.is_backup_alone()
         });
         if !has_log {
@@ -223,7 +224,7 @@ impl Examiner<'_> {
         // lacks.
         let possible_losses = || {
             recovery(best).into_iter().flat_map(|state| &state.ledger).filter(|line| {
-                line.is_open()
+                line.is_possible_loss()
                     && line.origin == ReportedFileOrigin::UnchosenFileInBackupFolder
                     && !line.cause.suggests_damage_in_recovered_data()
             })
@@ -237,9 +238,8 @@ impl Examiner<'_> {
         for (slot, folder) in
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
         {
-            let logs = possible_losses().filter(|line| {
-                matches!(line.kind, ReportedFileKind::Wal | ReportedFileKind::DbAndWal)
-            });
+            let logs = possible_losses()
+                .filter(|line| matches!(line.part, LedgerPart::Wal | LedgerPart::DbAndWal));
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
             for member in folder.member_dirs().filter(is_needed).chain(packed) {

@@ -81,7 +81,7 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
         recovery(attempt).into_iter().filter(|it| !it.is_restored_log()).flat_map(|it| &it.ledger)
     };
     let lacks_base = |(input_index, member): &(InputIndex, &Examined)| {
-        !member.facts.is_file
+        !member.facts.is_backup_file
             && member.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
             && !examined
                 .iter()
@@ -270,7 +270,8 @@ impl Examiner<'_> {
             self.inputs_of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
         );
         let others = self.slots.iter().zip(&first.0).filter(|(slot, input)| {
-            let is_copy = slot.found_in.is_some() && slot.folder.is_none() && !input.facts.is_file;
+            let is_copy =
+                slot.found_in.is_some() && slot.folder.is_none() && !input.facts.is_backup_file;
             input.facts.cluster != member.facts.cluster && !is_copy
         });
         let mut slots = Vec::from_iter(others.map(|(slot, _)| Slot {
@@ -316,7 +317,7 @@ impl Examiner<'_> {
         };
         // This is `Some` if the cluster id of `member` shows that its cluster was created from this state.
         let proof = founding::proof(member, (&state, &recovered), self.progress)?;
-        let has_data_dir = examined.iter().any(|input| !input.facts.is_file);
+        let has_data_dir = examined.iter().any(|input| !input.facts.is_backup_file);
         let is_undamaged = recovery.unsettled.is_empty() && recovery.holes.is_empty();
         if examined.iter().any(|input| input.facts.running)
             || (proof.is_none() && !(has_data_dir && is_undamaged))
@@ -328,12 +329,14 @@ impl Examiner<'_> {
         // The ledger has a line for each file, which `is_open` if the state may lack one of its writes.
         let mut ledger = recovery.ledger.clone();
         later.retain(|it| {
-            ledger.iter().any(|line| line.is_open() && it.entry.path == Path::new(&line.path))
+            ledger
+                .iter()
+                .any(|line| line.is_possible_loss() && it.entry.path == Path::new(&line.path))
         });
         ledger.retain(|line| later.iter().all(|it| it.entry.path != Path::new(&line.path)));
         for line in &mut ledger {
             line.move_to_recovered_cluster(rebuilt_input);
-            if line.is_open()
+            if line.is_possible_loss()
                 && proof.is_some()
                 && old_dir.is_some_and(|dir| Path::new(&line.path).starts_with(dir))
             {

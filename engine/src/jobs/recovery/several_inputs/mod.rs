@@ -521,7 +521,8 @@ impl<'e> Examiner<'e> {
     fn examine_with_retries(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         retry_while_files_change(|is_last| {
             let examined = self.examine_one(path, reading);
-            (is_last || !examined.as_ref().is_err_and(Error::has_moved)).then_some(examined)
+            (is_last || !examined.as_ref().is_err_and(Error::is_due_to_changed_files))
+                .then_some(examined)
         })
     }
 
@@ -535,7 +536,7 @@ impl<'e> Examiner<'e> {
         let reading = if ignores_wal_options { &file_options } else { reading };
         let outlined = self.is_in_place.then(|| reading.leaving_db_compressed(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
-        if input.files().is_none()
+        if input.member_files().is_none()
             && let Err(error) = input.file_db()
             && error.kind() != ErrorKind::Damage
         {
@@ -575,7 +576,7 @@ pub(super) fn suggest_newest_backup_if_input_is_folder(
             examiner.only_for_state().find_best_state(UserStatedFacts::default()).ok()?;
         // The ledger has a line for each file, which `is_open` if the recovered state may lack one of its writes.
         let ledger = recovered.answer.recovery?.ledger.into_iter();
-        Some(ledger.filter(|line| line.is_open()).map(|line| line.path.into()).collect())
+        Some(ledger.filter(|line| line.is_possible_loss()).map(|line| line.path.into()).collect())
     })
 }
 

@@ -8,7 +8,7 @@ use crate::{
     formats::pb::etcdserverpb::AlarmType,
     input::{member::Rebuilt, replay::NotableKind},
     jobs::{Input, report::DbFacts},
-    recovery::diagnose::cluster::Answer,
+    recovery::diagnose::cluster::{Answer, MemberRole},
 };
 
 /// Maximum number of alarms to show, and of notable entries.
@@ -24,7 +24,7 @@ fn command(command: &str) -> Markup {
 pub fn next(answer: &Answer) -> Markup {
     let is_healthy = super::verdict::is_healthy(answer);
     // With backups alone, every step assumes that the cluster is lost.
-    let has_member = answer.members.iter().any(|member| !member.is_snapshot());
+    let has_member = answer.members.iter().any(|member| member.role != MemberRole::Snapshot);
     let steps = Vec::from_iter(
         answer.next.iter().filter(|it| !is_healthy || (has_member && it.only_if.is_none())),
     );
@@ -85,7 +85,7 @@ pub fn decides(input: &Input, db: &DbFacts<'_>) -> Markup {
 }
 
 fn uncommitted(input: &Input) -> Markup {
-    let Some(report) = input.report() else {
+    let Some(report) = input.wal_replay() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
             None => {

@@ -82,16 +82,16 @@ fn log(input: &Input, db: &DbFacts<'_>) -> Markup {
     html! {
         h3 { "Write-ahead log (WAL)" }
         (entries(input, wal, index))
-        @if let Some(why) = input.not_replayed() { p.lead { span.no { "Not applied: " } (strange(why.to_string().as_bytes())) } }
-        @match input.report().map(|report| &report.end).or(wal.end.as_ref()) {
+        @if let Some(why) = input.wal_replay_failure() { p.lead { span.no { "Not applied: " } (strange(why.to_string().as_bytes())) } }
+        @match input.wal_replay().map(|report| &report.end).or(wal.end.as_ref()) {
             Some(LogEnd::Torn(at)) if input.committed_index_beyond_end_of_wal().is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The files show that later entries were committed." },
-            Some(LogEnd::Torn(at)) if input.report().is_some_and(|report| report.unsynced > 0) => p.lead { "The WAL contains a zeroed sector at " (strange(at.to_string().as_bytes())) ", and subsequent entries were ignored. If the cause was a power failure, those entries were never acknowledged to a client." },
+            Some(LogEnd::Torn(at)) if input.wal_replay().is_some_and(|report| report.unsynced > 0) => p.lead { "The WAL contains a zeroed sector at " (strange(at.to_string().as_bytes())) ", and subsequent entries were ignored. If the cause was a power failure, those entries were never acknowledged to a client." },
             Some(LogEnd::Torn(at)) if truncated_wal_warning(input).is_some() => p.lead { "The WAL ends in the middle of a record, at " (strange(at.to_string().as_bytes())) ". The file is shorter than the size that etcd allocates, so later writes may be missing." },
             Some(LogEnd::Torn(at)) => p.lead { "The WAL ends in a record truncated by a crash, at " (strange(at.to_string().as_bytes())) ". That record was never acknowledged to a client." },
             Some(LogEnd::Damaged(at, damage)) => p.lead { span.no { "Damaged" } " at " (strange(at.to_string().as_bytes())) ": " (strange(damage.to_string().as_bytes())) },
             _ => {},
         }
-        @if let Some(files) = input.files() {
+        @if let Some(files) = input.member_files() {
             p.lead {
                 (several(wal.segments as u64, "segment", "segments")) ", "
                 (several(files.snapfiles.len() as u64, "raft snapshot", "raft snapshots"))
@@ -108,11 +108,11 @@ fn entries(input: &Input, wal: &WalFacts, index: Option<u64>) -> Markup {
     let (Some(first), Some(last)) = (wal.first_index, wal.last_index) else {
         return html! { p.lead { "The WAL contains no entries." } };
     };
-    let (in_db, known) = match input.report() {
+    let (in_db, known) = match input.wal_replay() {
         Some(report) => (report.consistent_index, report.target.known),
         None => (index.unwrap_or(0), wal.commit.unwrap_or(0)),
     };
-    let applied = input.report().map_or(in_db, |report| report.target.index);
+    let applied = input.wal_replay().map_or(in_db, |report| report.target.index);
     let counts = Counts::new((first, last), in_db, known);
     let parts = [
         ("live", "in the db", counts.in_db),

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     base::finding::Finding,
     jobs::report::Part,
-    recovery::diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer},
+    recovery::diagnose::cluster::{Answer, MemberAnswer, MemberRole, QuorumAnswer},
 };
 
 /// Maximum number of findings to list from the comparison of the members.
@@ -75,7 +75,7 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
             @if let Some(error) = &member.error {
                 td colspan="5" { (strange(error.as_bytes())) }
             } @else {
-                td { (member.role) @if !member.counts && member.is_voter() { ", does not count towards quorum" } }
+                td { (member.role.as_str()) @if !member.counts && member.role == MemberRole::Voter { ", does not count towards quorum" } }
                 (cell("revision", member.revision.map(revision)))
                 (cell("last entry", member.last_index.map(grouped)))
                 (cell("entries behind", member.entries_behind.map(grouped)))

@@ -7,7 +7,10 @@ use crate::{
     base::finding::{Code, Severity},
     jobs::{Input, report::Facts},
     keyspace::snapshot::Trailer,
-    recovery::diagnose::{StartOutcome, Verdict, cluster::Answer},
+    recovery::diagnose::{
+        StartOutcome, Verdict,
+        cluster::{Answer, MemberRole},
+    },
 };
 
 /// How serious a verdict is, which decides its colour.
@@ -58,7 +61,7 @@ impl Judgement {
 
     /// Returns the verdict on several inputs together.
     pub fn together(answer: &Answer) -> Self {
-        let level = match answer.typed_verdict {
+        let level = match answer.verdict {
             Verdict::Healthy if answer.sound => VerdictLevel::Good,
             Verdict::Healthy | Verdict::Recoverable | Verdict::Empty => VerdictLevel::Warning,
             _ => VerdictLevel::Bad,
@@ -106,7 +109,7 @@ impl Judgement {
             sentence += &format!(" But {}.", damage.message_for_people());
         }
         let sentence = cut(sentence.as_bytes(), PATH);
-        Self { level, word: titled(answer.verdict), sentence }
+        Self { level, word: titled(answer.verdict.as_str()), sentence }
     }
 
     /// Renders the verdict.
@@ -181,7 +184,10 @@ fn titled(word: &str) -> String {
 
 /// Whether each input is a healthy member or an intact snapshot, and they agree.
 pub(super) fn is_healthy(answer: &Answer) -> bool {
-    answer.sound && answer.members.iter().all(|member| member.is_healthy() || member.is_snapshot())
+    answer.sound
+        && answer.members.iter().all(|member| {
+            member.verdict == Some(Verdict::Healthy) || member.role == MemberRole::Snapshot
+        })
 }
 
 /// Whether a cluster of several voters has no intact majority among the inputs.

@@ -51,7 +51,7 @@ pub(super) fn search(
             None,
         );
     }
-    let files = input.files();
+    let files = input.member_files();
     let mut paths = Vec::new();
     match files.filter(|_| input.located().member.is_some()) {
         // Applying the WAL has changed the pages in memory.

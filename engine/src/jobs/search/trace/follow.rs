@@ -143,7 +143,7 @@ impl<V: Content, T> Follower<'_, V, T> {
                 let answered = (self.read)(&item.file.path, &item.reading(&shelf.options.reading));
                 let answered = match answered.inspect_err(|error| bombs.count(error)) {
                     Err(error) if bombs.are_too_many() => {
-                        return Err(error.while_doing(
+                        return Err(error.with_message_prefix(
                             "the search stopped because too many compressed files expand beyond the size limit",
                         ));
                     }

@@ -147,7 +147,9 @@ fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
             }
             stored => {
                 return stored.and_then(|()| shipper.unread.map_or(Ok(()), Err)).map_err(|error| {
-                    error.while_doing("the last WAL entries were not archived before shutdown")
+                    error.with_message_prefix(
+                        "the last WAL entries were not archived before shutdown",
+                    )
                 });
             }
         }

@@ -92,7 +92,7 @@ pub(super) fn ask(archiver: &Archiver<'_>) -> Result<(), Error> {
     });
     let (applied, answered) = (status.as_ref().ok().copied(), archiver.now());
     let proof = status.and(read.map_err(|error| {
-        error.while_doing("the member cannot confirm that its data is up to date")
+        error.with_message_prefix("the member cannot confirm that its data is up to date")
     }));
     let mut shared = archiver.shared();
     shared.current = applied.filter(|_| proof.is_ok()).map(|applied| (asked.running, applied));

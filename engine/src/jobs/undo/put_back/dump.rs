@@ -55,7 +55,7 @@ pub(super) fn taken(
     progress: &dyn Progress,
 ) -> Result<Answered<Taken>, Error> {
     let refusal = |why: String| {
-        Error::new(Cause::Option(why.into())).at(path).while_doing("nothing was written")
+        Error::new(Cause::Option(why.into())).at(path).with_message_prefix("nothing was written")
     };
     if options.revision != 0 || options.reading.moment.is_some() || options.reading.requires_wal() {
         return Err(refusal("a JSON dump has only one revision and no WAL, so no other point in time can be selected".to_owned()));

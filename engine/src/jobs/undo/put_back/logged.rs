@@ -24,7 +24,7 @@ pub(super) fn taken(
     progress: &dyn Progress,
 ) -> Result<Option<Taken>, Error> {
     let is_purged = matches!(
-        input.not_replayed().and_then(|why| why.boot()),
+        input.wal_replay_failure().and_then(|why| why.boot()),
         Some(BootError::NoBase { .. } | BootError::Gap(_))
     );
     let is_restored = input.wal().is_some_and(|wal| wal.restored.is_some());

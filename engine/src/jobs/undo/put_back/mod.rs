@@ -212,7 +212,7 @@ impl Taken {
         );
         let why = format!("{keys}, such as {}", visible(first));
         Err(Error::new(Cause::Option(why.into()))
-            .while_doing("nothing was written")
+            .with_message_prefix("nothing was written")
             .hint(Hint::ApiServer))
     }
 

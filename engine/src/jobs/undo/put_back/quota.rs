@@ -92,7 +92,7 @@ fn judge(
                     "the keys need up to {growth}, and the db already takes up {now} ({used} in use) of its quota of {quota}. Above the quota, etcd rejects writes from all clients"
                 );
                 return Err(Error::new(Cause::Option(why.into()))
-                    .while_doing("nothing was written")
+                    .with_message_prefix("nothing was written")
                     .hint(Hint::Quota));
             }
             (None, then @ NEAR_BYTES..) => doubt = Some(QuotaDoubt::NearDefault(then)),

@@ -165,7 +165,8 @@ impl<'r> Replacement<'r> {
         let Some(new) = &self.standing else { return Ok(None) };
 
         let old = self.read_old((file, &existing.head), !new.flaws.is_empty(), progress)?;
-        let refusal = |why: String| Error::refusal(why).at(file).while_doing("nothing was written");
+        let refusal =
+            |why: String| Error::refusal(why).at(file).with_message_prefix("nothing was written");
         if new.has(Flaw::Redacted) && !old.as_ref().is_some_and(|old| old.has(Flaw::Redacted)) {
             let why = "a redacted copy must not replace a backup or a db: choose another name";
             return Err(refusal(why.to_owned()));

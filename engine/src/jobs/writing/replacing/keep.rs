@@ -50,7 +50,7 @@ impl<'o> OldBackup<'o> {
     ) -> Result<T, Error> {
         let (file_before, bundle_before) = (FileStamp::of(self.file), FileStamp::of(self.bundle));
         keep_with_bundle(self.file, self.bundle, kept).map_err(|error| {
-            error.while_doing("the existing backup cannot be kept, so nothing was written")
+            error.with_message_prefix("the existing backup cannot be kept, so nothing was written")
         })?;
 
         let replaced = replace();

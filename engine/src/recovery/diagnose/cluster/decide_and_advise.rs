@@ -50,7 +50,7 @@ pub(crate) struct RecoveryOutcome {
 }
 
 /// Compares the data dirs and backups, chooses the best state to recover, and checks which writes
-/// it lacks.
+/// it lacks. `render_command` renders a suggested task as a command line.
 pub(crate) fn diagnose_and_choose_state(
     examined: &[Examined],
     settings: &RecoverySettings,
@@ -71,11 +71,14 @@ pub(crate) fn diagnose_and_choose_state(
     let annotated = add_findings_about_unused_files(&inputs, &decision, &assessment)?;
     let advice_context = Gathered {
         facts: &annotated.inputs,
-        survey: &decision.log_comparison,
+        survey: &decision.survey,
+        log_overlaps: &decision.log_overlaps,
+        source: chosen_candidate.map(|candidate| candidate.input_with_last_entry()),
+        db_and_wal: chosen_candidate.and_then(|candidate| candidate.db_and_last_wal()),
         contents: &decision.dirs_grouped_by_data,
-        alone: &assessment.missing_entries,
-        paired: annotated.rebuilt_state.as_ref(),
-        files: &decision.backup_comparisons,
+        missing_entries: &assessment.missing_entries,
+        rebuilt_state: annotated.rebuilt_state.as_ref(),
+        backup_comparisons: &decision.backup_comparisons,
         command: render_command,
     };
     let members_in_wals: Vec<Member> =
@@ -117,9 +120,9 @@ pub(crate) fn diagnose_and_choose_state(
 }
 
 fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecision, AgainstError> {
-    let log_comparison = Survey::new(&inputs.facts);
-    let mut data_groups = group_dirs_by_data(inputs, &RepairedMembers::none(), &log_comparison)?;
-    let mut divergence = DataDivergence::find(inputs, &log_comparison, &data_groups)?;
+    let survey = Survey::new(&inputs.facts);
+    let mut data_groups = group_dirs_by_data(inputs, &RepairedMembers::none(), &survey)?;
+    let mut divergence = DataDivergence::find(inputs, &survey, &data_groups)?;
 
     let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
     if !damaged_inputs.is_empty() {

@@ -1,8 +1,8 @@
 //! Compares several members and gives one answer, following raft's rules.
 //!
 //! There are three steps, each in a folder that uses only the earlier ones. `comparison` collects
-//! the [`Facts`] about each path, and compares their logs in a [`Survey`] and their data in
-//! [`Contents`]. `choice` finds the best state, a [`Recovery`]. `advice` puts the result into the
+//! the `Facts` about each path, and compares their logs in a `Survey` and their data in
+//! `Contents`. `choice` finds the best state, a [`Recovery`]. `advice` puts the result into the
 //! words of an [`Answer`]. Start reading at `decide_and_advise`, which runs these steps.
 //!
 //! Everything is based on two rules of raft. An entry is committed once a majority of the voters
@@ -18,28 +18,22 @@ mod decide_and_advise;
 #[cfg(test)]
 mod tests;
 
-pub use advice::answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer};
-pub use advice::build_answer::judge;
-pub use advice::context::Gathered;
+pub use advice::answer::{
+    Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, MemberRole, QuorumAnswer,
+};
 pub(crate) use advice::distribution_steps::KubernetesDistribution;
 pub use advice::step::Step;
 pub use advice::task::{NodeAction, Task};
-pub use choice::backup_standing::FileStanding;
-pub use choice::best_state::{Choice, LeftOut, Recovery};
-pub use comparison::contents::{Content, Contents, Differing, Held};
-pub use comparison::examined::Examined;
-pub use comparison::facts::{Conf, Facts, LastChange, LogFacts, Mark, Position, StateFacts};
+pub use choice::best_state::{Choice, LeftOut, Recovery, RecoveryRule};
+pub(crate) use comparison::examined::Examined;
+#[cfg(feature = "kube")]
+pub(crate) use comparison::facts::{LogFacts, Position};
 pub(crate) use comparison::given::{GivenPath, RecoverySettings, RestoreSource};
-pub use comparison::history::{Relation, relate};
 #[cfg(feature = "kube")]
 pub(crate) use comparison::launch::CertificateAndKey;
 pub(crate) use comparison::launch::NodeLaunchSettings;
-pub use comparison::pair::Pair;
 pub use comparison::release::Refusal;
-pub use comparison::survey::{
-    Alone, Comparable, Discount, Floor, Kinship, Parting, Quorum, Role, Standing, Survey,
-};
 pub(crate) use decide_and_advise::{RecoveryOutcome, diagnose_and_choose_state};
 
 pub use crate::recovery::join::Taken;
-pub use crate::recovery::ledger::{LedgerLine, LedgerStatus};
+pub use crate::recovery::ledger::{LedgerLine, LedgerPart, LedgerStatus};

@@ -1,6 +1,6 @@
 //! The answer as data, to be printed or serialised.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::step::Step;
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
     recovery::diagnose::{
         ServerStart, Verdict,
         cluster::{
-            Role,
             choice::best_state::{Choice, Recovery},
             comparison::release::Refusal,
         },
@@ -24,10 +23,7 @@ use crate::{
 pub struct Answer {
     /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several
     /// paths without a majority are never `healthy`.
-    pub verdict: &'static str,
-    /// What `verdict` names.
-    #[serde(skip)]
-    pub typed_verdict: Verdict,
+    pub verdict: Verdict,
     /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but
     /// nothing excludes that.
     pub doubt: bool,
@@ -179,8 +175,10 @@ pub(super) fn describe_voter_counts(counts: VoterCounts) -> String {
 pub struct MemberAnswer {
     /// The path as it was given.
     pub path: String,
-    /// The verdict on this path alone, or `unreadable`.
-    pub verdict: &'static str,
+    /// The verdict on this path alone, or `None` if it could not be read. The JSON then says
+    /// `unreadable`.
+    #[serde(serialize_with = "verdict_or_unreadable")]
+    pub verdict: Option<Verdict>,
     /// Why the path could not be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -206,8 +204,8 @@ pub struct MemberAnswer {
     /// Set if its db cannot be used, and its revision and keys come from other files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebuilt: Option<Rebuilt>,
-    /// `voter`, `learner`, `former`, `snapshot` or `unknown`.
-    pub role: &'static str,
+    /// Its role in the cluster.
+    pub role: MemberRole,
     /// Whether its log counts for the majority.
     pub counts: bool,
     /// The newest revision.
@@ -235,26 +233,56 @@ pub struct MemberAnswer {
     /// Findings about this path alone.
     #[serde(serialize_with = "finding::alone")]
     pub findings: Vec<Finding>,
-    /// `None` if the path is unreadable.
-    #[serde(skip)]
-    pub(super) typed_verdict: Option<Verdict>,
-    /// `None` for a snapshot.
-    #[serde(skip)]
-    pub(super) typed_role: Option<Role>,
 }
 
-#[cfg_attr(not(feature = "html"), expect(dead_code, reason = "only the HTML report asks"))]
 impl MemberAnswer {
-    pub(crate) fn is_healthy(&self) -> bool {
-        self.typed_verdict == Some(Verdict::Healthy)
+    /// The name of `verdict` in the JSON.
+    pub fn verdict_name(&self) -> &'static str {
+        self.verdict.map_or(UNREADABLE, Verdict::as_str)
     }
+}
 
-    pub(crate) fn is_snapshot(&self) -> bool {
-        self.typed_role.is_none()
+const UNREADABLE: &str = "unreadable";
+
+fn verdict_or_unreadable<S: Serializer>(
+    verdict: &Option<Verdict>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(verdict.map_or(UNREADABLE, Verdict::as_str))
+}
+
+/// What a path is to the cluster, according to the most up-to-date log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MemberRole {
+    /// The data dir of a member that votes.
+    Voter,
+    /// The data dir of a member that does not vote.
+    Learner,
+    /// The data dir of a member that was removed.
+    Former,
+    /// A file, and not a data dir.
+    Snapshot,
+    /// No log shows the role.
+    Unknown,
+}
+
+impl MemberRole {
+    /// A stable name for scripts.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Voter => "voter",
+            Self::Learner => "learner",
+            Self::Former => "former",
+            Self::Snapshot => "snapshot",
+            Self::Unknown => "unknown",
+        }
     }
+}
 
-    pub(crate) fn is_voter(&self) -> bool {
-        self.typed_role == Some(Role::Voter)
+impl Serialize for MemberRole {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
     }
 }
 

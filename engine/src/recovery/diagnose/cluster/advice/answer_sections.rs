@@ -1,8 +1,8 @@
 //! Fills the sections of the answer that list voters, inputs and differences.
 
 use super::{
-    answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer},
-    context::{ComparedInput, Gathered, input_indexes, member_ids},
+    answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, MemberRole, QuorumAnswer},
+    context::{ComparedInput, Gathered, member_ids},
     difference_findings::{is_reported_as_divergence, were_discarded_by_later_leader},
     input_findings::revisions_behind_recovery_source,
 };
@@ -82,16 +82,15 @@ fn verdict_after_comparison(
 ) -> Option<Verdict> {
     let verdict_on_own_files = input.facts.verdict()?;
 
-    let is_wal_replayed_on_other_db = gathered
-        .wal_and_db_from_different_inputs()
-        .is_some_and(|pair| pair.wal_input() == input.index);
+    let is_wal_replayed_on_other_db =
+        gathered.db_and_wal.is_some_and(|pair| pair.wal_input == input.index);
     if is_wal_replayed_on_other_db {
         let verdict_with_other_db = gathered.recovery_source().and_then(Facts::verdict);
         return Some(verdict_with_other_db.unwrap_or(Verdict::Recoverable));
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
-        return Some(verdict_on_own_files.worsened_to(Verdict::RecoverableWithLoss));
+        return Some(verdict_on_own_files.max(Verdict::RecoverableWithLoss));
     }
 
     let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
@@ -99,7 +98,7 @@ fn verdict_after_comparison(
         || suspected_of_wrong_data.contains(&input.index)
         || checked.is_unsafe_to_start(input.index, input.facts);
     Some(if needs_repair_before_start {
-        verdict_on_own_files.worsened_to(Verdict::Recoverable)
+        verdict_on_own_files.max(Verdict::Recoverable)
     } else {
         verdict_on_own_files
     })
@@ -113,15 +112,15 @@ fn member_row_without_details(
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
 ) -> MemberAnswer {
-    let ComparedInput { index, facts, wal_comparison } = input;
+    let ComparedInput { index, facts, standing, overlap } = input;
     let log = facts.log.as_ref();
-    let last_wal_entry = log.filter(|log| !log.is_wal_missing()).map(|log| log.last());
+    let last_wal_entry = log.filter(|log| !log.is_wal_missing).map(|log| log.last());
     let last_write_time = facts.state.as_ref().map(|state| state.written);
     let etcd_releases_refusing_to_start = Vec::new();
 
     MemberAnswer {
         path: gathered.path(index),
-        verdict: verdict.map_or("unreadable", Verdict::as_str),
+        verdict,
         error: facts.open_error().map(str::to_owned),
         member_id: facts.member.map(|id| id.to_string()),
         cluster_id: facts.cluster.map(|id| id.to_string()),
@@ -131,14 +130,12 @@ fn member_row_without_details(
         refused_by: etcd_releases_refusing_to_start,
         start: checked.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
-        typed_verdict: verdict,
-        typed_role: facts.is_data_dir().then_some(wal_comparison.role),
-        role: match wal_comparison.role {
-            _ if facts.is_backup_file() => "snapshot",
-            Role::Voter => "voter",
-            Role::Learner => "learner",
-            Role::Former => "former",
-            Role::Unknown => "unknown",
+        role: match standing.role {
+            _ if facts.is_backup_file => MemberRole::Snapshot,
+            Role::Voter => MemberRole::Voter,
+            Role::Learner => MemberRole::Learner,
+            Role::Former => MemberRole::Former,
+            Role::Unknown => MemberRole::Unknown,
         },
         counts: input.counts_toward_quorum(),
         revision: facts.state.as_ref().map(|state| state.revision),
@@ -149,7 +146,7 @@ fn member_row_without_details(
         known_index: facts.proven_commit_index(),
         entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
         revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
-        entries_behind: wal_comparison.behind,
+        entries_behind: overlap.behind,
         revisions_behind: revisions_behind_recovery_source(gathered, input),
         running: facts.running,
         findings: facts.findings().to_vec(),
@@ -167,19 +164,19 @@ pub(super) fn key_difference_rows(
         divergence.map_or(gathered.contents, |divergence| &divergence.inputs_grouped_by_data);
     let correct_inputs = match divergence {
         Some(divergence) => divergence.correct_inputs(),
-        None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
+        None => keyspace_comparison.inputs_with_correct_data().unwrap_or_default().to_vec(),
     };
     let is_already_listed = |one, other| is_reported_as_divergence(checked, one, other);
     let unlisted_snapshot_differences = gathered
-        .snapshot_comparisons()
+        .backup_comparisons
         .iter()
         .filter_map(|snapshot| snapshot.differing.as_ref())
         .filter(|pair| !is_already_listed(pair.one, pair.other));
 
     let mut rows = Vec::new();
     for pair in keyspace_comparison.differences.iter().chain(unlisted_snapshot_differences) {
-        let mut reference = InputIndex::new(pair.one);
-        let mut deviating = InputIndex::new(pair.other);
+        let mut reference = pair.one;
+        let mut deviating = pair.other;
         if correct_inputs.contains(&deviating) {
             std::mem::swap(&mut reference, &mut deviating);
         }
@@ -205,13 +202,13 @@ pub(super) fn missing_write_rows(
     checked: &CheckedRecoveryDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
-    for (entries, writes) in gathered.entries_missing_from_another_input() {
+    for (entries, writes) in gathered.missing_entries {
         rows.push(missing_entries_row(gathered, entries, writes));
     }
 
-    for comparison in gathered.snapshot_comparisons() {
-        let snapshot = InputIndex::new(comparison.place);
-        let compared_input = InputIndex::new(comparison.beside);
+    for comparison in gathered.backup_comparisons {
+        let snapshot = comparison.backup;
+        let compared_input = comparison.reference;
         if let Some(only_in_snapshot) = &comparison.ahead {
             rows.push(missing_revisions_row(
                 gathered,
@@ -239,7 +236,7 @@ fn missing_entries_row(
     entries: &Alone,
     written_keys: &Held,
 ) -> LackingAnswer {
-    let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
+    let Alone { holding_input, lacking_input, .. } = *entries;
     let reason = if were_discarded_by_later_leader(gathered, entries) {
         "overruled"
     } else if !gathered.is_single_timeline() {
@@ -249,8 +246,8 @@ fn missing_entries_row(
     };
 
     LackingAnswer {
-        path: gathered.path_at(lacking_input),
-        held_by: gathered.path_at(holding_input),
+        path: gathered.path(lacking_input),
+        held_by: gathered.path(holding_input),
         reason,
         entries: Some((entries.from, entries.to)),
         revisions: None,
@@ -275,7 +272,7 @@ fn missing_revisions_row(
         }
         _ => None,
     };
-    let has_diverged = is_reported_as_divergence(checked, newer.as_usize(), older.as_usize());
+    let has_diverged = is_reported_as_divergence(checked, newer, older);
 
     LackingAnswer {
         path: gathered.path(older),

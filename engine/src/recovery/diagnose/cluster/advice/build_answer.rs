@@ -5,7 +5,7 @@ use super::{
     answer_sections::{key_difference_rows, member_rows, missing_write_rows, quorum_answer},
     choice_reason::reason_for_choice,
     cluster_findings::findings_about_cluster,
-    context::{Gathered, has_damage, is_proven_complete},
+    context::{Gathered, has_damage},
     difference_findings::{missing_entry_findings, snapshot_findings},
     divergence_findings::summarize_divergence,
     input_findings::{findings_about_each_input, unreadable_input_finding},
@@ -13,7 +13,6 @@ use super::{
     next_steps::{plan_next_steps, steps_for_copied_data_dir},
     node_commands::{CONTAINER_GUIDE_SECTION, is_bitnami},
     possible_loss_steps::steps_to_resolve_possible_loss,
-    recover_command::MIN_REVISION_BUMP,
     recovery_findings::findings_about_recovery,
     roster::MemberRoster,
     step::short_advice,
@@ -23,54 +22,15 @@ use super::{
 use crate::{
     base::finding::Finding,
     keyspace::schema::members::Member,
-    recovery::input_index::PerInput,
-    recovery::{
-        diagnose::{
-            Verdict,
-            cluster::{
-                choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
-                comparison::{divergence::DataDivergence, facts::Facts, given::RecoverySettings},
-            },
+    recovery::diagnose::{
+        Verdict,
+        cluster::{
+            choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
+            comparison::{facts::Facts, given::RecoverySettings},
         },
-        start_command::DEFAULT_QUOTA,
     },
+    recovery::input_index::PerInput,
 };
-
-/// Returns the diagnosis of a set of data dirs and snapshots: verdict, findings and next steps. It
-/// uses only `gathered`, the facts about each input and the comparisons between them. The state
-/// chosen for recovery is not checked against each input for missing writes, and the default quota
-/// and revision bump are assumed.
-pub fn judge(gathered: &Gathered<'_>) -> Answer {
-    let recovery = gathered.recovery_source().and_then(recovery_with_default_settings);
-    let Gathered { facts: inputs, survey: wal_comparison, contents: keyspace_comparison, .. } =
-        *gathered;
-    let divergence = DataDivergence::between_data_dirs(inputs, wal_comparison, keyspace_comparison)
-        .none_if_all_agree();
-    let decision_without_loss_checks =
-        CheckedRecoveryDecision { recovery, divergence, ..CheckedRecoveryDecision::default() };
-    let members_listed_only_in_wals = &[];
-    build_answer(
-        gathered,
-        &decision_without_loss_checks,
-        &RecoverySettings::default(),
-        members_listed_only_in_wals,
-    )
-}
-
-fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
-    let state = input.state.as_ref()?;
-    Some(Recovery {
-        base: input.path.display().to_string(),
-        revision: state.revision,
-        keys: state.keys,
-        highest_revision: state.revision,
-        bump_revision: MIN_REVISION_BUMP,
-        db_bytes: state.bytes,
-        quota_bytes: DEFAULT_QUOTA,
-        quota_assumed: true,
-        ..Recovery::default()
-    })
-}
 
 /// Returns the diagnosis of all inputs: the verdict, the findings and the next steps. `checked` is
 /// the result of checking the state chosen for recovery against the inputs, `user_options` is what
@@ -85,7 +45,7 @@ pub(crate) fn build_answer(
     let mut verdict = overall_verdict(gathered, checked);
     let mut summary = summarize_diagnosis(gathered, checked);
     if let Some(divergence) = &checked.divergence {
-        verdict = verdict.worsened_to(Verdict::Recoverable);
+        verdict = verdict.max(Verdict::Recoverable);
         summary = summarize_divergence(gathered, divergence, &summary);
     }
 
@@ -106,7 +66,7 @@ pub(crate) fn build_answer(
     let with_typed_paths = Gathered { command: &command_with_paths_as_typed, ..*gathered };
     // If one backup of a folder has every write, commands can name it instead of the folder.
     let single_input_has_every_write =
-        is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
+        is_single_input && checked.recovery.as_ref().is_some_and(Recovery::is_complete_and_intact);
     let next = if single_input_has_every_write {
         plan_next_steps(gathered, checked, user_options, members_named_in_wals)
     } else {
@@ -118,8 +78,7 @@ pub(crate) fn build_answer(
     let source_state =
         recovery_source_or_only_input(gathered).and_then(|input| input.state.as_ref());
     Answer {
-        verdict: verdict.as_str(),
-        typed_verdict: verdict,
+        verdict,
         doubt: is_loss_unproven,
         settle: steps_to_resolve_possible_loss(gathered, checked, user_options, is_loss_unproven),
         choices: checked.recoveries_to_choose_from.clone(),
@@ -129,10 +88,8 @@ pub(crate) fn build_answer(
         is_next_step_one_command: next.headline_actions.len() == 1,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
         salvage: checked.newer_recovery_with_missing_data.clone(),
-        recover_from: gathered
-            .recovery_source_index()
-            .map(|recovery_source| gathered.path(recovery_source)),
-        db_from: gathered.wal_and_db_from_different_inputs().map(|pair| gathered.path_at(pair.db)),
+        recover_from: gathered.source.map(|recovery_source| gathered.path(recovery_source)),
+        db_from: gathered.db_and_wal.map(|pair| gathered.path(pair.db_input)),
         reason: reason_for_choice(gathered, checked),
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,

@@ -34,16 +34,16 @@ pub(super) fn reason_for_choice(
         ));
     }
 
-    let uses_db_of_other_input = gathered.wal_and_db_from_different_inputs().is_some();
+    let uses_db_of_other_input = gathered.db_and_wal.is_some();
     if let Some(divergence) = &checked.divergence
-        && let Some(recovery_source_index) = gathered.recovery_source_index()
+        && let Some(recovery_source_index) = gathered.source
         && !uses_db_of_other_input
         && is_in_agreeing_quorum(divergence, recovery_source_index)
     {
         return Some("it is the newest of the matching inputs".to_owned());
     }
 
-    if recovery_source.is_backup_file() {
+    if recovery_source.is_backup_file {
         return Some(reason_for_choosing_backup(gathered));
     }
     if gathered.facts.len() == 1 {
@@ -58,17 +58,17 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
 }
 
 fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
-    let chosen_backup = gathered.recovery_source_index();
-    let comparison = gathered.snapshot_comparisons().iter().find(
-        |FileStanding { place: backup_index, .. }| {
-            Some(InputIndex::new(*backup_index)) == chosen_backup
-        },
-    );
-    if let Some(FileStanding { beside: compared_dir_index, ahead: writes_only_in_backup, .. }) =
-        comparison
+    let chosen_backup = gathered.source;
+    let comparison = gathered
+        .backup_comparisons
+        .iter()
+        .find(|FileStanding { backup: backup_index, .. }| Some(*backup_index) == chosen_backup);
+    if let Some(FileStanding {
+        reference: compared_dir_index, ahead: writes_only_in_backup, ..
+    }) = comparison
         && let Some(Held { entries: revisions_ahead, .. }) = writes_only_in_backup
     {
-        let data_dir = gathered.path_at(*compared_dir_index);
+        let data_dir = gathered.path(*compared_dir_index);
         return format!(
             "it is on the same timeline as {data_dir} and is {} ahead",
             counted(*revisions_ahead, "revision", "revisions")
@@ -82,13 +82,13 @@ fn reason_for_choosing_data_dir(
     recovery_source: &Facts,
 ) -> Option<String> {
     let last_recoverable_entry = recovery_source.last_recoverable_entry()?;
-    if let Some(wal_and_db) = gathered.wal_and_db_from_different_inputs() {
+    if let Some(wal_and_db) = gathered.db_and_wal {
         return Some(format!(
             "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the \
              data of {}",
             last_recoverable_entry.index,
             last_recoverable_entry.term,
-            gathered.path_at(wal_and_db.db)
+            gathered.path(wal_and_db.db_input)
         ));
     }
 

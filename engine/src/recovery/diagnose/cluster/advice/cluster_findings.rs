@@ -3,7 +3,7 @@
 use super::{
     answer::{VoterCounts, describe_voter_counts},
     cluster_id_mismatch::{cluster_id_mismatch_finding, voters_with_other_cluster_id},
-    context::{Gathered, input_indexes},
+    context::Gathered,
     divergence_findings::findings_about_divergence,
     words::{FILES_ARE_CURRENT, describe_differing_keys},
 };
@@ -26,7 +26,7 @@ pub(super) fn findings_about_cluster(
     checked: &CheckedRecoveryDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    match &gathered.survey.kinship {
+    match gathered.survey.kinship() {
         Kinship::Clusters(clusters) => findings.push(several_clusters_finding(gathered, clusters)),
         Kinship::Histories { groups: timelines, partings: forks } => {
             findings.extend(forks.iter().map(|fork| diverged_timelines_finding(gathered, fork)));
@@ -48,11 +48,11 @@ pub(super) fn findings_about_cluster(
 
 fn several_clusters_finding(
     gathered: &Gathered<'_>,
-    clusters: &[(ClusterId, Vec<usize>)],
+    clusters: &[(ClusterId, Vec<InputIndex>)],
 ) -> Finding {
     let mut descriptions = Vec::new();
     for (id, members) in clusters {
-        descriptions.push(format!("cluster {id}: {}", gathered.path_list(&input_indexes(members))));
+        descriptions.push(format!("cluster {id}: {}", gathered.path_list(members)));
     }
 
     let message = format!(
@@ -64,8 +64,8 @@ fn several_clusters_finding(
 }
 
 fn diverged_timelines_finding(gathered: &Gathered<'_>, fork: &Parting) -> Finding {
-    let first_path = gathered.path_at(fork.one);
-    let second_path = gathered.path_at(fork.other);
+    let first_path = gathered.path(fork.one);
+    let second_path = gathered.path(fork.other);
     let evidence = describe_evidence_of_fork(gathered, fork);
     let message = format!(
         "{first_path} and {second_path} have the same cluster id, but {evidence}. Their timelines \
@@ -79,7 +79,7 @@ fn describe_evidence_of_fork(gathered: &Gathered<'_>, fork: &Parting) -> String 
     if let Some(raft_index) = fork.at {
         return format!("their committed entries differ from index {raft_index} onwards");
     }
-    if let Some(difference) = gathered.contents.between(fork.one, fork.other) {
+    if let Some(difference) = gathered.contents.difference_between(fork.one, fork.other) {
         return format!(
             "up to revision {}, {}",
             difference.compared_to,
@@ -87,29 +87,28 @@ fn describe_evidence_of_fork(gathered: &Gathered<'_>, fork: &Parting) -> String 
         );
     }
 
-    let was_restored = |position: usize| {
-        gathered.facts.get(position).and_then(|input| input.log.as_ref()?.restored).is_some()
+    let was_restored = |input: InputIndex| {
+        gathered.facts.for_input(input).and_then(|input| input.log.as_ref()?.restored).is_some()
     };
     if was_restored(fork.one) == was_restored(fork.other) {
         return "their revisions, raft indexes or members contradict each other".to_owned();
     }
     let restored_input = if was_restored(fork.one) { fork.one } else { fork.other };
-    let restored_path = gathered.path_at(restored_input);
+    let restored_path = gathered.path(restored_input);
     format!("{restored_path} was restored, so the timelines diverge at the restored snapshot")
 }
 
 fn last_modified_timeline_note(
     gathered: &Gathered<'_>,
-    timelines: &[Vec<usize>],
+    timelines: &[Vec<InputIndex>],
 ) -> Option<Finding> {
     // A WAL that belongs to several timelines does not show which of them continued.
-    let is_in_one_timeline =
-        |input: &usize| timelines.iter().filter(|timeline| timeline.contains(input)).count() == 1;
+    let is_in_one_timeline = |input: &InputIndex| {
+        timelines.iter().filter(|timeline| timeline.contains(input)).count() == 1
+    };
     let exclusive_inputs: Vec<Vec<InputIndex>> = timelines
         .iter()
-        .map(|timeline| {
-            timeline.iter().copied().filter(is_in_one_timeline).map(InputIndex::new).collect()
-        })
+        .map(|timeline| timeline.iter().copied().filter(is_in_one_timeline).collect())
         .collect();
 
     let last_modified = |inputs: &[InputIndex]| {

@@ -9,16 +9,14 @@ use crate::{
         ids::MemberId,
     },
     recovery::{
-        diagnose::{
-            Verdict,
-            cluster::{
-                choice::{backup_standing::FileStanding, best_state::Recovery},
-                comparison::{
-                    contents::{Contents, Held},
-                    facts::{Conf, Facts, LogFacts, StateFacts},
-                    pair::Pair,
-                    survey::{Alone, Kinship, Quorum, Role, Standing, Survey},
-                },
+        diagnose::cluster::{
+            choice::backup_standing::FileStanding,
+            comparison::{
+                baseline::LogOverlap,
+                contents::{Contents, Held},
+                facts::{Conf, Facts, LogFacts, StateFacts},
+                pair::Pair,
+                survey::{Alone, Quorum, Role, Standing, Survey},
             },
         },
         input_index::{InputIndex, PerInput},
@@ -32,15 +30,20 @@ pub struct Gathered<'g> {
     pub facts: &'g [Facts],
     /// The comparison of the logs.
     pub survey: &'g Survey,
+    /// How the log of each input relates to the chosen state, or else to the best member.
+    pub log_overlaps: &'g [LogOverlap],
+    /// The input with the last entry of the chosen state, or `None` if no state is chosen.
+    pub source: Option<InputIndex>,
+    /// Set if that input has lost its db, so its WAL is replayed on another input's db.
+    pub db_and_wal: Option<Pair>,
     /// The comparison of the contents.
     pub contents: &'g Contents,
-    /// The data that only the paths in [`Survey::alone`] have.
-    pub alone: &'g [(Alone, Held)],
-    /// If the log of the chosen path is applied to the db of another one, the facts about both
-    /// together.
-    pub paired: Option<&'g Facts>,
+    /// The entries that one input has and another lacks, with the keys that they write.
+    pub missing_entries: &'g [(Alone, Held)],
+    /// The facts about the chosen state, if it was built by a replay, a repair or a join.
+    pub rebuilt_state: Option<&'g Facts>,
     /// The relation of snapshot files to the chosen state.
-    pub files: &'g [FileStanding],
+    pub backup_comparisons: &'g [FileStanding],
     /// Writes a task of the front end as a command.
     pub command: &'g dyn Fn(&Task) -> String,
 }
@@ -50,31 +53,32 @@ pub struct Gathered<'g> {
 pub(super) struct ComparedInput<'g> {
     pub index: InputIndex,
     pub facts: &'g Facts,
-    pub wal_comparison: &'g Standing,
+    pub standing: &'g Standing,
+    pub overlap: &'g LogOverlap,
 }
 
 impl ComparedInput<'_> {
     /// A WAL is distrusted if it is damaged or an outdated copy, for example.
     pub fn has_trusted_wal(&self) -> bool {
-        let reason_for_distrust = self.wal_comparison.discount;
+        let reason_for_distrust = self.standing.discount;
         reason_for_distrust.is_none()
     }
 
     /// Whether the other WALs prove that this member once had more entries, votes or terms.
     pub fn is_outdated_copy(&self) -> bool {
-        self.wal_comparison.has_lost_raft_state()
+        self.standing.has_lost_raft_state()
     }
 
     pub fn counts_toward_quorum(&self) -> bool {
-        self.wal_comparison.counts()
+        self.standing.counts()
     }
 
     pub fn has_entries_unknown_to_later_leader(&self) -> bool {
-        self.wal_comparison.diverged.is_some()
+        self.overlap.diverged.is_some()
     }
 
     pub fn is_former_member(&self) -> bool {
-        self.wal_comparison.role == Role::Former
+        self.standing.role == Role::Former
     }
 
     pub fn belongs_to_one_of(&self, members: &[MemberId]) -> bool {
@@ -82,24 +86,8 @@ impl ComparedInput<'_> {
     }
 }
 
-impl Verdict {
-    /// Returns the worse of the two verdicts.
-    pub(super) fn worsened_to(self, best_possible: Self) -> Self {
-        self.max(best_possible)
-    }
-}
-
 pub(super) fn member_ids(raw_ids: &[u64]) -> impl Iterator<Item = MemberId> {
     raw_ids.iter().copied().map(MemberId)
-}
-
-/// Converts the positions in a released field.
-pub(super) fn input_indexes(positions: &[usize]) -> Vec<InputIndex> {
-    positions.iter().copied().map(InputIndex::new).collect()
-}
-
-pub(super) fn is_proven_complete(recovery: &Recovery) -> bool {
-    recovery.is_complete_and_intact()
 }
 
 pub(super) fn has_recoverable_db(input: &Facts) -> bool {
@@ -123,7 +111,7 @@ pub(super) fn has_warning(input: &Facts, code: Code) -> bool {
 
 /// Whether the data dir has no WAL, so that all that is known about its raft log comes from the db.
 pub(super) fn has_db_but_no_wal(data_dir: &Facts) -> bool {
-    data_dir.log.as_ref().is_some_and(|log| log.is_wal_missing())
+    data_dir.log.as_ref().is_some_and(|log| log.is_wal_missing)
 }
 
 /// Whether etcd can start on `data_dir` with all its data, perhaps after files are moved away.
@@ -137,20 +125,19 @@ pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
 
 /// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.
 pub(super) fn applied_index(state: &StateFacts) -> u64 {
-    state.applied.unwrap_or(state.consistent_index())
+    state.applied.unwrap_or(state.consistent_index)
 }
 
 impl<'g> Gathered<'g> {
     pub(super) fn inputs(&self) -> impl Iterator<Item = ComparedInput<'g>> + use<'g> {
-        let wal_comparisons = &self.survey.standings;
-        self.facts
-            .with_input_indexes()
-            .zip(wal_comparisons)
-            .map(|((index, facts), wal_comparison)| ComparedInput { index, facts, wal_comparison })
+        let results = self.survey.standings().iter().zip(self.log_overlaps);
+        self.facts.with_input_indexes().zip(results).map(|((index, facts), (standing, overlap))| {
+            ComparedInput { index, facts, standing, overlap }
+        })
     }
 
-    pub(super) fn input_at(&self, position: usize) -> Option<ComparedInput<'g>> {
-        self.inputs().nth(position)
+    pub(super) fn input_at(&self, index: InputIndex) -> Option<ComparedInput<'g>> {
+        self.inputs().find(|input| input.index == index)
     }
 
     pub(super) fn data_dirs(&self) -> impl Iterator<Item = &'g Facts> + use<'g> {
@@ -170,11 +157,11 @@ impl<'g> Gathered<'g> {
     }
 
     pub(super) fn is_single_timeline(&self) -> bool {
-        self.survey.kinship == Kinship::One
+        self.survey.has_single_history()
     }
 
     pub(super) fn quorum(&self) -> Option<&'g Quorum> {
-        self.survey.quorum.as_ref()
+        self.survey.quorum()
     }
 
     pub(super) fn has_intact_quorum(&self) -> bool {
@@ -205,25 +192,8 @@ impl<'g> Gathered<'g> {
         self.facts.iter().any(|input| input.given_wal_dir.is_some())
     }
 
-    pub(super) fn snapshot_comparisons(&self) -> &'g [FileStanding] {
-        self.files
-    }
-
-    pub(super) fn entries_missing_from_another_input(&self) -> &'g [(Alone, Held)] {
-        self.alone
-    }
-
-    /// Set if the recovery source has lost its db, so its WAL is replayed on another input's db.
-    pub(super) fn wal_and_db_from_different_inputs(&self) -> Option<Pair> {
-        self.survey.db_and_wal_to_combine()
-    }
-
     pub(super) fn has_recovery_source(&self) -> bool {
-        self.recovery_source_index().is_some()
-    }
-
-    pub(super) fn recovery_source_index(&self) -> Option<InputIndex> {
-        self.survey.recovery_source()
+        self.source.is_some()
     }
 
     pub(super) fn recovery_source_state(&self) -> Option<&StateFacts> {
@@ -238,11 +208,6 @@ impl<'g> Gathered<'g> {
             .unwrap_or_default()
     }
 
-    /// Like [`Self::path`], for a position in a released field.
-    pub(super) fn path_at(&self, position: usize) -> String {
-        self.path(InputIndex::new(position))
-    }
-
     pub(super) fn path_list(&self, inputs: &[InputIndex]) -> String {
         let paths: Vec<String> = inputs.iter().map(|input| self.path(*input)).collect();
         joined_with_and(&paths)
@@ -252,9 +217,8 @@ impl<'g> Gathered<'g> {
     /// data was built from the inputs, such as one input's WAL on another's db, the facts describe
     /// the result.
     pub(crate) fn recovery_source(&self) -> Option<&Facts> {
-        let chosen_input = self.facts.get(self.survey.chosen?);
-        let combined_from_inputs = self.paired;
-        combined_from_inputs.or(chosen_input)
+        let chosen_input = self.facts.for_input(self.source?);
+        self.rebuilt_state.or(chosen_input)
     }
 
     /// Returns the cluster's voters and learners from the first source that has any voter: the most
@@ -323,7 +287,7 @@ impl<'g> Gathered<'g> {
     pub(super) fn wiped_voter_count(&self) -> usize {
         let with_member_id = self
             .inputs()
-            .filter(|input| input.facts.is_wiped() && input.wal_comparison.role == Role::Voter);
+            .filter(|input| input.facts.is_wiped() && input.standing.role == Role::Voter);
         let without_member_id = self.wiped_dirs();
         with_member_id.count() + without_member_id.len()
     }

@@ -13,6 +13,7 @@ use crate::{
         },
         compare::Difference,
     },
+    recovery::input_index::InputIndex,
 };
 
 /// Returns a finding for each range of raft entries that one input has and another lacks, or that a
@@ -31,7 +32,7 @@ pub(super) fn missing_entry_findings(
     };
 
     let mut findings = Vec::new();
-    for (entries, writes) in gathered.entries_missing_from_another_input() {
+    for (entries, writes) in gathered.missing_entries {
         if !were_discarded_by_later_leader(gathered, entries) {
             let message = describe_missing_entries(gathered, entries, writes);
             findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
@@ -45,11 +46,11 @@ fn describe_missing_entries(
     entries: &Alone,
     written_keys: &Held,
 ) -> String {
-    let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
+    let Alone { holding_input, lacking_input, .. } = *entries;
     let is_same_input = holding_input == lacking_input;
-    let path = gathered.path_at(holding_input);
+    let path = gathered.path(holding_input);
     let holder = if is_same_input { format!("the WAL of {path}") } else { path };
-    let lacking = if is_same_input { "its db".to_owned() } else { gathered.path_at(lacking_input) };
+    let lacking = if is_same_input { "its db".to_owned() } else { gathered.path(lacking_input) };
 
     // Callers skip entries that were provably discarded, so for these the proof is lacking.
     let may_have_been_discarded = gathered.is_single_timeline()
@@ -74,9 +75,9 @@ fn describe_missing_entries(
 
 /// Terms show this only if all inputs have one cluster and one timeline.
 pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
-    let holding_input = entries.place;
+    let holding_input = entries.holding_input;
     let discarded_range =
-        gathered.input_at(holding_input).and_then(|input| input.wal_comparison.overruled);
+        gathered.input_at(holding_input).and_then(|input| input.overlap.overruled);
     gathered.is_single_timeline() && discarded_range.is_some()
 }
 
@@ -88,20 +89,19 @@ pub(super) fn snapshot_findings(
 ) -> Vec<Finding> {
     let was_checked_for_lost_writes = checked.recovery.is_some();
     let mut findings = Vec::new();
-    for snapshot in gathered.snapshot_comparisons() {
-        let snapshot_input = snapshot.place;
-        let reference_input = snapshot.beside;
+    for snapshot in gathered.backup_comparisons {
+        let snapshot_input = snapshot.backup;
+        let reference_input = snapshot.reference;
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-        let has_reported_loss = file_reports.any(|report| {
-            report.input_index.as_usize() == snapshot_input && report.is_possible_loss()
-        });
+        let has_reported_loss = file_reports
+            .any(|report| report.input_index == snapshot_input && report.is_possible_loss());
         if has_reported_loss || is_reported_as_divergence(checked, snapshot_input, reference_input)
         {
             continue;
         }
 
-        let path = gathered.path_at(snapshot_input);
-        let reference_path = gathered.path_at(reference_input);
+        let path = gathered.path(snapshot_input);
+        let reference_path = gathered.path(reference_input);
         let may_be_unrelated = snapshot.unrelated;
         match &snapshot.differing {
             Some(at_shared_revisions) => findings.push(differing_snapshot_finding(
@@ -194,15 +194,15 @@ fn unrelated_snapshot_finding(
     Finding::new(severity, Code::SnapshotUnrelated, Place::File, message)
 }
 
-/// Whether the inputs with the indexes `first` and `second` were found to hold different data after
+/// Whether the inputs `first` and `second` were found to hold different data after
 /// the same raft entries. That gets a finding of its own, so callers need not report the difference
 /// again.
 pub(super) fn is_reported_as_divergence(
     checked: &CheckedRecoveryDecision,
-    first: usize,
-    second: usize,
+    first: InputIndex,
+    second: InputIndex,
 ) -> bool {
     checked.divergence.as_ref().is_some_and(|divergence| {
-        divergence.inputs_grouped_by_data.between(first, second).is_some()
+        divergence.inputs_grouped_by_data.difference_between(first, second).is_some()
     })
 }

@@ -93,7 +93,7 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
     if let Some(&correct) = divergence.correct_inputs().first() {
         for wrong in divergence.wrong_inputs() {
             let Some(difference) =
-                divergence.inputs_grouped_by_data.between(correct.as_usize(), wrong.as_usize())
+                divergence.inputs_grouped_by_data.difference_between(correct, wrong)
             else {
                 continue;
             };
@@ -103,8 +103,8 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergenc
         }
     } else {
         for pair in &divergence.inputs_grouped_by_data.differences {
-            let first = InputIndex::new(pair.one);
-            let second = InputIndex::new(pair.other);
+            let first = pair.one;
+            let second = pair.other;
             let details = describe_difference(gathered, first, second, &pair.difference);
             messages.push(format!(
                 "{} differs from {}. {details}",

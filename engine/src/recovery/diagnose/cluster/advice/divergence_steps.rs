@@ -12,6 +12,7 @@ use super::{
     step::{Step, set_condition, step},
     task::Task,
 };
+use crate::recovery::input_index::PerInput;
 use crate::{
     base::{finding::joined_with_and, ids::MemberId},
     recovery::{
@@ -223,7 +224,7 @@ pub(super) fn back_up_each_voter_steps(
 fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Task {
     // A save with the WAL refuses a db that differs from it.
     let recovery_method = match data_dir.recovery_methods().first() {
-        Some(recovery_method) if !data_dir.differs_from_log() => recovery_method.clone(),
+        Some(recovery_method) if !data_dir.db_contradicts_wal() => recovery_method.clone(),
         _ => Way::NoWal,
     };
     Task::save_data_dir(data_dir, recovery_method, output)
@@ -237,9 +238,9 @@ pub(super) fn list_differing_keys_step(
     divergence: &DataDivergence,
 ) -> Option<Step> {
     let groups_with_equal_data = &divergence.inputs_grouped_by_data.groups;
-    let mut first_path_of_each_group = groups_with_equal_data
-        .iter()
-        .filter_map(|group| gathered.facts.get(*group.first()?).map(|input| input.path.clone()));
+    let mut first_path_of_each_group = groups_with_equal_data.iter().filter_map(|group| {
+        gathered.facts.for_input(*group.first()?).map(|input| input.path.clone())
+    });
     let task = Task::Diff(first_path_of_each_group.next()?, first_path_of_each_group.next()?);
     Some(step("list the keys that differ", gathered.command_line(&task)))
 }

@@ -48,8 +48,7 @@ pub(super) fn add_steps_for_db_contradicting_wal(
         let wal_since_restore = recovery_source.log.as_ref().filter(|log| log.restored.is_some());
         let why = match (method, wal_since_restore) {
             (Way::FromWal, Some(log)) => {
-                let unreplayable_writes_warning =
-                    log.warning_about_replay_without_restored_backup();
+                let unreplayable_writes_warning = log.dependent_writes_warning();
                 format!(
                     "save the post-restore writes, which exist only in the \
                      WAL{unreplayable_writes_warning}"

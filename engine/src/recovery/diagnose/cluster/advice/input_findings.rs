@@ -70,7 +70,7 @@ fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
 }
 
 fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let reason_for_distrust = input.wal_comparison.discount?;
+    let reason_for_distrust = input.standing.discount?;
     let path = input.facts.path.display();
     let member = input.facts.member.map(|id| id.to_string()).unwrap_or_default();
 
@@ -79,7 +79,7 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
             let message = format!(
                 "{path} and {} are data dirs of the same member ({member}). {path} is not newer, \
                  so it is ignored",
-                gathered.path_at(newer_copy)
+                gathered.path(newer_copy)
             );
             Some(Finding::note(Code::OlderCopy, Place::File, message))
         }
@@ -87,7 +87,7 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
             let message = format!(
                 "{path} is ignored because {} is a damaged data dir of the same member ({member}) \
                  and may be newer",
-                gathered.path_at(damaged_copy)
+                gathered.path(damaged_copy)
             );
             Some(Finding::warning(Code::OlderCopy, Place::File, message))
         }
@@ -118,11 +118,9 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
 }
 
 fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let (first_index, last_index) = input.wal_comparison.overruled?;
-    let discarded = gathered
-        .entries_missing_from_another_input()
-        .iter()
-        .find(|(entries, _)| entries.place == input.index.as_usize());
+    let (first_index, last_index) = input.overlap.overruled?;
+    let discarded =
+        gathered.missing_entries.iter().find(|(entries, _)| entries.holding_input == input.index);
     let keys =
         discarded.map(|(_, writes)| key_list(writes.count, &writes.keys)).unwrap_or_default();
 
@@ -137,11 +135,8 @@ fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> 
 }
 
 fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
-    let entries_behind = input.wal_comparison.behind?;
-    if entries_behind == 0
-        || gathered.recovery_source_index() == Some(input.index)
-        || input.facts.is_backup_file()
-    {
+    let entries_behind = input.overlap.behind?;
+    if entries_behind == 0 || gathered.source == Some(input.index) || input.facts.is_backup_file {
         return None;
     }
 
@@ -154,7 +149,7 @@ fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Opt
     };
 
     let can_catch_up = gathered.has_intact_quorum()
-        && matches!(input.wal_comparison.role, Role::Voter | Role::Learner)
+        && matches!(input.standing.role, Role::Voter | Role::Learner)
         && input.has_trusted_wal()
         && is_startable(input.facts);
     let advice = if can_catch_up {
@@ -178,7 +173,7 @@ pub(super) fn revisions_behind_recovery_source(
     gathered: &Gathered<'_>,
     input: ComparedInput<'_>,
 ) -> Option<i64> {
-    let was_wal_compared_with_source = input.wal_comparison.behind.is_some();
+    let was_wal_compared_with_source = input.overlap.behind.is_some();
     if !was_wal_compared_with_source || input.has_entries_unknown_to_later_leader() {
         return None;
     }

@@ -11,7 +11,7 @@ use crate::{
             best_state::{Choice, LeftOut, Recovery},
             final_checks::CheckedRecoveryDecision,
         },
-        ledger::{LedgerLine, ReportedFileKind},
+        ledger::{LedgerLine, LedgerPart},
     },
 };
 
@@ -171,7 +171,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
 fn can_share_one_message(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
-    let is_incremental_backup = second.kind == ReportedFileKind::Delta;
+    let is_incremental_backup = second.part == LedgerPart::Delta;
     if is_incremental_backup {
         let second_ignoring_revisions = LedgerLine { revisions: first.revisions, ..second.clone() };
         return *first == second_ignoring_revisions;

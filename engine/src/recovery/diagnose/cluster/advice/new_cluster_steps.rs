@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{Gathered, is_proven_complete},
+    context::Gathered,
     distribution_steps::KubernetesDistribution,
     export_steps::{add_steps_for_db_contradicting_wal, add_v2_export_step},
     node_commands::ClusterNodes,
@@ -20,6 +20,7 @@ use super::{
     wal_dir_steps::{lacks_wal, unset_wal_dir_instruction},
     words::{FILES_ARE_CURRENT, QUORUM_IS_LOST},
 };
+use crate::recovery::input_index::PerInput;
 use crate::{
     base::{finding::counted, ids::MemberId, shell},
     keyspace::schema::members::Member,
@@ -137,8 +138,8 @@ fn condition_for_new_cluster(
     let is_backup_newer_than_members = checked
         .recovery
         .as_ref()
-        .is_some_and(|recovery| recovery.proposed_by == RecoveryRule::BackupNewerThanMembers);
-    if recovery_source.is_backup_file()
+        .is_some_and(|recovery| recovery.rule == RecoveryRule::BackupNewerThanMembers);
+    if recovery_source.is_backup_file
         && gathered.has_intact_quorum()
         && is_backup_newer_than_members
     {
@@ -204,16 +205,15 @@ pub(super) fn key_count_clause(recovery: &Recovery) -> String {
 /// data dir that has no entry after the restore. Such a WAL fits any freshly restored db, but gives
 /// correct data only if both came from the same backup. Returns `None` in all other cases.
 fn precondition_for_replaying_wal_on_other_db(gathered: &Gathered<'_>) -> Option<String> {
-    let wal_and_db = gathered.wal_and_db_from_different_inputs()?;
-    let wal_input = gathered.facts.get(wal_and_db.log)?;
-    let db_input = gathered.facts.get(wal_and_db.db)?;
+    let wal_and_db = gathered.db_and_wal?;
+    let wal_input = gathered.facts.for_input(wal_and_db.wal_input)?;
+    let db_input = gathered.facts.for_input(wal_and_db.db_input)?;
 
     let restore_index = wal_input.log.as_ref()?.restored?;
-    let replays_wal_of_db_input_first = wal_and_db.after_own;
-    let last_index_of_db_input = if replays_wal_of_db_input_first {
+    let last_index_of_db_input = if wal_and_db.applies_own_wal_first {
         db_input.last_recoverable_entry()?.index
     } else {
-        db_input.state.as_ref()?.consistent_index()
+        db_input.state.as_ref()?.consistent_index
     };
     let is_db_unchanged_since_restore = last_index_of_db_input <= restore_index;
     let may_db_come_from_other_backup = db_input.is_data_dir() && is_db_unchanged_since_restore;
@@ -274,7 +274,7 @@ impl NewClusterPlan<'_> {
 
         let mut recover = step(self.explain_recovery(bump), &command);
         recover.warns_of_loss =
-            !self.recovery.left_out.is_empty() || !is_proven_complete(self.recovery);
+            !self.recovery.left_out.is_empty() || !self.recovery.is_complete_and_intact();
         let mut steps = vec![recover];
 
         if let Some(distribution) = KubernetesDistribution::detect(gathered.facts) {
@@ -319,7 +319,7 @@ impl NewClusterPlan<'_> {
         if !recovery.left_out.is_empty() {
             return "The result is missing the data listed in the warnings".to_owned();
         }
-        if !is_proven_complete(recovery) {
+        if !recovery.is_complete_and_intact() {
             return "The result may be missing the data listed in the warnings".to_owned();
         }
         let do_notes_list_unused_files =
@@ -405,7 +405,7 @@ impl NewClusterPlan<'_> {
             return None;
         }
 
-        let loss_hint = if is_proven_complete(self.recovery) {
+        let loss_hint = if self.recovery.is_complete_and_intact() {
             ""
         } else {
             ". You must explicitly accept any loss"
@@ -504,7 +504,7 @@ impl NewClusterPlan<'_> {
                 data_dir.display()
             );
             let separate_wal_dir = None;
-            let arguments = start_command.with_quota(
+            let arguments = start_command.words(
                 node,
                 &data_dir,
                 separate_wal_dir,

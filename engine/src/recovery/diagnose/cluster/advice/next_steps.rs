@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    context::{Gathered, input_indexes},
+    context::Gathered,
     corrupt_alarm_steps::find_corrupt_member_step,
     doctor_commands::{
         doctor_command, doctor_command_for_all, doctor_command_with_file,
@@ -31,7 +31,7 @@ use crate::{
             },
         },
         input_index::{InputIndex, PerInput},
-        ledger::{ReportedFileKind, ReportedFileOrigin},
+        ledger::{LedgerPart, ReportedFileOrigin},
     },
 };
 
@@ -97,11 +97,11 @@ pub(super) fn plan_next_steps(
         enclosing_data_dir_step(gathered, user_options),
     );
 
-    match &gathered.survey.kinship {
+    match gathered.survey.kinship() {
         Kinship::Clusters(clusters) => {
-            let steps = clusters.iter().map(|(id, members)| {
-                check_cluster_step(gathered, checked, *id, &input_indexes(members))
-            });
+            let steps = clusters
+                .iter()
+                .map(|(id, members)| check_cluster_step(gathered, checked, *id, members));
             next.add_with_headline("check each cluster alone", steps);
         }
         Kinship::Histories { groups: timelines, .. } => {
@@ -123,7 +123,7 @@ fn enclosing_data_dir_step(
     user_options: &RecoverySettings,
 ) -> Option<Step> {
     let enclosing_data_dir =
-        |input: &Facts| if input.is_backup_file() { data_dir_of_db(&input.path) } else { None };
+        |input: &Facts| if input.is_backup_file { data_dir_of_db(&input.path) } else { None };
     if gathered.facts.iter().all(|input| enclosing_data_dir(input).is_none()) {
         return None;
     }
@@ -159,8 +159,9 @@ fn backups_needed_to_recover(
         .find(|choice| members.contains(&choice.input_with_last_entry));
     let Some(recovery) = recovery_of_these_members else { return Vec::new() };
 
-    let is_backup =
-        |input: InputIndex| gathered.facts.for_input(input).is_some_and(Facts::is_backup_file);
+    let is_backup = |input: InputIndex| {
+        gathered.facts.for_input(input).is_some_and(|facts| facts.is_backup_file)
+    };
     let needed_inputs = recovery.inputs_for_recover_command.iter().copied();
     needed_inputs.filter(|input| is_backup(*input) && !members.contains(input)).collect()
 }
@@ -168,11 +169,10 @@ fn backups_needed_to_recover(
 fn check_each_timeline_steps(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
-    timelines: &[Vec<usize>],
+    timelines: &[Vec<InputIndex>],
 ) -> Vec<Step> {
     let mut steps = check_each_recovery_alternative_steps(gathered, checked);
-    for timeline in timelines {
-        let inputs = input_indexes(timeline);
+    for inputs in timelines {
         let is_covered_by_choice = checked.recoveries_to_choose_from.iter().any(|choice| {
             inputs.iter().all(|input| choice.inputs_for_recover_command.contains(input))
         });
@@ -180,9 +180,9 @@ fn check_each_timeline_steps(
             let why = format!(
                 "check {} alone if you want to continue that timeline. Keep copies of the other \
                  inputs",
-                gathered.path_list(&inputs)
+                gathered.path_list(inputs)
             );
-            steps.push(step_with_loss_warning(why, doctor_command(gathered, &inputs)));
+            steps.push(step_with_loss_warning(why, doctor_command(gathered, inputs)));
         }
     }
     steps
@@ -254,7 +254,7 @@ fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedRecoveryDeci
     let timelines = input_reports.filter(|report| {
         let was_read_as_input = report.origin == ReportedFileOrigin::InputItself;
         report.is_possible_loss()
-            && report.kind == ReportedFileKind::ArchivedTimeline
+            && report.part == LedgerPart::ArchivedTimeline
             && !was_read_as_input
     });
 

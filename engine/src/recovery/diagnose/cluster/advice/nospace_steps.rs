@@ -28,7 +28,7 @@ pub(super) fn add_clear_nospace_steps(
         urls_by_voter.iter().filter_map(|urls| urls.first().cloned()).collect();
     let all_members = EtcdctlCommands::new(nodes, &one_url_per_voter);
     let are_all_members_running =
-        gathered.facts.iter().all(|input| input.running || input.is_backup_file());
+        gathered.facts.iter().all(|input| input.running || input.is_backup_file);
     let timing = if are_all_members_running { "" } else { " once the members are running" };
     let mut note_for_first_step = format!(
         "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \

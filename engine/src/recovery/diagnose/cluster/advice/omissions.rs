@@ -85,11 +85,11 @@ fn has_complete_wals_of_every_quorum(gathered: &Gathered<'_>) -> bool {
 
 /// Whether a quorum of the voters has the same data as the source of the recovery.
 fn agrees_with_quorum(gathered: &Gathered<'_>) -> bool {
-    let (Some(quorum), Some(source)) = (gathered.quorum(), gathered.recovery_source_index()) else {
+    let (Some(quorum), Some(source)) = (gathered.quorum(), gathered.source) else {
         return false;
     };
-    let mut groups = gathered.contents.input_groups();
-    let group = groups.find(|group| group.contains(&source)).unwrap_or_default();
+    let mut groups = gathered.contents.groups.iter();
+    let group = groups.find(|group| group.contains(&source)).map_or(&[][..], Vec::as_slice);
     let agrees = |voter: &&u64| {
         let mut dirs = gathered.inputs().filter(|input| group.contains(&input.index));
         dirs.any(|dir| dir.belongs_to_one_of(&[MemberId(**voter)]))

@@ -16,7 +16,7 @@ use crate::{
             choice::{best_state::Recovery, final_checks::CheckedRecoveryDecision},
             comparison::given::{GivenPath, RecoverySettings},
         },
-        ledger::{LedgerLine, ReportedFileKind, ReportedFileOrigin},
+        ledger::{LedgerLine, LedgerPart, ReportedFileOrigin},
     },
 };
 
@@ -211,8 +211,7 @@ impl PossibleLossAdvisor<'_> {
         let unrelated_wals = self
             .inconclusive_loss_checks(ReportedFileOrigin::UnusedFileInDataDir)
             .filter(|report| {
-                report.kind == ReportedFileKind::Wal
-                    && !report.shares_raft_log_with_recovered_data()
+                report.part == LedgerPart::Wal && !report.shares_raft_log_with_recovered_data()
             });
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");

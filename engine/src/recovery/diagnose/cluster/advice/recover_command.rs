@@ -51,7 +51,7 @@ pub(super) fn recover_task(
     // A command that writes data dirs chooses the bump itself.
     let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
     let may_target_etcd_release_refuse_data =
-        gathered.recovery_source().is_some_and(Facts::is_backup_file)
+        gathered.recovery_source().is_some_and(|facts| facts.is_backup_file)
             || gathered.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {

@@ -1,6 +1,6 @@
 //! The findings about the data that was chosen for recovery.
 
-use super::context::{Gathered, is_proven_complete};
+use super::context::Gathered;
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     recovery::diagnose::cluster::{
@@ -17,10 +17,8 @@ pub(super) fn findings_about_recovery(
     checked: &CheckedRecoveryDecision,
     user_options: &RecoverySettings,
 ) -> Vec<Finding> {
-    let chosen_path = gathered
-        .recovery_source_index()
-        .map(|recovery_source| gathered.path(recovery_source))
-        .unwrap_or_default();
+    let chosen_path =
+        gathered.source.map(|recovery_source| gathered.path(recovery_source)).unwrap_or_default();
     let mut findings = Vec::new();
     if let Some(obstacle) = &checked.obstacle {
         findings.extend(obstacle_finding(gathered, obstacle, &chosen_path));
@@ -116,7 +114,7 @@ fn unproven_restore_finding(
 
     let matching_revisions_in_wal = restore.explained_revision_count;
     let is_confirmed_by_wal = matching_revisions_in_wal > 0;
-    let has_other_loss_warning = !is_proven_complete(recovery);
+    let has_other_loss_warning = !recovery.is_complete_and_intact();
     if !is_confirmed_by_wal && !is_backup_proven && !has_other_loss_warning {
         message += ". No WAL entry confirms that this backup was restored. If the restore used a \
             different backup, the recovered keys and values are wrong";

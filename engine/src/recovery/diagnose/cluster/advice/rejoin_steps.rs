@@ -78,7 +78,7 @@ impl<'r> ClusterToRejoin<'r> {
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
             let must_rejoin_after_wipe = facts.is_wiped();
             is_stopped_data_dir
-                && !input.wal_comparison.has_newer_dir_of_same_member()
+                && !input.standing.has_newer_dir_of_same_member()
                 && (has_data || must_rejoin_after_wipe)
         })
     }

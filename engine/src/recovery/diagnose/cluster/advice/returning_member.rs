@@ -97,7 +97,8 @@ impl ReturningMember<'_> {
         let initial_cluster = roster.initial_cluster(members);
         let start_command = Start::new(&nodes, &all_members, &initial_cluster);
         let separate_wal_dir = None;
-        let arguments = start_command.words(&roster.node(member), &data_dir, separate_wal_dir);
+        let arguments =
+            start_command.words(&roster.node(member), &data_dir, separate_wal_dir, None);
 
         let membership_hint = if self.may_actual_member_list_differ {
             ". For --initial-cluster, use what `member add` printed"

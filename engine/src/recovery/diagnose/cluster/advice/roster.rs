@@ -273,7 +273,7 @@ fn has_proposed_entry(wal: &LogFacts, member: MemberId) -> bool {
 }
 
 fn voters_added_by_last_conf_change(wal: &LogFacts) -> Vec<MemberId> {
-    let Some(change) = wal.last_membership_change() else { return Vec::new() };
+    let Some(change) = wal.last_membership_change.as_ref() else { return Vec::new() };
     let was_member_before = |id: &MemberId| {
         change.before.voters.contains(&id.0) || change.before.learners.contains(&id.0)
     };

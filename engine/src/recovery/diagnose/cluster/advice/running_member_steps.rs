@@ -72,7 +72,7 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
     let endpoints: Vec<String> = running_members.iter().copied().flat_map(client_urls_of).collect();
     let etcdctl = EtcdctlCommands::new(nodes, &endpoints);
 
-    let follow_up = if running_members.iter().any(|member| member.differs_from_log()) {
+    let follow_up = if running_members.iter().any(|member| member.db_contradicts_wal()) {
         "A member whose db differs from its WAL must be replaced even if it is reported as \
          healthy"
     } else if gathered.wiped_voter_count() > 0 {

@@ -274,7 +274,7 @@ fn quorum_assuming_absent_voters_intact(
     gathered: &Gathered<'_>,
     divergence: &DataDivergence,
 ) -> Quorum {
-    let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
+    let mut quorum = gathered.quorum().cloned().unwrap_or_default();
     quorum.conf = gathered.membership();
     let voters_among_inputs = &quorum.here;
     let absent_voters = divergence.voters.iter().filter(|id| !voters_among_inputs.contains(id));
@@ -356,7 +356,7 @@ fn ask_for_backup_of_earlier_restore_step(
     );
     if wal_contradicts_backups && let Task::Recover { paths, .. } = &mut task {
         let backups = paths.extract_if(.., |path| {
-            gathered.facts.iter().any(|input| input.is_backup_file() && input.path == *path)
+            gathered.facts.iter().any(|input| input.is_backup_file && input.path == *path)
         });
         let backups =
             joined_with_and(&Vec::from_iter(backups.map(|path| path.display().to_string())));

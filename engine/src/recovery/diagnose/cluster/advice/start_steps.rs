@@ -273,7 +273,7 @@ fn describe_expected_loss(
     let far_behind: Vec<String> = gathered
         .trusted_dirs_of(&intact.voters)
         .iter()
-        .filter(|dir| dir.wal_comparison.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
+        .filter(|dir| dir.overlap.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
         .map(|dir| gathered.path(dir.index))
         .collect();
     let reservation = match far_behind.as_slice() {

@@ -108,12 +108,6 @@ impl Step {
         }
     }
 
-    /// Returns the explanation without its "only if" prefix, for output that prints the condition
-    /// above the steps.
-    pub fn why_alone(&self) -> &str {
-        &self.why_without_only_if_prefix
-    }
-
     /// Returns what the user must do in this step: the preparations, and last the action that the
     /// command performs.
     pub fn actions(&self) -> impl Iterator<Item = &str> {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::context::{is_proven_complete, is_startable};
+use super::context::is_startable;
 use crate::{
     base::{
         finding::{self, Code, Finding, Place, Severity},
@@ -55,7 +55,7 @@ pub(crate) fn with_unused_file_notes(
 
         // Until all is well, any file may turn out to be needed.
         let may_suggest_removal =
-            is_proven_complete(recovery) && can_start && leftovers_with_unique_data.is_empty();
+            recovery.is_complete_and_intact() && can_start && leftovers_with_unique_data.is_empty();
         findings.extend(harmless_file_notes(
             opened,
             &file_loss_reports,
@@ -88,7 +88,7 @@ fn retract_backup_warnings_superseded_by_recovery(
     }
 
     // These warnings come from revisions and keys alone. The ledger has the last word.
-    if is_proven_complete(recovery) {
+    if recovery.is_complete_and_intact() {
         let warns_of_other_archived_timeline =
             |finding: &&mut Finding| finding.code == Code::ArchiveHistory;
         for finding in findings.iter_mut().filter(warns_of_other_archived_timeline) {

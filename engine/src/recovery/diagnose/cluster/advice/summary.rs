@@ -2,9 +2,7 @@
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{
-        ComparedInput, Gathered, has_recoverable_db, is_proven_complete, needs_other_etcd_version,
-    },
+    context::{ComparedInput, Gathered, has_recoverable_db, needs_other_etcd_version},
     loss_findings::has_proven_loss,
     start_steps::possible_loss_caveat,
     words::append_sentence,
@@ -42,15 +40,13 @@ pub(super) fn overall_verdict(
         let mildest_verdict = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
         let best_possible_without_choice = Verdict::RecoverableWithLoss;
-        return mildest_verdict
-            .unwrap_or(Verdict::SalvageOnly)
-            .worsened_to(best_possible_without_choice);
+        return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(best_possible_without_choice);
     };
 
     if !checked.is_recovery_complete() {
-        chosen_verdict.worsened_to(Verdict::RecoverableWithLoss)
+        chosen_verdict.max(Verdict::RecoverableWithLoss)
     } else if needs_action_before_start(gathered, checked) {
-        chosen_verdict.worsened_to(Verdict::Recoverable)
+        chosen_verdict.max(Verdict::Recoverable)
     } else {
         chosen_verdict
     }
@@ -59,8 +55,9 @@ pub(super) fn overall_verdict(
 fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedRecoveryDecision) -> bool {
     let has_unreadable_input =
         matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
-    let is_chosen_unsafe = gathered.recovery_source_index().is_some_and(|recovery_source| {
-        checked.is_unsafe_to_start(recovery_source, &gathered.facts[recovery_source.as_usize()])
+    let is_chosen_unsafe = gathered.source.is_some_and(|recovery_source| {
+        let facts = gathered.facts.for_input(recovery_source);
+        facts.is_some_and(|facts| checked.is_unsafe_to_start(recovery_source, facts))
     });
     let has_dir_on_other_timeline = !checked.dirs_of_other_histories.is_empty();
 
@@ -161,7 +158,7 @@ fn recovery_sentence(
         }
     } else if !unverified_values.is_empty() {
         "some values could not be verified".to_owned()
-    } else if !is_proven_complete(recovery) {
+    } else if !recovery.is_complete_and_intact() {
         let possible_losses = recovery.ledger.iter().filter(|report| report.is_possible_loss());
         let mut paths = Vec::from_iter(possible_losses.map(|report| &report.path));
         paths.dedup();
@@ -361,7 +358,7 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 /// Returns the summary that explains why no input was chosen for recovery.
 fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
     let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
-    match gathered.survey.kinship {
+    match gathered.survey.kinship() {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
         Kinship::One if has_usable_data => {

@@ -90,22 +90,6 @@ pub enum Task {
     /// Repeat the diagnosis, and list all manual steps. Only `Answer::next_for_copy` contains this
     /// task.
     ListManualSteps,
-    /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it:
-    /// see [`Task::Recover`].
-    Restore {
-        /// The snapshot.
-        snapshot: PathBuf,
-        /// The directory for the new data dirs, which is also the token of the new cluster.
-        cluster: String,
-        /// The value of etcd's flag `--initial-cluster`.
-        initial_cluster: String,
-        /// How much to raise the revision. All revisions up to the raised one are marked as
-        /// compacted.
-        bump: u64,
-        /// Whether to clear the alarms and leave out free pages, so that the new cluster accepts
-        /// writes.
-        clear_space: bool,
-    },
     /// Save a snapshot of the running member that etcdctl's variables name. The step sets them
     /// before this command.
     #[non_exhaustive]

@@ -190,11 +190,8 @@ fn add_writes_since_restore_step(
 
     let output = PathBuf::from(format!("written-since-restore-{input_number}.db"));
     let save = Task::save_data_dir(member, Way::FromWal, output);
-    let warning_about_writes_needing_older_keys = member
-        .log
-        .as_ref()
-        .map(LogFacts::warning_about_replay_without_restored_backup)
-        .unwrap_or_default();
+    let warning_about_writes_needing_older_keys =
+        member.log.as_ref().map(LogFacts::dependent_writes_warning).unwrap_or_default();
     let why = format!(
         "save the writes made to {} since the restore. The result omits older keys, which exist \
          only in the original backup. To recover those keys too, specify that backup as an \

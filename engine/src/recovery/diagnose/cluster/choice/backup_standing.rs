@@ -14,10 +14,9 @@ use crate::{
 /// The relation between a snapshot file and the chosen state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileStanding {
-    /// Index of the file.
-    pub place: usize,
-    /// Index of the path whose state it is compared with.
-    pub beside: usize,
+    pub backup: InputIndex,
+    /// The input whose state it is compared with.
+    pub reference: InputIndex,
     /// Its data after the newest revision of the chosen state.
     pub ahead: Option<Held>,
     /// The data of the chosen state after the file's newest revision.
@@ -26,36 +25,6 @@ pub struct FileStanding {
     pub differing: Option<Differing>,
     /// Whether nothing shows that one of them continues the other.
     pub unrelated: bool,
-}
-
-impl FileStanding {
-    /// Whether the snapshot file and the chosen state have one history, so that their revisions
-    /// show which is newer.
-    pub fn has_same_history(&self) -> bool {
-        self.differing.is_none() && !self.unrelated
-    }
-
-    /// Whether the snapshot file and the members may each have writes that the other lacks.
-    /// `agreeing_members` is the number of members with the same contents.
-    ///
-    /// A difference at a common revision counts, unless it looks like damage and at least two
-    /// members agree. Without one, the file must have later revisions, and nothing must show that
-    /// it continues the members' history.
-    pub fn contradicts(&self, agreeing_members: usize) -> bool {
-        match &self.differing {
-            Some(differing) => {
-                let members_outvote_backup = agreeing_members >= 2;
-                let is_backup_merely_damaged =
-                    members_outvote_backup && differing.difference.may_be_damage();
-                !is_backup_merely_damaged
-            }
-            None => {
-                let backup_has_later_writes = self.ahead.is_some();
-                let may_have_other_history_than_members = self.unrelated;
-                may_have_other_history_than_members && backup_has_later_writes
-            }
-        }
-    }
 }
 
 /// A backup that is the proposed state, or that its cluster was restored from, is left out.
@@ -121,16 +90,16 @@ fn compare_backup(
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
         difference_at_shared_revisions = difference.map(|difference| Differing {
-            one: proposed_input.as_usize(),
-            other: backup.as_usize(),
+            one: proposed_input,
+            other: backup,
             difference,
         });
         may_have_other_history = loss_check.has_diverged() || loss_check.is_inconclusive();
     }
 
     Ok(FileStanding {
-        place: backup.as_usize(),
-        beside: proposed_input.as_usize(),
+        backup,
+        reference: proposed_input,
         ahead: writes_only_in_backup,
         behind: writes_since_backup,
         differing: difference_at_shared_revisions,

@@ -13,7 +13,8 @@ use crate::{
 
 /// The rule that proposes a state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum RecoveryRule {
+#[non_exhaustive]
+pub enum RecoveryRule {
     /// The newest member with its own log.
     #[default]
     NewestMember,
@@ -31,7 +32,7 @@ pub(crate) enum RecoveryRule {
 
 impl RecoveryRule {
     /// The name of this rule in the JSON.
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::NewestMember => "newest-member",
             Self::DbWithWalOfOtherInput => "continued-log",
@@ -43,16 +44,19 @@ impl RecoveryRule {
     }
 }
 
+impl Serialize for RecoveryRule {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
 /// The best state that the inputs give.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Recovery {
-    /// The name of the rule that proposed it.
-    pub rule: &'static str,
-    /// What `rule` names.
-    #[serde(skip)]
-    pub(crate) proposed_by: RecoveryRule,
+    /// The rule that proposed it.
+    pub rule: RecoveryRule,
     /// The input whose db it begins with; for joined copies, the newest of them.
     pub base: String,
     /// The other inputs whose logs continue it, in order.
@@ -133,13 +137,13 @@ impl Recovery {
     /// Whether the recovered state is pieced together from the intact pages and WAL entries of
     /// damaged inputs.
     pub fn is_joined(&self) -> bool {
-        self.proposed_by == RecoveryRule::MergedDamagedCopies
+        self.rule == RecoveryRule::MergedDamagedCopies
     }
 
     /// Whether the recovered state is just a backup, with no member's WAL replayed on it.
     pub(crate) fn is_backup_alone(&self) -> bool {
         matches!(
-            self.proposed_by,
+            self.rule,
             RecoveryRule::BackupNewerThanMembers | RecoveryRule::BackupWithoutMemberData
         )
     }
@@ -147,7 +151,7 @@ impl Recovery {
     /// Whether the recovered state is built by replaying the WAL of a restored cluster on the
     /// backup that it was restored from.
     pub(crate) fn is_restored_log(&self) -> bool {
-        self.proposed_by == RecoveryRule::BackupWithPostRestoreWal
+        self.rule == RecoveryRule::BackupWithPostRestoreWal
     }
 
     /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept
@@ -208,7 +212,7 @@ impl LeftOut {
     pub(crate) fn from_ledger_line(loss_check: &LedgerLine) -> Option<Self> {
         loss_check.is_proven_loss().then(|| Self {
             held_by: loss_check.path.clone(),
-            entries: loss_check.unrecovered_entry_range(),
+            entries: loss_check.entries,
             revisions: loss_check.revisions,
             writes: loss_check.writes,
             keys_written: loss_check.keys_written.unwrap_or_default(),

@@ -117,9 +117,9 @@ impl RecoveryCandidate {
     pub fn db_and_last_wal(&self) -> Option<Pair> {
         let last_wal_input = self.wal_inputs().next_back()?;
         Some(Pair {
-            log: last_wal_input.as_usize(),
-            db: self.db_input.as_usize(),
-            after_own: self.replays_wal_of_db_input_first,
+            wal_input: last_wal_input,
+            db_input: self.db_input,
+            applies_own_wal_first: self.replays_wal_of_db_input_first,
         })
     }
 
@@ -198,8 +198,8 @@ impl RecoveryCandidate {
         db_and_wal: Pair,
         inputs_grouped_by_data: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let db_input = db_and_wal.db_input();
-        let wal_input = db_and_wal.wal_input();
+        let db_input = db_and_wal.db_input;
+        let wal_input = db_and_wal.wal_input;
         let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
         let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
         if db_facts.db_contradicts_wal()
@@ -209,7 +209,7 @@ impl RecoveryCandidate {
         }
 
         let candidate = Self::from_unchanged_input(inputs, db_input);
-        let must_bypass_own_wal = db_facts.is_data_dir() && !db_and_wal.applies_own_wal_first();
+        let must_bypass_own_wal = db_facts.is_data_dir() && !db_and_wal.applies_own_wal_first;
         if !must_bypass_own_wal {
             return candidate.apply_later_entries_of(inputs, wal_input);
         }
@@ -327,7 +327,7 @@ impl RecoveryCandidate {
             return Ok(None);
         };
 
-        let index_before = state_before.consistent_index();
+        let index_before = state_before.consistent_index;
         let Some(replayed) =
             archived_wal.apply_to_copy_of(db_before, index_before, inputs.progress)?
         else {
@@ -336,7 +336,7 @@ impl RecoveryCandidate {
         drop(archived_wal);
 
         let state_after = summarize_rebuilt_db(&replayed, inputs)?;
-        let last_index = state_after.consistent_index();
+        let last_index = state_after.consistent_index;
         self.applied_entry_count += last_index.saturating_sub(index_before);
         self.wals_of_other_inputs.push(AppliedWal {
             input_index: archive_input,
@@ -476,7 +476,7 @@ fn distinct_backups_newest_first<'f, 'i>(
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
     backups.stable_sort_by_key(|backup| {
-        let consistent_index = backup.facts.recoverable_state().map(StateFacts::consistent_index);
+        let consistent_index = backup.facts.recoverable_state().map(|state| state.consistent_index);
         (Reverse(consistent_index), &backup.facts.path)
     });
 

@@ -16,6 +16,7 @@ use crate::{
     base::collections::StableSort,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::{
+        baseline::{Baseline, LogOverlap},
         contents::Contents,
         divergence::{DataDivergence, DivergenceEvidence},
         facts::Facts,
@@ -34,8 +35,10 @@ pub(crate) struct RecoveryDecision {
     pub newer_state_with_missing_data: Option<RecoveryProposal>,
     /// Without a chosen state: those among which the user must choose.
     pub recoveries_to_choose_from: Vec<Choice>,
-    /// The comparison of the WALs with the state.
-    pub log_comparison: Survey,
+    /// The comparison of the WALs. If a state is chosen, it only covers the history of that state.
+    pub survey: Survey,
+    /// How the WAL of each input relates to the chosen state, or else to the best member.
+    pub log_overlaps: Vec<LogOverlap>,
     /// The comparison of the members' dbs before any repair.
     pub dirs_grouped_by_data: Contents,
     pub divergence: Option<DataDivergence>,
@@ -55,7 +58,7 @@ pub(crate) fn choose_best_state(
     divergence: Option<DataDivergence>,
 ) -> Result<RecoveryDecision, AgainstError> {
     let repaired_members = RepairedMembers::repair_from_wals(inputs)?;
-    let MemberComparison { log_comparison, divergence, inputs_with_wrong_data } =
+    let MemberComparison { survey, baseline, divergence, inputs_with_wrong_data } =
         compare_members_after_repair_from_wals(
             inputs,
             &repaired_members,
@@ -70,7 +73,8 @@ pub(crate) fn choose_best_state(
         ..
     } = RecoveryProposalSearch::run(
         inputs,
-        &log_comparison,
+        &survey,
+        &baseline,
         &data_groups,
         repaired_members,
         &inputs_with_wrong_data,
@@ -88,11 +92,13 @@ pub(crate) fn choose_best_state(
         proposal.candidate.is_member_with_data(inputs) || proposal.is_complete_and_intact()
     });
     let blocking_ambiguous_restore = if has_reliable_state { None } else { ambiguous_restore };
+    let is_contradictory = !survey.has_single_history() || baseline.is_undecided;
     let mut decision = RecoveryDecision {
         chosen: None,
         newer_state_with_missing_data,
         recoveries_to_choose_from: Vec::new(),
-        log_comparison,
+        survey,
+        log_overlaps: baseline.overlaps.clone(),
         dirs_grouped_by_data: data_groups,
         divergence,
         backup_comparisons: Vec::new(),
@@ -103,24 +109,24 @@ pub(crate) fn choose_best_state(
     let shortlist = shortlist_newest_first(inputs, &proposals);
     let winner =
         shortlist.iter().find(|entry| decision.can_choose(inputs, entry.proposal, &shortlist));
-    let can_compare_backups = winner.is_some() || !decision.log_comparison.is_contradictory();
+    let can_compare_backups = winner.is_some() || !is_contradictory;
     if can_compare_backups
-        && let Some(baseline) =
-            baseline_for_reporting_backup_differences(inputs, &proposals, &shortlist, winner)
+        && let Some(reference) = reference_for_backups(inputs, &proposals, &shortlist, winner)
     {
-        decision.backup_comparisons = compare_backups_with(inputs, baseline)?;
+        decision.backup_comparisons = compare_backups_with(inputs, reference)?;
     }
 
     match winner.map(|winner| winner.position) {
-        Some(position) => decision.set_chosen(inputs, proposals.swap_remove(position)),
-        None => decision.leave_choice_to_user(inputs, &shortlist),
+        Some(position) => decision.set_chosen(inputs, proposals.swap_remove(position), baseline),
+        None => decision.leave_choice_to_user(inputs, &shortlist, is_contradictory),
     }
 
     Ok(decision)
 }
 
 struct MemberComparison {
-    log_comparison: Survey,
+    survey: Survey,
+    baseline: Baseline,
     divergence: Option<DataDivergence>,
     /// No state may start from these, because they are known to have wrong data.
     inputs_with_wrong_data: Vec<InputIndex>,
@@ -132,21 +138,19 @@ fn compare_members_after_repair_from_wals(
     dirs_grouped_before_repair: &Contents,
     divergence_before_repair: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
-    let comparison_of_wals_only = Survey::new(&inputs.facts);
     let dirs_grouped_after_repair = if repaired_members.is_empty() {
         dirs_grouped_before_repair
     } else {
-        &group_dirs_by_data(inputs, repaired_members, &comparison_of_wals_only)?
+        &group_dirs_by_data(inputs, repaired_members, &Survey::new(&inputs.facts))?
     };
-    let mut log_comparison = comparison_of_wals_only
-        .split_histories_if_data_differs_without_shared_entries(
-            &inputs.facts,
-            dirs_grouped_after_repair,
-        );
-    log_comparison
-        .restrict_recovery_source_to_correct_data(&inputs.facts, dirs_grouped_after_repair);
+    let survey = Survey::with_contents(&inputs.facts, dirs_grouped_after_repair);
+    let mut baseline = Baseline::new(&survey, &inputs.facts).with_correct_data(
+        &survey,
+        &inputs.facts,
+        dirs_grouped_after_repair,
+    );
 
-    let do_separate_histories_explain_differences = !log_comparison.has_single_history();
+    let do_separate_histories_explain_differences = !survey.has_single_history();
     let divergence =
         if do_separate_histories_explain_differences { None } else { divergence_before_repair };
     let mut inputs_with_wrong_data = match &divergence {
@@ -159,13 +163,13 @@ fn compare_members_after_repair_from_wals(
     }
 
     let is_allowed = |input| !inputs_with_wrong_data.contains(&input);
-    let must_choose_again = !inputs_with_wrong_data.is_empty()
-        && !log_comparison.recovery_source().is_some_and(is_allowed);
+    let must_choose_again =
+        !inputs_with_wrong_data.is_empty() && !baseline.member.is_some_and(is_allowed);
     if must_choose_again {
-        log_comparison.choose_recovery_source_among(&inputs.facts, is_allowed);
+        baseline = baseline.among(&survey, &inputs.facts, is_allowed);
     }
 
-    Ok(MemberComparison { log_comparison, divergence, inputs_with_wrong_data })
+    Ok(MemberComparison { survey, baseline, divergence, inputs_with_wrong_data })
 }
 
 struct ShortlistEntry<'p> {
@@ -217,7 +221,7 @@ fn shortlist_newest_first<'p>(
 
 /// The report compares each backup with one state. That is the members' state if no state wins, or
 /// if a backup that continues it does, so that the report shows what the backup adds.
-fn baseline_for_reporting_backup_differences<'p>(
+fn reference_for_backups<'p>(
     inputs: &RecoveryInputs<'_>,
     proposals_likeliest_first: &'p [RecoveryProposal],
     shortlist: &[ShortlistEntry<'p>],
@@ -274,8 +278,8 @@ impl RecoveryDecision {
         proposal: &RecoveryProposal,
         shortlist: &[ShortlistEntry<'_>],
     ) -> bool {
-        let keeps_writes_of_other_raft_logs = self.log_comparison.has_single_history()
-            || dirs_of_other_histories(inputs, &self.log_comparison, proposal)
+        let keeps_writes_of_other_raft_logs = self.survey.has_single_history()
+            || dirs_of_other_histories(inputs, &self.survey, proposal)
                 .into_iter()
                 .all(|dir| proposal.has_all_writes_of(dir));
         let is_data_trusted = self.divergence.as_ref().is_none_or(|divergence| {
@@ -289,18 +293,24 @@ impl RecoveryDecision {
     }
 
     /// Also compares each WAL of the same history with the chosen state.
-    fn set_chosen(&mut self, inputs: &RecoveryInputs<'_>, proposal: RecoveryProposal) {
-        self.dirs_of_other_histories =
-            dirs_of_other_histories(inputs, &self.log_comparison, &proposal);
+    fn set_chosen(
+        &mut self,
+        inputs: &RecoveryInputs<'_>,
+        proposal: RecoveryProposal,
+        mut baseline: Baseline,
+    ) {
+        self.dirs_of_other_histories = dirs_of_other_histories(inputs, &self.survey, &proposal);
         let same_history_facts = inputs
             .facts_ignoring_unselected_dirs(|dir| !self.dirs_of_other_histories.contains(&dir));
         if !self.dirs_of_other_histories.is_empty() {
-            self.log_comparison = Survey::new(&same_history_facts);
+            self.survey = Survey::new(&same_history_facts);
+            baseline = Baseline::new(&self.survey, &same_history_facts);
         }
 
         let chosen_input = proposal.candidate.input_with_last_entry();
         let db_and_wal = proposal.candidate.db_and_last_wal();
-        self.log_comparison.set_recovery_source(&same_history_facts, chosen_input, db_and_wal);
+        self.log_overlaps =
+            baseline.overlaps_with(&self.survey, &same_history_facts, chosen_input, db_and_wal);
         self.chosen = Some(proposal);
     }
 
@@ -308,8 +318,8 @@ impl RecoveryDecision {
         &mut self,
         inputs: &RecoveryInputs<'_>,
         shortlist: &[ShortlistEntry<'_>],
+        is_contradictory: bool,
     ) {
-        self.log_comparison.clear_recovery_source();
         let must_user_first_identify_restored_backup_or_bump =
             self.blocking_ambiguous_restore.is_some();
         if must_user_first_identify_restored_backup_or_bump {
@@ -322,23 +332,24 @@ impl RecoveryDecision {
             .collect();
         self.recoveries_to_choose_from.stable_sort_by_key(|choice| choice.input_with_last_entry);
 
-        self.split_histories_if_offered_recoveries_diverge(inputs);
+        if !is_contradictory {
+            self.split_diverged_histories(inputs);
+        }
     }
 
-    fn split_histories_if_offered_recoveries_diverge(&mut self, inputs: &RecoveryInputs<'_>) {
+    /// The offered recoveries may have diverged, although the WALs alone show only one history.
+    fn split_diverged_histories(&mut self, inputs: &RecoveryInputs<'_>) {
         let do_dbs_differ_despite_same_raft_log = self
             .divergence
             .as_ref()
             .is_some_and(|divergence| divergence.do_differing_dirs_share_wal_entries);
-        let is_cause_of_conflict_known =
-            self.log_comparison.is_contradictory() || do_dbs_differ_despite_same_raft_log;
-        if !is_cause_of_conflict_known
+        if !do_dbs_differ_despite_same_raft_log
             && let Some(histories) =
                 find_diverged_histories(inputs, &self.recoveries_to_choose_from)
         {
             // Keep only the histories: a quorum or a most up-to-date WAL has no meaning across
             // them.
-            self.log_comparison = Survey::with_history_groups_only(histories, inputs.facts.len());
+            self.survey = Survey::without_quorum(histories, inputs.facts.len());
         }
     }
 }

@@ -111,7 +111,7 @@ fn predict_start_in_cluster(
         }
     }
 
-    let member_log = decision.log_comparison.standings.for_input(input);
+    let member_log = decision.survey.standings().for_input(input);
     let has_lost_entries_or_votes = member_log.is_some_and(Standing::has_lost_raft_state);
     if has_lost_entries_or_votes || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
@@ -127,7 +127,7 @@ pub(crate) fn assess_recovery_decision(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
 ) -> Result<CheckedRecoveryDecision, AgainstError> {
-    let has_single_history = decision.log_comparison.has_single_history();
+    let has_single_history = decision.survey.has_single_history();
     // Members of different raft histories are expected to hold different data.
     let data_divergence_within_one_history =
         if has_single_history { decision.divergence.clone() } else { None };
@@ -226,7 +226,7 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
         if !is_about_input_itself || loss_check.is_inconclusive() {
             continue;
         }
-        let Some((first_index, last_index)) = loss_check.unrecovered_entry_range() else {
+        let Some((first_index, last_index)) = loss_check.entries else {
             continue;
         };
         let Some(total_key_count) = loss_check.keys_written else { continue };
@@ -275,17 +275,14 @@ fn entries_only_in_one_wal(
     decision: &RecoveryDecision,
 ) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
     let mut unshared_ranges = Vec::new();
-    let ranges_in_one_wal =
-        decision.log_comparison.entry_ranges_missing_from_another_input(&inputs.facts);
-    for range in ranges_in_one_wal {
-        let holding_input = InputIndex::new(range.place);
-        let lacking_input = InputIndex::new(range.lacking);
+    for range in decision.survey.entries_since_splits(&inputs.facts) {
+        let Alone { holding_input, lacking_input, .. } = range;
         let Some(raft_files) = inputs.opened(holding_input).and_then(Opened::raft_files) else {
             continue;
         };
 
         let live_keys_of_lacking_input = view_live_keys(inputs, lacking_input)?;
-        let writes_that_would_change_keys = Held::summarize_wal_writes_unless_redundant(
+        let writes_that_would_change_keys = Held::from_wal_entries(
             &raft_files.log(),
             range.from..=range.to,
             live_keys_of_lacking_input.as_ref(),
@@ -320,7 +317,6 @@ fn describe_recovery(
 ) -> Result<Recovery, AgainstError> {
     let RecoveryProposal { candidate, loss_report: ledger, .. } = proposal;
     let join_report = candidate.merged_copies_report.clone().unwrap_or_default();
-    let state_origin = candidate.classify_by_origin(inputs);
     let repaired_or_avoided_damage =
         [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat();
     let mut remaining_damage = candidate.remaining_damage.clone();
@@ -331,8 +327,7 @@ fn describe_recovery(
         records_from_logs: join_report.records_only_in_wal,
         holes: [join_report.missing_data, holes_of_base(inputs, proposal)].concat(),
         doubtful_keys: join_report.unverified_keys,
-        rule: state_origin.as_str(),
-        proposed_by: state_origin,
+        rule: candidate.classify_by_origin(inputs),
         base: inputs.display_path(candidate.db_input),
         logs: candidate.wal_inputs().map(|input| inputs.display_path(input)).collect(),
         entries_applied: candidate.applied_entry_count,

@@ -160,7 +160,7 @@ pub(super) fn merge_intact_parts_of_damaged_inputs(
 fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
     if let [only_input] = inputs.facts.as_slice() {
         let has_nothing_to_merge_with_db =
-            only_input.is_backup_file() || only_input.has(Code::WalMissing);
+            only_input.is_backup_file || only_input.has(Code::WalMissing);
         let is_salvage_of_unusable_db_requested =
             inputs.settings.prefers_salvage && only_input.recoverable_state().is_none();
         if has_nothing_to_merge_with_db && !is_salvage_of_unusable_db_requested {
@@ -210,8 +210,7 @@ fn check_for_outdated_leases_and_users(
     let may_root_page_have_missed_a_write = lacks_records_despite_intact_pages(db_facts);
     let is_confirmed_by_intact_input =
         inputs.facts.iter().filter_map(Facts::recoverable_state).any(|intact| {
-            intact.consistent_index() == state.consistent_index()
-                && intact.revision == state.revision
+            intact.consistent_index == state.consistent_index && intact.revision == state.revision
         });
     if !may_root_page_have_missed_a_write || is_confirmed_by_intact_input {
         return None;
@@ -248,7 +247,7 @@ fn check_merged_db_for_lost_writes(
     let are_leases_comparable = true;
     let mut write_checker = LostWriteFinder::new(&store, are_leases_comparable)?;
 
-    let applied_index = facts.state.as_ref().map_or(0, StateFacts::consistent_index);
+    let applied_index = facts.state.as_ref().map_or(0, |state| state.consistent_index);
     let force_new_cluster_index = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
     let expected_indexes = force_new_cluster_index..=applied_index;
     let no_lower_revision_bound = 0;
@@ -361,7 +360,7 @@ fn candidate_from_merged_copies(
         verification.live_keys,
         &no_revision_times,
     )?;
-    let applied_index = state.consistent_index();
+    let applied_index = state.consistent_index;
 
     let findings = input_facts
         .findings()

@@ -13,10 +13,10 @@ use crate::recovery::{
 
 pub(super) fn dirs_of_other_histories(
     inputs: &RecoveryInputs<'_>,
-    log_comparison: &Survey,
+    survey: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
-    let histories_shown_by_logs = log_comparison.history_groups().inputs_by_history_if_several();
+    let histories_shown_by_logs = survey.kinship().inputs_by_history_if_several();
 
     if histories_shown_by_logs.is_empty() {
         dirs_separated_by_restore(inputs, proposal)
@@ -31,8 +31,7 @@ fn dirs_separated_by_restore(
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
     let Some(proposed) = proposal.candidate.facts(inputs) else { return Vec::new() };
-    let comes_from_backup =
-        proposed.is_backup_file() || proposal.candidate.restore_origin.is_some();
+    let comes_from_backup = proposed.is_backup_file || proposal.candidate.restore_origin.is_some();
 
     select_dirs_with_log(inputs, |input, dir| {
         let has_raft_log_of_member_gone_back = proposed.member == dir.member
@@ -143,7 +142,7 @@ fn has_diverged_from(recovery_option: &Choice, other_option: &Choice) -> bool {
         .filter(|loss_check| loss_check.input_index == other_dir && loss_check.is_possible_loss());
 
     losses_from_other_dir.any(|loss| {
-        let loses_wal_entries = loss.unrecovered_entry_range().is_some();
+        let loses_wal_entries = loss.entries.is_some();
         let loses_entries_of_another_raft_log =
             loses_wal_entries && !loss.shares_raft_log_with_recovered_data();
         loss.has_diverged() || loses_entries_of_another_raft_log

@@ -8,7 +8,7 @@ use crate::{
     recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
     recovery::input_index::InputIndex,
     recovery::ledger::{
-        self, DataLossLedger, LedgerLine, LossCheckOutcome, ReportedFileKind, ReportedFileOrigin,
+        self, DataLossLedger, LedgerLine, LedgerPart, LossCheckOutcome, ReportedFileOrigin,
     },
 };
 
@@ -94,7 +94,7 @@ impl RecoveryProposal {
 
     pub(super) fn recency(&self, inputs: &RecoveryInputs<'_>) -> Option<StateRecency> {
         let state = self.candidate.state_facts(inputs)?;
-        Some(StateRecency { revision: state.revision, applied_index: state.consistent_index() })
+        Some(StateRecency { revision: state.revision, applied_index: state.consistent_index })
     }
 
     /// If so, no other state can be better.
@@ -135,10 +135,8 @@ impl RecoveryProposal {
 
             let is_in_main_data = loss.origin == ReportedFileOrigin::InputItself
                 && matches!(
-                    loss.kind,
-                    ReportedFileKind::Db
-                        | ReportedFileKind::DbAndWal
-                        | ReportedFileKind::ArchivedTimeline
+                    loss.part,
+                    LedgerPart::Db | LedgerPart::DbAndWal | LedgerPart::ArchivedTimeline
                 );
             if is_in_main_data {
                 score.main_data += weight;
@@ -212,7 +210,7 @@ fn check_inputs_for_lost_writes(
 /// An older db that is not fully recovered is reported already, or has another history.
 fn is_mismatch_missed_by_ledger(ledger: &DataLossLedger, older_input: InputIndex) -> bool {
     let mut checks_of_older_dbs = ledger.reports.iter().filter(|loss_check| {
-        loss_check.input_index == older_input && loss_check.kind != ReportedFileKind::Wal
+        loss_check.input_index == older_input && loss_check.part != LedgerPart::Wal
     });
     let is_reported_as_fully_recovered = |loss_check: &LedgerLine| {
         loss_check.shares_raft_log_with_recovered_data() && !reports_loss_or_damage(loss_check)
@@ -224,7 +222,7 @@ fn is_mismatch_missed_by_ledger(ledger: &DataLossLedger, older_input: InputIndex
 /// False for the input's WAL, its deltas, and the unused files next to it.
 pub(super) fn is_about_main_db_of_input(loss_check: &LedgerLine) -> bool {
     let is_about_extra_file = loss_check.origin != ReportedFileOrigin::InputItself;
-    !is_about_extra_file && loss_check.kind != ReportedFileKind::Wal
+    !is_about_extra_file && loss_check.part != LedgerPart::Wal
 }
 
 pub(super) fn reports_loss_or_damage(loss_check: &LedgerLine) -> bool {

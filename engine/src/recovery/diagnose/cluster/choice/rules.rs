@@ -13,6 +13,7 @@ use crate::{
     base::collections::StableSort,
     input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::comparison::{
+        baseline::Baseline,
         contents::Contents,
         facts::{EMPTY_STORE_REVISION, Facts, LogFacts},
         inputs::RecoveryInputs,
@@ -34,7 +35,8 @@ const RULES_LIKELIEST_FIRST: [ProposalRule; 4] = [
 
 pub(crate) struct RecoveryProposalSearch<'p> {
     inputs: &'p RecoveryInputs<'p>,
-    log_comparison: &'p Survey,
+    survey: &'p Survey,
+    baseline: &'p Baseline,
     dirs_grouped_by_data: &'p Contents,
     repaired_members: RepairedMembers,
     /// The inputs from members that are known to be wrong. No state begins with one of them.
@@ -56,14 +58,16 @@ pub(crate) struct AmbiguousRestore {
 impl<'p> RecoveryProposalSearch<'p> {
     pub fn run(
         inputs: &'p RecoveryInputs<'p>,
-        log_comparison: &'p Survey,
+        survey: &'p Survey,
+        baseline: &'p Baseline,
         dirs_grouped_by_data: &'p Contents,
         repaired_members: RepairedMembers,
         inputs_with_wrong_data: &'p [InputIndex],
     ) -> Result<Self, AgainstError> {
         let mut search = Self {
             inputs,
-            log_comparison,
+            survey,
+            baseline,
             dirs_grouped_by_data,
             repaired_members,
             inputs_with_wrong_data,
@@ -124,12 +128,12 @@ impl<'p> RecoveryProposalSearch<'p> {
     ) -> Result<Option<RecoveryProposal>, AgainstError> {
         let mut wals_with_unrecovered_entries =
             Vec::from_iter(proposal.possible_losses().filter(|loss_check| {
-                let has_unrecovered_entries = loss_check.unrecovered_entry_range().is_some();
+                let has_unrecovered_entries = loss_check.entries.is_some();
                 let is_about_input_itself = loss_check.origin == ReportedFileOrigin::InputItself;
                 has_unrecovered_entries && !loss_check.has_diverged() && is_about_input_itself
             }));
         wals_with_unrecovered_entries.stable_sort_by_key(|&wal| {
-            let last_index = wal.unrecovered_entry_range().map(|(_, last_index)| last_index);
+            let last_index = wal.entries.map(|(_, last_index)| last_index);
             (
                 Reverse(wal.shares_raft_log_with_recovered_data()),
                 Reverse(last_index),
@@ -171,10 +175,11 @@ impl<'p> RecoveryProposalSearch<'p> {
     /// fits. The best member that can be recovered alone is proposed after that.
     fn propose_newest_wal(
         &mut self,
-        log_comparison: &Survey,
+        survey: &Survey,
+        baseline: &Baseline,
         facts: &[Facts],
     ) -> Result<(), AgainstError> {
-        for db_and_wal in log_comparison.newer_wals_with_other_dbs_best_first(facts) {
+        for db_and_wal in survey.newer_wal_pairs(facts, baseline) {
             if self.has_found_lossless_state() {
                 return Ok(());
             }
@@ -191,7 +196,7 @@ impl<'p> RecoveryProposalSearch<'p> {
             }
         }
 
-        if let Some(best_member_with_own_db) = log_comparison.recovery_source() {
+        if let Some(best_member_with_own_db) = baseline.member {
             self.propose_input_unless_redundant(best_member_with_own_db)?;
         }
 
@@ -207,7 +212,7 @@ fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     usable.stable_sort_by_key(|input| {
         let recency = input.facts.recoverable_state().map(|state| StateRecency {
             revision: state.revision,
-            applied_index: state.consistent_index(),
+            applied_index: state.consistent_index,
         });
         (Reverse(recency), &input.facts.path)
     });
@@ -218,18 +223,19 @@ fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
 fn propose_newest_wal_of_each_history(
     search: &mut RecoveryProposalSearch<'_>,
 ) -> Result<(), AgainstError> {
-    let RecoveryProposalSearch { inputs, log_comparison, .. } = *search;
-    if log_comparison.has_single_history() {
-        return search.propose_newest_wal(log_comparison, &inputs.facts);
+    let RecoveryProposalSearch { inputs, survey, baseline, .. } = *search;
+    if survey.has_single_history() {
+        return search.propose_newest_wal(survey, baseline, &inputs.facts);
     }
 
-    for history in log_comparison.history_groups().inputs_by_history_if_several() {
+    for history in survey.kinship().inputs_by_history_if_several() {
         if search.has_found_lossless_state() {
             break;
         }
 
         let facts = inputs.facts_ignoring_unselected_dirs(|dir| history.contains(&dir));
-        search.propose_newest_wal(&Survey::new(&facts), &facts)?;
+        let survey = Survey::new(&facts);
+        search.propose_newest_wal(&survey, &Baseline::new(&survey, &facts), &facts)?;
     }
 
     Ok(())
@@ -255,7 +261,7 @@ fn propose_backups_with_restored_wals(
                 proposal.loss_checks_of(wal_input).any(|loss_check| {
                     loss_check.origin == ReportedFileOrigin::InputItself
                         && loss_check.shares_raft_log_with_recovered_data()
-                        && loss_check.unrecovered_entry_range().is_some()
+                        && loss_check.entries.is_some()
                 });
             is_earlier_state_of_same_raft_log || proposal.has_all_writes_of(wal_input)
         };
@@ -284,7 +290,7 @@ fn post_restore_wals_without_own_db(inputs: &RecoveryInputs<'_>) -> Vec<InputInd
     let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
         let begins_with_restore =
             input.facts.log.as_ref().is_some_and(LogFacts::begins_with_restore);
-        let is_wal_given_with_backup = input.facts.is_backup_file();
+        let is_wal_given_with_backup = input.facts.is_backup_file;
         begins_with_restore && (input.facts.has_lost_db() || is_wal_given_with_backup)
     }));
 

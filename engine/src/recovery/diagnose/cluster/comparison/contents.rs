@@ -23,22 +23,20 @@ const MAX_LISTED_KEYS: usize = 20;
 /// Groups of paths with equal contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// The paths with equal contents, by index. The largest group comes first. A path that agrees
+    /// The paths with equal contents. The largest group comes first. A path that agrees
     /// with several groups is in none.
-    pub groups: Vec<Vec<usize>>,
+    pub groups: Vec<Vec<InputIndex>>,
     /// The differences between the groups.
     pub differences: Vec<Differing>,
     /// The paths whose db differs from their own log, so their contents are wrong.
-    pub changed: Vec<usize>,
+    pub contradicted_by_wal: Vec<InputIndex>,
 }
 
 /// The differences between two states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Differing {
-    /// Index of one path.
-    pub one: usize,
-    /// Index of the other path.
-    pub other: usize,
+    pub one: InputIndex,
+    pub other: InputIndex,
     /// The differences.
     pub difference: Difference,
 }
@@ -46,8 +44,7 @@ pub struct Differing {
 /// The records of a path.
 #[derive(Debug)]
 pub struct Content<'a> {
-    /// Index of the path.
-    pub place: usize,
+    pub input: InputIndex,
     /// Raft index of the last entry in it, if all members have the same contents after that.
     pub applied: Option<u64>,
     /// All records.
@@ -66,7 +63,7 @@ pub(crate) enum DataComparison {
 
 impl Differing {
     pub(super) fn inputs(&self) -> [InputIndex; 2] {
-        [self.one, self.other].map(InputIndex::new)
+        [self.one, self.other]
     }
 }
 
@@ -81,11 +78,7 @@ impl<'a> Content<'a> {
         let store = Store::new(db);
         let key_space = KeySpace::open(&store)?;
 
-        Ok(Some(Self { place: input.as_usize(), applied: applied_index, store, space: key_space }))
-    }
-
-    pub(super) fn input(&self) -> InputIndex {
-        InputIndex::new(self.place)
+        Ok(Some(Self { input, applied: applied_index, store, space: key_space }))
     }
 
     /// Compares this member's data with that of `newer`, whose revision is at least as high.
@@ -147,17 +140,6 @@ impl<'a> Content<'a> {
 }
 
 impl Contents {
-    /// Compares the data of several members, and groups those that agree. More than one group means
-    /// that they have diverged.
-    ///
-    /// # Errors
-    /// If a page or record is damaged.
-    pub fn compare(inputs: &[Content<'_>], progress: &dyn Progress) -> Result<Self, Error> {
-        Self::group_by_equal_data(&newest_first(inputs), |newer, older| {
-            older.compare_with_newer(newer, progress)
-        })
-    }
-
     /// Each input is compared with the first of every group. It joins a group if it equals only
     /// that one, and starts a new group if it equals none and differs from at least one. Otherwise
     /// it is left out. `compare_data` gets its two arguments in the order of `inputs`.
@@ -179,8 +161,8 @@ impl Contents {
                         let revision = difference.first_revision.unwrap_or(difference.keys_at);
                         revision_of_difference = revision_of_difference.max(Some(revision));
                         differences.push(Differing {
-                            one: group.representative.input().as_usize(),
-                            other: input.input().as_usize(),
+                            one: group.representative.input,
+                            other: input.input,
                             difference,
                         });
                     }
@@ -212,10 +194,6 @@ impl Contents {
         Ok(Self { groups, differences, ..Self::default() })
     }
 
-    pub(crate) fn input_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
-        self.groups.iter().map(|group| group.iter().copied().map(InputIndex::new).collect())
-    }
-
     pub(crate) fn do_inputs_hold_different_data(&self) -> bool {
         self.groups.len() > 1
     }
@@ -228,53 +206,46 @@ impl Contents {
         self.is_in_any_group(input)
             && self
                 .inputs_with_correct_data()
-                .is_some_and(|correct_inputs| !correct_inputs.contains(&input.as_usize()))
+                .is_some_and(|correct_inputs| !correct_inputs.contains(&input))
     }
 
     fn group_number_of(&self, input: InputIndex) -> Option<usize> {
-        self.groups.iter().position(|group| group.contains(&input.as_usize()))
+        self.groups.iter().position(|group| group.contains(&input))
     }
 
     pub(crate) fn mark_contradicted_by_wal(
         &mut self,
         inputs: impl IntoIterator<Item = InputIndex>,
     ) {
-        self.changed.extend(inputs.into_iter().map(InputIndex::as_usize));
+        self.contradicted_by_wal.extend(inputs);
     }
 
     pub(super) fn is_contradicted_by_wal(&self, input: InputIndex) -> bool {
-        self.changed.contains(&input.as_usize())
+        self.contradicted_by_wal.contains(&input)
     }
 
-    /// The indexes of the inputs whose data is taken to be correct: the group with more than half
+    /// The inputs whose data is taken to be correct: the group with more than half
     /// of the grouped inputs, or else the only group with a db that its own WAL does not
     /// contradict. Returns `None` if neither rule selects a group.
-    pub fn right(&self) -> Option<&[usize]> {
-        self.inputs_with_correct_data()
-    }
-
-    pub(crate) fn inputs_with_correct_data(&self) -> Option<&[usize]> {
+    pub(crate) fn inputs_with_correct_data(&self) -> Option<&[InputIndex]> {
         if self.has_majority() {
             let largest_group = self.groups.first()?;
             return Some(largest_group);
         }
 
-        let mut plausible_groups = self.groups.iter().filter(|group| {
-            group.iter().any(|&input| !self.is_contradicted_by_wal(InputIndex::new(input)))
-        });
+        let mut plausible_groups = self
+            .groups
+            .iter()
+            .filter(|group| group.iter().any(|&input| !self.is_contradicted_by_wal(input)));
         let first_plausible_group = plausible_groups.next()?;
         let is_only_plausible_group = plausible_groups.next().is_none();
 
         is_only_plausible_group.then_some(first_plausible_group)
     }
 
-    /// How the data of the inputs at the indexes `one` and `other` differs. The result comes from
+    /// How the data of the inputs `a` and `b` differs. The result comes from
     /// comparing one representative of each input's group. Returns `None` if both are in one group,
     /// either is in none, or no difference was recorded.
-    pub fn between(&self, one: usize, other: usize) -> Option<&Difference> {
-        self.difference_between(InputIndex::new(one), InputIndex::new(other))
-    }
-
     pub(crate) fn difference_between(&self, a: InputIndex, b: InputIndex) -> Option<&Difference> {
         let group_a = self.group_number_of(a)?;
         let group_b = self.group_number_of(b)?;
@@ -304,8 +275,7 @@ impl Contents {
 /// revisions.
 pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
     let mut sorted = Vec::from_iter(inputs);
-    sorted
-        .stable_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input()));
+    sorted.stable_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input));
     sorted
 }
 
@@ -339,10 +309,10 @@ impl<'a> EqualDataGroup<'_, 'a> {
         Ok(())
     }
 
-    fn input_indexes(&self) -> Vec<usize> {
+    fn input_indexes(&self) -> Vec<InputIndex> {
         std::iter::once(&self.representative)
             .chain(&self.inputs_matching_representative)
-            .map(|content| content.place)
+            .map(|content| content.input)
             .collect()
     }
 }
@@ -398,7 +368,7 @@ impl Held {
         Self { entries: entry_count, keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(), count }
     }
 
-    /// Summarizes what is lost without the WAL entries in the inclusive `index_range`: the keys
+    /// Summarizes what is lost without the WAL entries in `raft_indexes`: the keys
     /// that they put or delete. For a deleted range, only its first key is listed.
     ///
     /// `keys_of_member_lacking_range` is the key space of a member without these entries. A key
@@ -407,20 +377,7 @@ impl Held {
     ///
     /// # Errors
     /// If a record of `keys_of_member_lacking_range` is damaged.
-    pub fn in_log(
-        log: &Log<'_>,
-        index_range: (u64, u64),
-        keys_of_member_lacking_range: Option<&View<'_>>,
-    ) -> Result<Option<Self>, Error> {
-        let (first_index, last_index) = index_range;
-        Self::summarize_wal_writes_unless_redundant(
-            log,
-            first_index..=last_index,
-            keys_of_member_lacking_range,
-        )
-    }
-
-    pub(crate) fn summarize_wal_writes_unless_redundant(
+    pub(crate) fn from_wal_entries(
         log: &Log<'_>,
         raft_indexes: RangeInclusive<u64>,
         keys_of_member_lacking_range: Option<&View<'_>>,
@@ -468,10 +425,6 @@ impl Held {
     ///
     /// # Errors
     /// If a page or record is damaged.
-    pub fn behind(key_space: &KeySpace<'_>, after_revision: i64) -> Result<Self, Error> {
-        Self::writes_after_revision(key_space, after_revision)
-    }
-
     pub(crate) fn writes_after_revision(
         key_space: &KeySpace<'_>,
         after_revision: i64,

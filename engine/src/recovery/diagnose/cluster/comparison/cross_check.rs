@@ -80,7 +80,7 @@ fn inputs_checkable_by_wal_replay_oldest_first(inputs: &RecoveryInputs<'_>) -> V
 
     // Among equals, a backup comes first, because it has a checksum.
     checkable.stable_sort_by_key(|input| {
-        let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index());
+        let applied_index = input.facts.recoverable_state().map(|state| state.consistent_index);
         let is_data_dir = input.facts.is_data_dir();
         (applied_index, is_data_dir, &input.facts.path, input.index)
     });

@@ -70,13 +70,12 @@ impl DataDivergence {
     /// files are compared too, unless the WALs show several clusters or histories.
     pub fn find(
         inputs: &RecoveryInputs<'_>,
-        log_comparison: &Survey,
+        survey: &Survey,
         dirs_grouped_by_data: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let mut divergence =
-            Self::between_data_dirs(&inputs.facts, log_comparison, dirs_grouped_by_data);
-        if log_comparison.has_single_history() {
-            divergence.add_snapshot_files_to_comparison(inputs, log_comparison)?;
+        let mut divergence = Self::between_data_dirs(&inputs.facts, survey, dirs_grouped_by_data);
+        if survey.has_single_history() {
+            divergence.add_snapshot_files_to_comparison(inputs, survey)?;
         }
 
         Ok(divergence.none_if_all_agree())
@@ -85,13 +84,9 @@ impl DataDivergence {
     /// Combines `data_groups`, the grouping of the data dirs by equal data, with what is needed to
     /// tell which group is right: the voters, the member of each dir, and whether every two dirs
     /// that differ share a WAL entry. Snapshot files are left out.
-    pub fn between_data_dirs(
-        facts: &[Facts],
-        log_comparison: &Survey,
-        data_groups: &Contents,
-    ) -> Self {
+    pub fn between_data_dirs(facts: &[Facts], survey: &Survey, data_groups: &Contents) -> Self {
         let voters =
-            log_comparison.quorum.iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
+            survey.quorum().into_iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
         let data_dirs = facts.with_input_indexes().filter(|(_, input)| input.is_data_dir());
         let member_by_input =
             data_dirs.filter_map(|(input, dir)| Some((input, dir.member?))).collect_map();
@@ -120,7 +115,7 @@ impl DataDivergence {
     fn add_snapshot_files_to_comparison(
         &mut self,
         inputs: &RecoveryInputs<'_>,
-        log_comparison: &Survey,
+        survey: &Survey,
     ) -> Result<(), AgainstError> {
         let has_dirs = self.inputs_grouped_by_data.has_compared_inputs();
         let mut snapshots = self.find_snapshots_of_members_without_dir(inputs, has_dirs)?;
@@ -130,7 +125,7 @@ impl DataDivergence {
         }
 
         snapshots.stable_sort_by_key(|snapshot| {
-            (Reverse(snapshot.state.consistent_index()), snapshot.content.input())
+            (Reverse(snapshot.state.consistent_index), snapshot.content.input)
         });
         let do_dirs_name_voters = has_dirs && !self.voters.is_empty();
         if !do_dirs_name_voters && let Some(newest_snapshot) = snapshots.first() {
@@ -141,9 +136,9 @@ impl DataDivergence {
         let mut snapshot_contents = Vec::new();
         for MemberSnapshot { source_member, state, content } in snapshots {
             self.snapshot_file_positions
-                .insert(content.input(), infer_position_in_raft_log(inputs, state, &content));
+                .insert(content.input, infer_position_in_raft_log(inputs, state, &content));
             if let Some(member) = source_member {
-                self.member_by_input.insert(content.input(), member);
+                self.member_by_input.insert(content.input, member);
             }
             snapshot_contents.push(content);
         }
@@ -151,7 +146,7 @@ impl DataDivergence {
         self.inputs_grouped_by_data = group_dirs_and_snapshots_by_data(
             inputs,
             &RepairedMembers::none(),
-            log_comparison,
+            survey,
             &snapshot_contents,
             |first, second| self.compare_data(inputs, first, second),
         )?;
@@ -199,7 +194,7 @@ impl DataDivergence {
         newer_dir_or_any_snapshot: &Content<'_>,
         other: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
-        if self.is_snapshot(newer_dir_or_any_snapshot.input()) || self.is_snapshot(other.input()) {
+        if self.is_snapshot(newer_dir_or_any_snapshot.input) || self.is_snapshot(other.input) {
             self.compare_with_snapshot(inputs, newer_dir_or_any_snapshot, other)
         } else {
             other.compare_with_newer(newer_dir_or_any_snapshot, inputs.progress)
@@ -218,7 +213,7 @@ impl DataDivergence {
         snapshot: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
         let raft_position_of = |content: &Content<'_>| {
-            let state = inputs.facts.for_input(content.input())?.recoverable_state()?;
+            let state = inputs.facts.for_input(content.input)?.recoverable_state()?;
             Some(infer_position_in_raft_log(inputs, state, content))
         };
         let Some(db_position) = raft_position_of(db) else {
@@ -235,10 +230,10 @@ impl DataDivergence {
         )?;
         let DataComparison::Different(difference) = &comparison else { return Ok(comparison) };
 
-        let member_of_db = self.member_of(db.input());
+        let member_of_db = self.member_of(db.input);
         let is_same_member =
-            member_of_db.is_some() && member_of_db == self.member_of(snapshot.input());
-        let may_be_uncommitted = inputs.facts.for_input(db.input()).is_some_and(|dir| {
+            member_of_db.is_some() && member_of_db == self.member_of(snapshot.input);
+        let may_be_uncommitted = inputs.facts.for_input(db.input).is_some_and(|dir| {
             can_uncommitted_entries_explain(dir, &snapshot_position, difference)
         });
 
@@ -258,7 +253,7 @@ impl DataDivergence {
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
     pub fn compared_inputs(&self) -> Vec<InputIndex> {
-        Vec::from_iter(self.inputs_grouped_by_data.input_groups().flatten().collect_set())
+        Vec::from_iter(self.inputs_grouped_by_data.groups.iter().flatten().copied().collect_set())
     }
 
     /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that
@@ -321,7 +316,7 @@ impl DataDivergence {
 
     /// The groups of inputs with equal data that may be correct.
     fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
-        self.inputs_grouped_by_data.input_groups().filter(|group| {
+        self.inputs_grouped_by_data.groups.iter().cloned().filter(|group| {
             group.iter().any(|&input| !self.inputs_grouped_by_data.is_contradicted_by_wal(input))
         })
     }
@@ -334,7 +329,7 @@ impl DataDivergence {
     /// member, and the result is `None`.
     fn quorum_group(&self) -> Option<Vec<InputIndex>> {
         let counted_voters: usize =
-            self.inputs_grouped_by_data.input_groups().map(|group| self.voter_count(&group)).sum();
+            self.inputs_grouped_by_data.groups.iter().map(|group| self.voter_count(group)).sum();
         let is_some_voter_counted_twice = counted_voters > self.voters.len();
         if is_some_voter_counted_twice {
             return None;
@@ -490,7 +485,7 @@ fn seems_to_have_applied_entries_twice(
     let Some(reference_state) = state_of(reference) else { return false };
 
     let extra_entries =
-        suspect_state.consistent_index().saturating_sub(reference_state.consistent_index());
+        suspect_state.consistent_index.saturating_sub(reference_state.consistent_index);
     let highest_possible_revision = reference_state.revision.saturating_add_unsigned(extra_entries);
     suspect_state.revision > highest_possible_revision
 }
@@ -507,7 +502,7 @@ fn infer_position_in_raft_log(
     content: &Content<'_>,
 ) -> PositionInRaftLog {
     let index_after_wal_replay = content.applied;
-    let applied_index = index_after_wal_replay.unwrap_or(state.consistent_index());
+    let applied_index = index_after_wal_replay.unwrap_or(state.consistent_index);
 
     let max_revisions_written = applied_index.saturating_sub(count_bootstrap_entries(state));
     let min_revision_at_log_start = content
@@ -521,7 +516,7 @@ fn infer_position_in_raft_log(
         term: state.term.filter(|term| *term > 0),
         members: state.members.iter().map(|member| member.id).collect_set(),
         min_revision_at_log_start,
-        looks_rewritten_by_etcdsnap: has_no_free_page(inputs, content.input()),
+        looks_rewritten_by_etcdsnap: has_no_free_page(inputs, content.input),
     }
 }
 

@@ -46,28 +46,6 @@ pub struct Examined {
 }
 
 impl Examined {
-    /// Verifies and diagnoses the data dir or snapshot file that was opened from `path`. `options`
-    /// must be those with which it was opened, and include all entries of its WAL.
-    ///
-    /// # Errors
-    /// If the work was interrupted, the files changed, or a page of a db that the verification
-    /// found sound is damaged.
-    pub fn new(
-        path: &Path,
-        opened: Opened,
-        options: &Options,
-        progress: &dyn Progress,
-    ) -> Result<Self, AgainstError> {
-        let with_revision_times = true;
-        let mut examined =
-            Self::verify_and_diagnose(path, opened, options, with_revision_times, progress)?;
-
-        let requested_release = None;
-        examined.check_release_compatibility(requested_release);
-
-        Ok(examined)
-    }
-
     /// Verifies and diagnoses the data dir or snapshot file that was opened from `path` with
     /// `options`. Fails if its files changed meanwhile. `with_revision_times` also estimates when
     /// each revision was written, which takes another pass over all records.
@@ -131,7 +109,7 @@ impl Examined {
             |raft_index| membership::proven(&log, &snapfiles, raft_index).unwrap_or_default();
 
         let mut members = members_at(log_facts.last().index);
-        if let Some(last_change) = &log_facts.change {
+        if let Some(last_change) = &log_facts.last_membership_change {
             let index_before_conf_change = last_change.index.saturating_sub(1);
             members.extend(members_at(index_before_conf_change));
         }
@@ -147,7 +125,7 @@ impl Examined {
         let nested_data_dir = if path.is_dir() { path_suggestions.meant() } else { None };
 
         let facts = Facts {
-            is_file: archive::is_file(path),
+            is_backup_file: archive::is_file(path),
             inside: nested_data_dir.map(Path::to_path_buf),
             running: datadir::is_in_use(path),
             ..Facts::with_only_diagnosis(path, Err(problem))
@@ -227,7 +205,7 @@ impl InputExaminer<'_> {
 
         let unused_files_with_extra_data = unused_files.into_iter().filter(|file| file.is_needed);
         let mut facts = Facts {
-            is_file: member_files.is_none(),
+            is_backup_file: member_files.is_none(),
             member: wal_metadata.map(|metadata| MemberId(metadata.node_id())),
             cluster: wal_metadata.map(|metadata| ClusterId(metadata.cluster_id())),
             log,
@@ -279,9 +257,9 @@ impl InputExaminer<'_> {
             verification,
             store,
             running: is_running_if_known,
-            against: wal_comparison.as_ref(),
-            received: &dbs_received_from_leader,
-            strays: &unused_files,
+            wal_comparison: wal_comparison.as_ref(),
+            received_dbs: &dbs_received_from_leader,
+            unused_files: &unused_files,
         };
         let diagnosis = diagnose_without_listing_leftover_files(&evidence).map_err(Error::from)?;
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-pub use super::log_facts::{Conf, LastChange, LogFacts, Mark, Position};
+pub use super::log_facts::{Conf, LogFacts, Position};
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::ids::{ClusterId, MemberId},
@@ -26,7 +26,7 @@ pub struct StateFacts {
     /// Term of that entry according to the db.
     pub term: Option<u64>,
     /// Index of the last entry in the db, with the log applied.
-    pub contained: u64,
+    pub consistent_index: u64,
     /// The newest revision.
     pub revision: i64,
     /// When the newest revision was written.
@@ -52,10 +52,6 @@ pub struct StateFacts {
 }
 
 impl StateFacts {
-    pub(crate) fn consistent_index(&self) -> u64 {
-        self.contained
-    }
-
     pub(crate) fn has_stored_keys(&self) -> bool {
         self.revision > EMPTY_STORE_REVISION
     }
@@ -67,7 +63,7 @@ pub struct Facts {
     /// The path as the caller gave it.
     pub path: PathBuf,
     /// Whether the path is a file and not a member's dir.
-    pub is_file: bool,
+    pub is_backup_file: bool,
     /// The member that the log belongs to.
     pub member: Option<MemberId>,
     /// The cluster that the log belongs to.
@@ -106,7 +102,7 @@ impl Facts {
         Self {
             path: path.to_path_buf(),
             judged: diagnosis_or_open_error,
-            is_file: false,
+            is_backup_file: false,
             member: None,
             cluster: None,
             log: None,
@@ -157,7 +153,7 @@ impl Facts {
 
     /// Unlike `log`, this is `None` if all facts come from the db.
     pub(super) fn wal_facts(&self) -> Option<&LogFacts> {
-        self.log.as_ref().filter(|log| !log.is_wal_missing())
+        self.log.as_ref().filter(|log| !log.is_wal_missing)
     }
 
     pub(super) fn is_wal_intact(&self) -> bool {
@@ -181,7 +177,7 @@ impl Facts {
     }
 
     pub(crate) fn is_member_with_data(&self) -> bool {
-        !self.is_file && self.recoverable_state().is_some_and(StateFacts::has_stored_keys)
+        !self.is_backup_file && self.recoverable_state().is_some_and(StateFacts::has_stored_keys)
     }
 
     /// Whether the db and the WAL give different states, and the files do not show which is right.
@@ -191,10 +187,6 @@ impl Facts {
 
     /// Returns whether the diagnosis found that the db contradicts the member's own WAL, through
     /// changed values or missing writes. Differences that were not rated as damage do not count.
-    pub fn differs_from_log(&self) -> bool {
-        self.db_contradicts_wal()
-    }
-
     pub(crate) fn db_contradicts_wal(&self) -> bool {
         self.findings().iter().any(|finding| {
             let is_db_wal_mismatch = matches!(
@@ -206,10 +198,6 @@ impl Facts {
     }
 
     /// Whether nothing was ever stored here, as far as the files show.
-    pub fn has_nothing(&self) -> bool {
-        self.never_stored_data()
-    }
-
     pub(crate) fn never_stored_data(&self) -> bool {
         self.verdict() == Some(Verdict::Empty) || self.never_had_leader_or_keys()
     }
@@ -222,10 +210,6 @@ impl Facts {
     }
 
     /// Whether this is the dir of a new member that never had a leader or a key.
-    pub fn is_new(&self) -> bool {
-        self.never_had_leader_or_keys()
-    }
-
     pub(crate) fn never_had_leader_or_keys(&self) -> bool {
         let never_had_leader = |log: &LogFacts| {
             let covers_whole_life_of_member = log.from_start;
@@ -240,10 +224,6 @@ impl Facts {
 
     /// Returns the facts about this input's db if its data can be recovered without salvage. `None`
     /// means that the input is unreadable, is too damaged, or has nothing to recover.
-    pub fn usable(&self) -> Option<&StateFacts> {
-        self.recoverable_state()
-    }
-
     pub(crate) fn recoverable_state(&self) -> Option<&StateFacts> {
         let is_recoverable =
             self.verdict()? < Verdict::SalvageOnly && !self.recovery_methods().is_empty();
@@ -262,10 +242,6 @@ impl Facts {
     /// Returns the term and index of the last raft entry in the data that this input can recover,
     /// for ranking inputs by how recent they are. An unknown term is 0, which ranks lowest. Returns
     /// `None` if the db is unusable or has no applied index, as for a snapshot file.
-    pub fn reach(&self) -> Option<Position> {
-        self.last_recoverable_entry()
-    }
-
     pub(crate) fn last_recoverable_entry(&self) -> Option<Position> {
         let state = self.recoverable_state()?;
         let applied_index = state.applied?;
@@ -298,11 +274,7 @@ impl Facts {
     }
 
     pub(crate) fn is_data_dir(&self) -> bool {
-        !self.is_file
-    }
-
-    pub(crate) fn is_backup_file(&self) -> bool {
-        self.is_file
+        !self.is_backup_file
     }
 
     pub(crate) fn open_error(&self) -> Option<&str> {

@@ -5,29 +5,25 @@
 
 use std::cmp::Reverse;
 
-use super::{facts::Facts, history::relate, pair::Pair, survey::Survey};
+use super::{baseline::Baseline, facts::Facts, history::relate, pair::Pair, survey::Survey};
 use crate::{
     base::collections::StableSort,
     recovery::input_index::{InputIndex, PerInput},
 };
 
 impl Survey {
-    /// Finds ways to recover more than the chosen input holds, by replaying one member's WAL on the
+    /// Finds ways to recover more than the `baseline` holds, by replaying one member's WAL on the
     /// db of another input.
     ///
-    /// A WAL qualifies if it ranks above the chosen state: first by having every entry known to be
+    /// A WAL qualifies if it ranks above that member: first by having every entry known to be
     /// committed, then by its last term and index. It is paired with each db that it can continue,
     /// and the best pair comes first. Empty if the inputs contradict each other.
-    pub fn pairs(&self, facts: &[Facts]) -> Vec<Pair> {
-        self.newer_wals_with_other_dbs_best_first(facts)
-    }
-
-    pub(crate) fn newer_wals_with_other_dbs_best_first(&self, facts: &[Facts]) -> Vec<Pair> {
-        if self.is_contradictory() {
+    pub(crate) fn newer_wal_pairs(&self, facts: &[Facts], baseline: &Baseline) -> Vec<Pair> {
+        if !self.has_single_history() || baseline.is_undecided {
             return Vec::new();
         }
 
-        let wal_inputs = self.inputs_with_wal_ahead_of_recovery_source(facts);
+        let wal_inputs = self.wals_ahead_of(facts, baseline.member);
         wal_inputs
             .into_iter()
             .flat_map(|wal_input| pair_wal_with_other_dbs(facts, wal_input))
@@ -35,8 +31,8 @@ impl Survey {
     }
 
     /// The best WAL comes first.
-    fn inputs_with_wal_ahead_of_recovery_source(&self, facts: &[Facts]) -> Vec<InputIndex> {
-        let source_rank = self.recovery_source().and_then(|input| {
+    fn wals_ahead_of(&self, facts: &[Facts], member: Option<InputIndex>) -> Vec<InputIndex> {
+        let member_rank = member.and_then(|input| {
             let last_applied = facts.for_input(input)?.last_recoverable_entry()?;
             Some(self.rank_log_by_recency(facts, input, last_applied))
         });
@@ -47,7 +43,7 @@ impl Survey {
                 && let Some(wal) = dir.wal_facts()
             {
                 let rank = self.rank_log_by_recency(facts, input, wal.last());
-                if Some(rank) > source_rank {
+                if Some(rank) > member_rank {
                     ranked_inputs.push((rank, input));
                 }
             }
@@ -81,9 +77,9 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
         is_index_known && leaves_no_gap && has_later_entries
     };
 
-    if db_input.is_backup_file() {
+    if db_input.is_backup_file {
         // Whether the histories match is checked later, when the file is opened with the WAL.
-        let applied_index = db_state.consistent_index();
+        let applied_index = db_state.consistent_index;
         return wal_continues_from(applied_index).then_some(ReplayStart::DbAlone { applied_index });
     }
 
@@ -124,9 +120,9 @@ fn pair_wal_with_other_dbs(facts: &[Facts], wal_input: InputIndex) -> Vec<Pair> 
     bases.stable_sort_by_key(best_start_first);
 
     let to_pair = |base: &ReplayBase| Pair {
-        log: wal_input.as_usize(),
-        db: base.db_input.as_usize(),
-        after_own: matches!(base.start, ReplayStart::DbWithItsOwnWalApplied { .. }),
+        wal_input,
+        db_input: base.db_input,
+        applies_own_wal_first: matches!(base.start, ReplayStart::DbWithItsOwnWalApplied { .. }),
     };
     bases.iter().map(to_pair).collect()
 }

@@ -52,7 +52,7 @@ pub fn relate(a: &Facts, b: &Facts) -> Option<Relation> {
     let log_b = b.log.as_ref()?;
     let split_at_unknown_index = Relation::Split { at: None };
 
-    let is_either_wal_missing = log_a.is_wal_missing() || log_b.is_wal_missing();
+    let is_either_wal_missing = log_a.is_wal_missing || log_b.is_wal_missing;
     if is_either_wal_missing && have_disjoint_members(&log_a.conf, &log_b.conf) {
         return Some(split_at_unknown_index);
     }

@@ -88,7 +88,7 @@ impl<'i> RecoveryInputs<'i> {
     ) -> Vec<Facts> {
         let mut copies = Vec::new();
         for (input, facts) in self.facts.with_input_indexes() {
-            if is_selected(input) || facts.is_backup_file() {
+            if is_selected(input) || facts.is_backup_file {
                 copies.push(facts.clone());
             } else {
                 let placeholder_without_data =
@@ -139,9 +139,8 @@ impl<'i> RecoveryInputs<'i> {
 
     /// The snapshots and copies of a db that are intact enough to recover from.
     pub fn usable_backups(&self) -> impl Iterator<Item = OpenedInput<'_, 'i>> {
-        self.all_opened().filter(|input| {
-            input.facts.is_backup_file() && input.facts.recoverable_state().is_some()
-        })
+        self.all_opened()
+            .filter(|input| input.facts.is_backup_file && input.facts.recoverable_state().is_some())
     }
 
     /// The user's settings for file access, without those for WAL replay, and the separate WAL

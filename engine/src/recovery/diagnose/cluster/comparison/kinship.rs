@@ -16,22 +16,15 @@ use crate::{
 
 impl Kinship {
     pub(crate) fn from_histories(groups: &[Vec<InputIndex>], splits: Vec<Parting>) -> Self {
-        let groups =
-            groups.iter().map(|group| group.iter().map(|input| input.as_usize()).collect());
-        Self::Histories { groups: groups.collect(), partings: splits }
+        Self::Histories { groups: groups.to_vec(), partings: splits }
     }
 
     /// The inputs of each cluster or history. Empty if there is only one.
     pub(crate) fn inputs_by_history_if_several(&self) -> Vec<Vec<InputIndex>> {
-        let to_input_indexes =
-            |group: &Vec<usize>| group.iter().copied().map(InputIndex::new).collect();
-
         match self {
             Self::One => Vec::new(),
-            Self::Clusters(clusters) => {
-                clusters.iter().map(|(_, group)| to_input_indexes(group)).collect()
-            }
-            Self::Histories { groups, .. } => groups.iter().map(to_input_indexes).collect(),
+            Self::Clusters(clusters) => clusters.iter().map(|(_, group)| group.clone()).collect(),
+            Self::Histories { groups, .. } => groups.clone(),
         }
     }
 }
@@ -40,7 +33,7 @@ impl Parting {
     pub(crate) const UNKNOWN_RAFT_INDEX: Option<u64> = None;
 
     pub(crate) fn between(a: InputIndex, b: InputIndex, split_index: Option<u64>) -> Self {
-        Self { one: a.as_usize(), other: b.as_usize(), at: split_index }
+        Self { one: a, other: b, at: split_index }
     }
 }
 
@@ -48,8 +41,8 @@ pub(super) fn group_by_cluster_and_history(
     facts: &[Facts],
     keyspace_comparison: &Contents,
 ) -> Kinship {
-    let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<usize>> = BTreeMap::new();
-    for (input_index, input) in facts.iter().enumerate() {
+    let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<InputIndex>> = BTreeMap::new();
+    for (input_index, input) in facts.with_input_indexes() {
         if let Some(cluster) = input.cluster {
             inputs_by_cluster.entry(cluster).or_default().push(input_index);
         }

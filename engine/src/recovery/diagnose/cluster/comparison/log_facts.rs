@@ -148,15 +148,15 @@ pub struct LogFacts {
     /// the log has lost.
     pub db: Position,
     /// Whether there is no log, so that all facts come from the db.
-    pub from_db: bool,
+    pub is_wal_missing: bool,
     /// The term in the hard state.
     pub term: u64,
     /// The terms that its hard states have, with the id of the member that got the vote, or 0 for
     /// none.
     pub votes: Vec<(u64, u64)>,
     /// Index up to which the member's own files prove that entries are committed. At most the index
-    /// of `tip`.
-    pub known: u64,
+    /// of `last_entry_in_wal_or_db`.
+    pub recorded_commit_index: u64,
     /// A server starts with the membership that was valid after the entry with this index: the last
     /// one that its files prove to be committed, without the db. It learns of later changes from a
     /// leader.
@@ -167,7 +167,7 @@ pub struct LogFacts {
     /// The membership after all entries.
     pub conf: Conf,
     /// The last membership change after `start`.
-    pub change: Option<LastChange>,
+    pub last_membership_change: Option<LastChange>,
     /// Index of the snapshot with which the log started, if a restore created it.
     pub restored: Option<u64>,
     /// If a restore created the log, the number of requests since then that depend on the restored
@@ -207,7 +207,7 @@ impl LogFacts {
             marks: entry_terms_and_hashes,
             db: last_db_entry,
             conf: membership.final_conf,
-            change: membership.last_change,
+            last_membership_change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
             from_start: covers_whole_life_of_member,
@@ -218,7 +218,7 @@ impl LogFacts {
 
         let commit_index = commit_index_in_wal.max(last_db_entry.index);
         facts.term = log.hard_state.term().max(facts.last_entry_in_wal_or_db().term);
-        facts.known = commit_index.min(facts.last_entry_in_wal_or_db().index);
+        facts.recorded_commit_index = commit_index.min(facts.last_entry_in_wal_or_db().index);
 
         let has_lost_end = snapfiles.iter().any(|snapfile| snapfile.covers_entries_lost_from(log))
             || commit_index > facts.last().index;
@@ -241,11 +241,7 @@ impl LogFacts {
     /// Returns a warning to append to the advice to rebuild a restored member from its WAL alone.
     /// It counts the requests whose outcome depends on the restored data, which the WAL does not
     /// contain. The text is empty if there are none.
-    pub fn lacks_dependent(&self) -> String {
-        self.warning_about_replay_without_restored_backup()
-    }
-
-    pub(crate) fn warning_about_replay_without_restored_backup(&self) -> String {
+    pub(crate) fn dependent_writes_warning(&self) -> String {
         let writes_depending_on_backup = self.dependent;
         if writes_depending_on_backup == 0 {
             return String::new();
@@ -266,11 +262,7 @@ impl LogFacts {
     /// Uses the membership in the db if the log has lost the entries that changed it. If both list
     /// the same members, the log takes precedence, because a db of 3.5 can list a promoted member
     /// as a learner.
-    pub fn conf_by_db(&mut self, db_conf: &Conf) {
-        self.replace_conf_if_db_lists_other_members(db_conf);
-    }
-
-    pub(super) fn replace_conf_if_db_lists_other_members(&mut self, db_conf: &Conf) {
+    pub(super) fn update_conf_from_db(&mut self, db_conf: &Conf) {
         let lists_other_members = db_conf.sorted_member_ids() != self.conf.sorted_member_ids();
         let db_knows_membership = !db_conf.voters.is_empty();
         if lists_other_members && db_knows_membership {
@@ -288,10 +280,10 @@ impl LogFacts {
             start: last_applied,
             first: last_applied.index.saturating_add(1),
             db: last_applied,
-            from_db: true,
+            is_wal_missing: true,
             conf,
             term: last_applied.term,
-            known: commit_index,
+            recorded_commit_index: commit_index,
             ..Self::default()
         }
     }
@@ -313,10 +305,6 @@ impl LogFacts {
 
     /// The last entry that the member is known to have had: that of its log, or that of its db if
     /// the log has lost its end.
-    pub fn tip(&self) -> Position {
-        self.last_entry_in_wal_or_db()
-    }
-
     pub(crate) fn last_entry_in_wal_or_db(&self) -> Position {
         let last_wal_entry = self.last();
         let is_db_ahead_of_wal = self.db.index > last_wal_entry.index;
@@ -374,10 +362,6 @@ impl LogFacts {
 
     /// Returns the lowest raft index whose term the log records: that of its first entry or of its
     /// raft snapshot. Returns 1 if it has neither.
-    pub fn lowest(&self) -> u64 {
-        self.first_comparable_index()
-    }
-
     pub(crate) fn first_comparable_index(&self) -> u64 {
         let first_entry_index = self.first;
         let snapshot_index = self.start.index;
@@ -419,12 +403,12 @@ impl LogFacts {
     }
 
     /// Returns the highest raft index that the files of `member` prove to be committed. This is
-    /// normally the recorded commit index, `self.known`. A sole voter is its own majority, so all
+    /// normally the recorded commit index, `self.recorded_commit_index`. A sole voter is its own majority, so all
     /// entries of its WAL count if that is undamaged. A membership change that may be uncommitted
     /// is ignored in deciding who votes.
     pub fn committed(&self, member: Option<MemberId>) -> u64 {
-        let recorded_commit_index = self.known;
-        let committed_conf = match &self.change {
+        let recorded_commit_index = self.recorded_commit_index;
+        let committed_conf = match &self.last_membership_change {
             Some(change) if change.index > recorded_commit_index => &change.before,
             _ => &self.conf,
         };
@@ -442,18 +426,6 @@ impl LogFacts {
 
     pub(super) fn has_vote(&self, vote: RaftVote) -> bool {
         self.recorded_votes().any(|recorded| recorded == vote)
-    }
-
-    pub(crate) fn recorded_commit_index(&self) -> u64 {
-        self.known
-    }
-
-    pub(crate) fn is_wal_missing(&self) -> bool {
-        self.from_db
-    }
-
-    pub(crate) fn last_membership_change(&self) -> Option<&LastChange> {
-        self.change.as_ref()
     }
 }
 

@@ -1,11 +1,12 @@
 //! Collects the facts about each input, and compares the inputs with each other.
 //!
 //! `examined` reads the `facts` of one path. `survey` compares the logs: whether the paths belong
-//! together (`kinship`), whose WAL counts (`unreliable_dirs`), who votes (`quorum`), which log is
-//! the most up-to-date, and which entries a later term overruled. `contents` compares the states
-//! that must be equal, `divergence` decides which of them are wrong, and `cross_check` replays the
-//! logs from each db to the next.
+//! together (`kinship`), whose WAL counts (`unreliable_dirs`), who votes (`quorum`), and which
+//! log is the most up-to-date. `baseline` finds the entries that a later term overruled. `contents`
+//! compares the states that must be equal, `divergence` decides which of them are wrong, and
+//! `cross_check` replays the logs from each db to the next.
 
+pub(super) mod baseline;
 pub(super) mod contents;
 pub(super) mod cross_check;
 pub(super) mod divergence;
@@ -17,7 +18,7 @@ pub(super) mod history;
 pub(super) mod inputs;
 mod kinship;
 pub(super) mod launch;
-mod log_facts;
+pub(super) mod log_facts;
 pub(super) mod pair;
 mod quorum;
 pub(super) mod read_facts;

@@ -4,21 +4,22 @@
 use std::cmp::Reverse;
 
 use super::{
-    facts::{Conf, Facts, LastChange, LogFacts},
+    facts::{Conf, Facts, LogFacts},
     history::{Relation, relate},
+    log_facts::LastChange,
     survey::{Quorum, Standing},
 };
 use crate::base::{collections::StableSort, ids::MemberId};
 
 /// Uses the membership of `newest_log`, which belongs to `newest_input`. The unreliable dirs must
-/// already be marked in `log_statuses`.
+/// already be marked in `standings`.
 pub(super) fn assess_quorum(
     facts: &[Facts],
-    log_statuses: &[Standing],
+    standings: &[Standing],
     newest_input: &Facts,
     newest_log: &LogFacts,
 ) -> Quorum {
-    let complete_dirs = DirsWithCompleteWal::select(facts, log_statuses);
+    let complete_dirs = DirsWithCompleteWal::select(facts, standings);
     let conf = &newest_log.conf;
     let commit_indexes = facts.iter().filter_map(Facts::proven_commit_index);
     let commit_index = commit_indexes.max().unwrap_or_default();
@@ -26,7 +27,7 @@ pub(super) fn assess_quorum(
     // If a membership change is pending, majorities of both the old and the new membership are
     // required.
     let pending_change =
-        newest_log.last_membership_change().filter(|change| change.index > commit_index);
+        newest_log.last_membership_change.as_ref().filter(|change| change.index > commit_index);
     let mut required_confs = vec![conf];
     required_confs.extend(pending_change.map(|change| &change.before));
 
@@ -61,9 +62,8 @@ struct DirsWithCompleteWal<'a> {
 }
 
 impl<'a> DirsWithCompleteWal<'a> {
-    fn select(facts: &'a [Facts], log_statuses: &[Standing]) -> Self {
-        let trusted =
-            facts.iter().zip(log_statuses).filter(|(_, log_status)| log_status.is_wal_trusted());
+    fn select(facts: &'a [Facts], standings: &[Standing]) -> Self {
+        let trusted = facts.iter().zip(standings).filter(|(_, standing)| standing.is_wal_trusted());
         Self { dirs: trusted.map(|(dir, _)| dir).collect() }
     }
 
@@ -93,7 +93,7 @@ impl<'a> DirsWithCompleteWal<'a> {
         &self,
         newest_log: &'l LogFacts,
     ) -> Option<&'l LastChange> {
-        let change = newest_log.last_membership_change()?;
+        let change = newest_log.last_membership_change.as_ref()?;
 
         let may_wal_have_lost_commit_of_change = !newest_log.whole;
         if may_wal_have_lost_commit_of_change {

@@ -82,7 +82,7 @@ pub(super) fn read_raft_facts(
     let may_wal_lack_conf_changes =
         is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
     if may_wal_lack_conf_changes && let Some(db) = &db_state {
-        log.replace_conf_if_db_lists_other_members(&db.conf);
+        log.update_conf_from_db(&db.conf);
     }
 
     Ok(RaftFacts { wal_metadata: wal_across_gaps.metadata, log: Some(log) })
@@ -170,7 +170,7 @@ pub(crate) fn read_state_facts(
         applied: member_applied_index,
         term: meta.term,
         bytes: opened.uncompressed_size(),
-        contained: meta.consistent_index.unwrap_or_default(),
+        consistent_index: meta.consistent_index.unwrap_or_default(),
         revision: key_space.current_revision(),
         written: last_write_time,
         revision_committed: committed.revision_committed,

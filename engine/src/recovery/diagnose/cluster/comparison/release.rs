@@ -73,7 +73,7 @@ impl Examined {
         findings: &[Finding],
     ) -> Option<ServerStart> {
         let opened = self.opened.as_ref()?;
-        if self.facts.is_backup_file() || self.facts.running {
+        if self.facts.is_backup_file || self.facts.running {
             return None;
         }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{
+    baseline::{DirWithReplayLimit, comparable_dirs},
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
     inputs::RecoveryInputs,
-    survey::{DirWithReplayLimit, Survey},
+    survey::Survey,
 };
 use crate::{
     input::member::{self, Opened, Options},
@@ -64,16 +65,14 @@ impl RepairedMembers {
     fn open_dirs_to_compare(
         &self,
         inputs: &RecoveryInputs<'_>,
-        log_comparison: &Survey,
+        survey: &Survey,
     ) -> Result<Vec<DirToCompare>, AgainstError> {
         let mut dirs = Vec::new();
         for DirWithReplayLimit { input, rewind_to_raft_index } in
-            log_comparison.dirs_expected_to_hold_equal_data(&inputs.facts)
+            comparable_dirs(survey, &inputs.facts)
         {
             let rewound_to_last_shared_entry = match rewind_to_raft_index {
-                Some(last_index_shared_with_recovery_source) => {
-                    self.reopen_up_to(inputs, input, last_index_shared_with_recovery_source)?
-                }
+                Some(last_shared_index) => self.reopen_up_to(inputs, input, last_shared_index)?,
                 None => None,
             };
             dirs.push(DirToCompare { input, rewound_to_last_shared_entry });
@@ -112,13 +111,13 @@ impl RepairedMembers {
 pub(crate) fn group_dirs_by_data(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
-    log_comparison: &Survey,
+    survey: &Survey,
 ) -> Result<Contents, AgainstError> {
     let no_snapshots = [];
     group_dirs_and_snapshots_by_data(
         inputs,
         repaired_members,
-        log_comparison,
+        survey,
         &no_snapshots,
         |newer, older| older.compare_with_newer(newer, inputs.progress),
     )
@@ -127,11 +126,11 @@ pub(crate) fn group_dirs_by_data(
 pub(super) fn group_dirs_and_snapshots_by_data(
     inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
-    log_comparison: &Survey,
+    survey: &Survey,
     snapshots: &[Content<'_>],
     compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
 ) -> Result<Contents, AgainstError> {
-    let dirs = repaired_members.open_dirs_to_compare(inputs, log_comparison)?;
+    let dirs = repaired_members.open_dirs_to_compare(inputs, survey)?;
     let mut dir_dbs = Vec::new();
     for dir in &dirs {
         let repaired = repaired_members.by_input.get(&dir.input).map(|repaired| &repaired.opened);

@@ -280,7 +280,7 @@ impl ReplayCheck<'_> {
         let older_after_wal_replay =
             self.inputs.facts.for_input(self.older_input).and_then(Facts::recoverable_state);
         older_after_wal_replay
-            .is_some_and(|state| state.consistent_index() > self.newer_db.applied_index)
+            .is_some_and(|state| state.consistent_index > self.newer_db.applied_index)
     }
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may

@@ -31,7 +31,7 @@ pub(super) fn treat_salvaged_inputs_as_damaged(facts: &mut [Facts], examined: &[
         let diagnosis = Diagnosis { verdict: Verdict::SalvageOnly, findings, ways: Vec::new() };
         // The cluster of such a data dir has never run, so only its db matters.
         *input = if opened.as_ref().is_some_and(Opened::is_restored_salvage) {
-            Facts { is_file: true, ..Facts::with_only_diagnosis(&input.path, Ok(diagnosis)) }
+            Facts { is_backup_file: true, ..Facts::with_only_diagnosis(&input.path, Ok(diagnosis)) }
         } else {
             Facts { state: None, starts: None, ..input.clone_with_diagnosis(diagnosis) }
         };
@@ -52,7 +52,7 @@ fn may_have_been_restored_from(member: &Facts, salvaged: &Facts) -> bool {
     let mut salvaged_members = salvaged.state.iter().flat_map(|state| &state.members);
     let is_source_of_salvage = salvaged_members.any(|listed| Some(listed.id) == member.member);
 
-    salvaged.is_backup_file()
+    salvaged.is_backup_file
         && member.has_lost_db()
         && member.log.as_ref().is_some_and(LogFacts::begins_with_restore)
         && !is_source_of_salvage

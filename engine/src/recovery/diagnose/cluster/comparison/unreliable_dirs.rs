@@ -11,9 +11,9 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-pub(super) fn mark_unreliable_dirs(facts: &[Facts], log_statuses: &mut [Standing]) {
-    for ((input, dir), log_status) in facts.with_input_indexes().zip(log_statuses) {
-        log_status.discount = find_reason_to_distrust(facts, input, dir);
+pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
+    for ((input, dir), standing) in facts.with_input_indexes().zip(standings) {
+        standing.discount = find_reason_to_distrust(facts, input, dir);
     }
 }
 
@@ -23,7 +23,7 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
 
     for (other_input, other_dir) in facts.with_input_indexes() {
         let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
-        if other_input == input || !is_same_member || other_dir.is_backup_file() {
+        if other_input == input || !is_same_member || other_dir.is_backup_file {
             continue;
         }
 
@@ -33,9 +33,9 @@ fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> O
         let may_damage_hide_that_other_is_newer =
             other_dir.log.is_some() && !other_dir.is_wal_intact();
         if is_other_preferred {
-            reason = Some(Discount::Older(other_input.as_usize()));
+            reason = Some(Discount::Older(other_input));
         } else if may_damage_hide_that_other_is_newer && reason.is_none() {
-            reason = Some(Discount::Doubtful(other_input.as_usize()));
+            reason = Some(Discount::Doubtful(other_input));
         }
     }
 
@@ -72,7 +72,7 @@ fn raft_progress(dir: &Facts) -> Option<RaftProgress> {
     Some(RaftProgress {
         term: log.term.max(last_entry.term),
         last_entry,
-        commit_index: log.recorded_commit_index(),
+        commit_index: log.recorded_commit_index,
         applied_index: dir.state.as_ref().and_then(|state| state.applied),
     })
 }
@@ -140,7 +140,7 @@ fn has_caught_up_with_intact_quorum(
     let others_form_quorum = other_intact_voters.len() >= member_wal.conf.majority();
 
     let commit_index =
-        all_logs(facts).map(LogFacts::recorded_commit_index).max().unwrap_or_default();
+        all_logs(facts).map(|log| log.recorded_commit_index).max().unwrap_or_default();
     let has_caught_up = member_wal.last().index >= commit_index;
 
     others_form_quorum && has_caught_up
@@ -150,10 +150,10 @@ fn has_caught_up_with_intact_quorum(
 /// committed. A leader sends a commit index only after it has written the entries up to there.
 pub(super) fn distrust_leaders_that_lost_committed_entries(
     facts: &[Facts],
-    log_statuses: &mut [Standing],
+    standings: &mut [Standing],
     conf: &Conf,
 ) {
-    for (dir, log_status) in facts.iter().zip(log_statuses) {
+    for (dir, standing) in facts.iter().zip(standings) {
         let Some(member) = dir.member else { continue };
         let Some(log) = &dir.log else { continue };
 
@@ -162,13 +162,13 @@ pub(super) fn distrust_leaders_that_lost_committed_entries(
                 >= conf.majority()
         };
         let proves_lost_entry = |other_log: &LogFacts| {
-            let commit_index = other_log.recorded_commit_index();
+            let commit_index = other_log.recorded_commit_index;
             commit_index > log.last_entry_in_wal_or_db().index
                 && other_log.term_at(commit_index).is_some_and(was_leader_in)
         };
 
-        if log_status.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
-            log_status.distrust_wal(Discount::RolledBack);
+        if standing.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
+            standing.distrust_wal(Discount::RolledBack);
         }
     }
 }
@@ -185,17 +185,17 @@ fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize 
 /// none of them counts.
 pub(super) fn distrust_voters_that_lost_committed_entries(
     facts: &[Facts],
-    log_statuses: &mut [Standing],
+    standings: &mut [Standing],
     proven_commit: Floor,
     newest_log: &LogFacts,
 ) {
     let mut lagging_dirs = Vec::new();
-    for ((input, facts_of_dir), log_status) in facts.with_input_indexes().zip(log_statuses) {
+    for ((input, facts_of_dir), standing) in facts.with_input_indexes().zip(standings) {
         let Some(log) = &facts_of_dir.log else { continue };
-        if log_status.is_wal_trusted()
+        if standing.is_wal_trusted()
             && !proven_commit.are_committed_entries_in_log(facts, input, log.last().index)
         {
-            lagging_dirs.push(LaggingDir { facts: facts_of_dir, log_status });
+            lagging_dirs.push(LaggingDir { facts: facts_of_dir, standing });
         }
     }
 
@@ -206,7 +206,7 @@ pub(super) fn distrust_voters_that_lost_committed_entries(
 
     // A membership change takes effect when its entry is applied, so the old voters may have
     // committed entries after it.
-    let previous_conf = newest_log.last_membership_change().map(|change| &change.before);
+    let previous_conf = newest_log.last_membership_change.as_ref().map(|change| &change.before);
     let conf = &newest_log.conf;
     let is_membership_unknown = conf.voters.is_empty();
     if is_membership_unknown
@@ -218,7 +218,7 @@ pub(super) fn distrust_voters_that_lost_committed_entries(
 
     for dir in lagging_dirs {
         if dir.facts.is_voter_in(conf) {
-            dir.log_status.distrust_wal(Discount::RolledBack);
+            dir.standing.distrust_wal(Discount::RolledBack);
         }
     }
 }
@@ -226,5 +226,5 @@ pub(super) fn distrust_voters_that_lost_committed_entries(
 /// A data dir that lacks committed entries.
 struct LaggingDir<'a> {
     facts: &'a Facts,
-    log_status: &'a mut Standing,
+    standing: &'a mut Standing,
 }

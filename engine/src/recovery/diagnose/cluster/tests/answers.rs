@@ -1,15 +1,27 @@
 //! Tests the answer for artificial members. An error here could print a command that starts a
 //! member that must not start, or one that cannot be pasted.
 
+use std::{fs::File, os::unix::fs::symlink, path::Path};
+
 use super::raft_model::intact_member_facts;
 use crate::{
     base::ids::{ClusterId, MemberId},
+    base::progress::Silent,
+    input::clock::Clock,
+    input::member::{self, Options},
     keyspace::schema::members::Member,
     recovery::diagnose::cluster::{
-        Answer, Conf, Contents, Facts, Gathered, Kinship, LogFacts, Mark, Position, StateFacts,
-        Survey, judge,
+        Answer, Examined, RecoverySettings,
+        comparison::{
+            baseline::Baseline,
+            facts::{Conf, Facts, LogFacts, Position, StateFacts},
+            log_facts::Mark,
+            survey::{Kinship, Survey},
+        },
+        diagnose_and_choose_state,
     },
     recovery::diagnose::{Verdict, Way},
+    recovery::input_index::InputIndex,
 };
 
 /// A member of a three-member cluster, whose WAL has one entry for each of `terms`.
@@ -19,7 +31,7 @@ fn member(id: u64, terms: &[u64], commit_index: u64) -> Facts {
         first: 1,
         marks: terms.iter().map(|term| Mark { term: *term, digest: *term }).collect(),
         term: terms.last().copied().unwrap_or_default(),
-        known: commit_index,
+        recorded_commit_index: commit_index,
         whole: true,
         conf: Conf { voters: vec![1, 2, 3], learners: Vec::new() },
         ..LogFacts::default()
@@ -61,18 +73,32 @@ fn db_of(input: &mut Facts) -> &mut StateFacts {
     input.state.as_mut().unwrap()
 }
 
+/// Diagnoses inputs with these `facts`. The check for loss reads files, so each input is a link to
+/// the same recorded data dir, and only the facts tell them apart.
 fn diagnose(facts: &[Facts]) -> Answer {
-    let survey = Survey::new(facts);
-    let contents = Contents::default();
-    judge(&Gathered {
-        facts,
-        survey: &survey,
-        contents: &contents,
-        alone: &[],
-        paired: None,
-        files: &[],
-        command: &|task| format!("{task:?}"),
-    })
+    let dir = tempfile::tempdir().unwrap();
+    let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/members/clean-36.tar.zst");
+    let decoder = zstd::Decoder::new(File::open(recorded).unwrap()).unwrap();
+    tar::Archive::new(decoder).unpack(dir.path().join("recorded")).unwrap();
+
+    let examine = |facts: &Facts| {
+        let path = dir.path().join(&facts.path);
+        symlink("recorded/data", &path).unwrap();
+        let opened = member::open(&path, &Options::default(), &Silent).unwrap();
+        let facts = Facts { path, ..facts.clone() };
+        Examined { opened: Some(opened), verification: None, clock: Clock::default(), facts }
+    };
+    let examined = Vec::from_iter(facts.iter().map(examine));
+
+    let settings = RecoverySettings::default();
+    let outcome =
+        diagnose_and_choose_state(&examined, &settings, &|task| format!("{task:?}"), &Silent);
+    outcome.unwrap().answer
+}
+
+/// The name of the data dir to recover from.
+fn source_name(answer: &Answer) -> Option<&str> {
+    Path::new(answer.recover_from.as_ref()?).file_name()?.to_str()
 }
 
 fn finding_codes(answer: &Answer) -> Vec<&str> {
@@ -91,7 +117,7 @@ fn members_that_lack_what_was_committed_are_not_started() {
         finding_codes(&answer),
         ["no-majority", "rolled-back", "behind", "rolled-back", "behind"]
     );
-    assert_eq!(answer.recover_from.as_deref(), Some("it's n1"));
+    assert_eq!(source_name(&answer), Some("it's n1"));
     assert!(!answer.sound);
     assert!(answer.next.iter().all(|step| !step.command.starts_with("systemctl")));
     assert!(answer.next[0].command.starts_with("Recover { "));
@@ -310,11 +336,11 @@ fn what_diverged_is_called_overruled_only_where_nobody_missing_can_have_committe
             wal_of(input).conf.voters = (1..=voter_count).collect();
         }
 
-        let survey = Survey::new(&inputs);
+        let baseline = Baseline::new(&Survey::new(&inputs), &inputs);
 
-        assert_eq!(survey.chosen, Some(1));
-        assert_eq!(survey.standings[0].diverged, Some((3, 4)));
-        assert_eq!(survey.standings[0].overruled.is_some(), is_overruled, "{voter_count}");
+        assert_eq!(baseline.member, Some(InputIndex::new(1)));
+        assert_eq!(baseline.overlaps[0].diverged, Some((3, 4)));
+        assert_eq!(baseline.overlaps[0].overruled.is_some(), is_overruled, "{voter_count}");
         assert_eq!(
             finding_codes(&diagnose(&inputs)).contains(&"overruled"),
             is_overruled,
@@ -344,7 +370,7 @@ fn revisions_that_were_overruled_make_no_second_history() {
     }
 
     let facts = [isolated_leader, caught_up_by_snapshot];
-    assert_eq!(Survey::new(&facts).kinship, Kinship::One);
+    assert_eq!(*Survey::new(&facts).kinship(), Kinship::One);
 }
 
 #[test]
@@ -363,7 +389,7 @@ fn dbs_without_a_log_are_not_compared_across_clusters() {
         input
     };
 
-    let chosen_path = |facts: &[Facts]| diagnose(facts).recover_from;
+    let chosen_path = |facts: &[Facts]| source_name(&diagnose(facts)).map(str::to_owned);
     assert_eq!(
         chosen_path(&[db_without_wal(1, &[1, 2, 3]), db_without_wal(2, &[1, 2, 3])]).as_deref(),
         Some("it's n2")
@@ -392,13 +418,13 @@ fn what_the_db_of_one_member_contains_is_under_every_choice() {
 
     let facts = [member(2, &[1, 1, 1, 1, 3], 2), db_ahead_of_wal.clone()];
     let answer = diagnose(&facts);
-    assert_eq!(answer.recover_from.as_deref(), Some("it's n1"));
+    assert_eq!(source_name(&answer), Some("it's n1"));
     assert!(answer.next.iter().any(|step| step.command.starts_with("Recover ")));
 
     // Two of three members lack entries that a majority must have had, so neither is started.
     let lagging = |id| member(id, &[1, 1, 1], 2);
     let facts = [lagging(2), db_ahead_of_wal, lagging(3)];
     let answer = diagnose(&facts);
-    assert_eq!(answer.recover_from.as_deref(), Some("it's n1"));
+    assert_eq!(source_name(&answer), Some("it's n1"));
     assert_eq!(finding_codes(&answer).iter().filter(|code| **code == "rolled-back").count(), 2);
 }

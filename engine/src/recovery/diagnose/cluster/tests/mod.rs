@@ -1,5 +1,6 @@
 //! Tests that need the private parts of the comparison, the choice and the advice together.
 
+#[cfg(feature = "zstd")]
 mod answers;
 mod raft_model;
 #[cfg(feature = "zstd")]

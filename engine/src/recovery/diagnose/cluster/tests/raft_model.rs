@@ -9,7 +9,10 @@ use crate::{
     base::ids::{ClusterId, MemberId},
     recovery::diagnose::{
         Diagnosis, Verdict, Way,
-        cluster::{Conf, Facts, LastChange, LogFacts, Mark, Position, StateFacts},
+        cluster::comparison::{
+            facts::{Conf, Facts, LogFacts, Position, StateFacts},
+            log_facts::{LastChange, Mark},
+        },
     },
 };
 
@@ -375,11 +378,11 @@ impl RaftSimulation {
                 .map(|entry| Mark { term: entry.term, digest: entry.payload })
                 .collect(),
             term: node.term,
-            known: node.persisted_commit_index.max(node.snapshot_index) as u64,
+            recorded_commit_index: node.persisted_commit_index.max(node.snapshot_index) as u64,
             starts_at: node.persisted_commit_index.max(node.snapshot_index) as u64,
             whole: true,
             conf: self.membership_at(node, node.log.len()),
-            change: last_change_index.map(|index| LastChange {
+            last_membership_change: last_change_index.map(|index| LastChange {
                 index: index as u64,
                 before: self.membership_at(node, index - 1),
             }),
@@ -428,7 +431,7 @@ impl RaftSimulation {
 pub(super) fn intact_member_facts(id: u64, log: LogFacts, applied: u64) -> Facts {
     Facts {
         path: format!("n{id}").into(),
-        is_file: false,
+        is_backup_file: false,
         member: Some(MemberId(id)),
         cluster: Some(ClusterId(1)),
         log: Some(log),

@@ -8,9 +8,20 @@ use crate::{
     base::ids::MemberId,
     recovery::diagnose::{
         Diagnosis, Verdict, Way,
-        cluster::{Discount, Facts, Kinship, LogFacts, Relation, Survey, relate},
+        cluster::comparison::{
+            baseline::Baseline,
+            facts::{Facts, LogFacts},
+            history::{Relation, relate},
+            survey::{Discount, Kinship, Survey},
+        },
     },
+    recovery::input_index::InputIndex,
 };
+
+fn best_member(survey: &Survey, inputs: &[Facts]) -> Option<usize> {
+    let member = Baseline::new(survey, inputs).member?;
+    (0..inputs.len()).find(|&position| InputIndex::new(position) == member)
+}
 
 /// A random selection of the nodes, in random order.
 fn pick_random_survivors(raft: &mut RaftSimulation) -> Vec<usize> {
@@ -42,9 +53,9 @@ fn the_choice_holds_what_clients_were_told_whoever_is_missing() {
 
         let survey = Survey::new(&inputs);
 
-        assert_eq!(survey.kinship, Kinship::One, "seed {seed}: one history was called two");
-        let chosen_node = raft.node_of(&inputs[survey.chosen.unwrap()]);
-        let quorum = survey.quorum.as_ref().unwrap();
+        assert_eq!(*survey.kinship(), Kinship::One, "seed {seed}: one history was called two");
+        let chosen_node = raft.node_of(&inputs[best_member(&survey, &inputs).unwrap()]);
+        let quorum = survey.quorum().unwrap();
         let lost = raft.acknowledged_entries_missing_from(chosen_node);
         // If an acknowledged entry is in any of the selected logs, it must be in the chosen one.
         for survivor in inputs.iter().map(|input| raft.node_of(input)) {
@@ -58,7 +69,7 @@ fn the_choice_holds_what_clients_were_told_whoever_is_missing() {
             }
         }
 
-        let discounts = survey.standings.iter().map(|standing| standing.discount);
+        let discounts = survey.standings().iter().map(|standing| standing.discount);
         assert!(discounts.clone().all(|discount| discount.is_none()), "seed {seed}: {discounts:?}");
         if spare_nodes == 0 {
             let has_majority = positions.len() >= quorum.conf.majority();
@@ -77,9 +88,9 @@ fn the_choice_holds_what_clients_were_told_whoever_is_missing() {
         }
         pending_changes += usize::from(quorum.pending.is_some());
 
-        for (input, standing) in inputs.iter().zip(&survey.standings) {
-            lagging_logs += usize::from(standing.behind.is_some_and(|entries| entries > 0));
-            let Some((from, to)) = standing.overruled else { continue };
+        for (input, overlap) in inputs.iter().zip(Baseline::new(&survey, &inputs).overlaps) {
+            lagging_logs += usize::from(overlap.behind.is_some_and(|entries| entries > 0));
+            let Some((from, to)) = overlap.overruled else { continue };
             overruled_logs += 1;
             for index in from..=to {
                 let entry = raft.node_of(input).entry_at(index as usize);
@@ -132,8 +143,8 @@ fn with_changes_of_membership_a_majority_of_the_newest_holds_everything() {
 
         let inputs: Vec<Facts> = raft.facts_of_nodes(&positions);
         let survey = Survey::new(&inputs);
-        let Some(chosen) = survey.chosen else { continue };
-        let quorum = survey.quorum.as_ref().unwrap();
+        let Some(chosen) = best_member(&survey, &inputs) else { continue };
+        let quorum = survey.quorum().unwrap();
         if !quorum.complete {
             continue;
         }
@@ -175,18 +186,18 @@ fn an_older_copy_beside_a_members_own_dir_does_not_count() {
         inputs.insert(copy_position, old_copy);
 
         let survey = Survey::new(&inputs);
-        assert_eq!(survey.kinship, Kinship::One, "seed {seed}");
-        let quorum = survey.quorum.as_ref().unwrap();
+        assert_eq!(*survey.kinship(), Kinship::One, "seed {seed}");
+        let quorum = survey.quorum().unwrap();
         let members: BTreeSet<_> = inputs.iter().map(|current_dir| current_dir.member).collect();
         assert_eq!(quorum.intact.len(), members.len(), "seed {seed}");
-        let counted_dirs = survey.standings.iter().filter(|standing| standing.counts()).count();
+        let counted_dirs = survey.standings().iter().filter(|standing| standing.counts()).count();
         assert_eq!(counted_dirs, members.len(), "seed {seed}");
         detected_copies += usize::from(
-            survey.standings[copy_position]
+            survey.standings()[copy_position]
                 .discount
                 .is_some_and(|reason| matches!(reason, Discount::Older(_))),
         );
-        let chosen = inputs[survey.chosen.unwrap()].member.unwrap().0 as usize - 1;
+        let chosen = inputs[best_member(&survey, &inputs).unwrap()].member.unwrap().0 as usize - 1;
         if quorum.complete {
             assert!(
                 raft.acknowledged_entries_missing_from(&raft.nodes[chosen]).is_empty(),
@@ -215,9 +226,9 @@ fn a_member_whose_files_are_an_older_copy_is_found_where_the_votes_prove_it() {
 
         let inputs: Vec<Facts> = raft.nodes.iter().map(|node| raft.facts_of(node)).collect();
         let survey = Survey::new(&inputs);
-        assert_eq!(survey.kinship, Kinship::One, "seed {seed}");
+        assert_eq!(*survey.kinship(), Kinship::One, "seed {seed}");
         let is_rolled_back =
-            |position: usize| survey.standings[position].discount == Some(Discount::RolledBack);
+            |position: usize| survey.standings()[position].discount == Some(Discount::RolledBack);
         if !(0..3).any(is_rolled_back) {
             continue;
         }
@@ -228,9 +239,9 @@ fn a_member_whose_files_are_an_older_copy_is_found_where_the_votes_prove_it() {
         );
         assert!(is_rolled_back(copied_node), "seed {seed}");
         // One of the trustworthy members has all committed entries.
-        let chosen = survey.chosen.unwrap();
+        let chosen = best_member(&survey, &inputs).unwrap();
         assert!(!is_rolled_back(chosen), "seed {seed}");
-        let committed = survey.quorum.as_ref().unwrap().committed;
+        let committed = survey.quorum().unwrap().committed;
         assert!(raft.nodes[chosen].log.len() as u64 >= committed, "seed {seed}");
     }
     assert!(detected_cases > 20, "{detected_cases}");
@@ -269,14 +280,16 @@ fn a_member_that_was_forced_into_a_cluster_of_its_own_is_another_history() {
             // Both logs must still contain the entries at which they diverge.
             let contains_fork = wal.mark(fork_index).is_some();
             input.member != Some(MemberId(forced_node.id))
-                && wal.known >= fork_index
+                && wal.recorded_commit_index >= fork_index
                 && contains_fork
         });
         if others_committed_after_fork {
             diverged_cases += 1;
-            assert!(matches!(survey.kinship, Kinship::Histories { .. }), "seed {seed}");
-            assert_eq!(survey.chosen, None, "seed {seed}");
-        } else if raft.acknowledged.len() == acknowledged_before && survey.kinship == Kinship::One {
+            assert!(matches!(*survey.kinship(), Kinship::Histories { .. }), "seed {seed}");
+            assert_eq!(best_member(&survey, &inputs), None, "seed {seed}");
+        } else if raft.acknowledged.len() == acknowledged_before
+            && *survey.kinship() == Kinship::One
+        {
             single_timeline_cases += 1;
         }
     }
@@ -328,7 +341,7 @@ fn after_power_cut(
     let mut facts = raft.facts_of(&survivor);
     let log = facts.log.as_mut().unwrap();
     log.db = node.position_of(db_index);
-    log.known = log.known.max(db_index as u64);
+    log.recorded_commit_index = log.recorded_commit_index.max(db_index as u64);
     if db_index > last_wal_index {
         // The db contains the entries that the log has lost.
         log.whole = false;
@@ -376,21 +389,24 @@ fn a_db_that_is_ahead_of_its_log_proves_what_was_committed() {
 
         let survey = Survey::new(&inputs);
 
-        assert_eq!(survey.kinship, Kinship::One, "seed {seed}: {inputs:#?}");
-        let chosen = &survivors[survey.chosen.unwrap()].node;
-        let is_db_ahead =
-            |input: &Facts| input.log.as_ref().is_some_and(|log| log.tip() > log.last());
+        assert_eq!(*survey.kinship(), Kinship::One, "seed {seed}: {inputs:#?}");
+        let chosen = &survivors[best_member(&survey, &inputs).unwrap()].node;
+        let is_db_ahead = |input: &Facts| {
+            input.log.as_ref().is_some_and(|log| log.last_entry_in_wal_or_db() > log.last())
+        };
         cases_with_db_ahead += usize::from(inputs.iter().any(is_db_ahead));
         // If only the ends of the logs were compared, another member would be chosen that lacks
         // entries which a db proves.
         let with_newest_wal =
             survivors.iter().max_by_key(|survivor| survivor.facts.log.as_ref().map(LogFacts::last));
-        let proven_commit_index = survey.floor.index as usize;
+        let proven_commit_index =
+            inputs.iter().filter_map(Facts::proven_commit_index).max().unwrap() as usize;
         cases_decided_by_db += usize::from(
             with_newest_wal.is_some_and(|survivor| survivor.node.log.len() < proven_commit_index),
         );
         assert!(chosen.log.len() >= proven_commit_index, "seed {seed}: {inputs:#?}");
 
+        let overlaps = Baseline::new(&survey, &inputs).overlaps;
         for (position, PowerCutSurvivor { node, facts }) in survivors.iter().enumerate() {
             let mut dropped_indexes = node.last_common_index(chosen) + 1..=node.log.len();
             let first_lost_index =
@@ -400,9 +416,9 @@ fn a_db_that_is_ahead_of_its_log_proves_what_was_committed() {
             // This only happens if the log has lost the later term that committed the entries, and
             // no db proves them.
             logs_with_loss += 1;
-            let recorded_commit_index = facts.log.as_ref().unwrap().known as usize;
+            let recorded_commit_index = facts.log.as_ref().unwrap().recorded_commit_index as usize;
             assert!(first_lost_index > recorded_commit_index, "seed {seed}: {inputs:#?}");
-            assert!(survey.standings[position].diverged.is_some(), "seed {seed}: {inputs:#?}");
+            assert!(overlaps[position].diverged.is_some(), "seed {seed}: {inputs:#?}");
         }
     }
     assert!(
