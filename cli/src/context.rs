@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use etcdsnap_engine::{
     archive::Unpacking,
     finding::{Code, Finding, Severity},
-    jobs::{Answered, StateRead},
+    jobs::{Answered, StateRead, Topic},
 };
 
 use crate::{
@@ -82,36 +82,32 @@ impl Context {
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
         let uncertain = output::uncertain(state, judges_logs);
         uncertain.iter().for_each(|message| say(&output::escape(&message.line(input))));
-        state
-            .archive_damage
-            .iter()
-            .for_each(|damage| say(&output::finding_message(damage).line(input)));
-        let has_lost_entries = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged);
-        let lacks_wal = state.remarks.iter().any(|remark| remark.code == Code::Replay);
-        if has_lost_entries
-            || lacks_wal
-            || state.losses.as_ref().is_some_and(|losses| !losses.complete)
-        {
-            self.has_holes.store(true, Ordering::Relaxed);
-        }
-        if state.remarks.iter().any(|remark| remark.code == Code::DbDamaged) {
-            self.skipped_db.store(true, Ordering::Relaxed);
-        }
+
         let mut is_damaged =
-            !state.archive_damage.is_empty() || (self.salvage && state.rebuilt.is_some());
-        // A command that judges its inputs has the remarks among its findings.
-        for remark in state.remarks.iter().filter(|_| !judges_logs) {
-            is_damaged |= remark.severity == Severity::Damage;
-            match remark.severity {
-                Severity::Note => {
-                    self.warn(&Message::note(output::escape(&remark.message)).line(input))
+            (self.salvage && state.rebuilt.is_some()) || (state.lacking.is_some() && !judges_logs);
+        for (topic, finding) in state.all_findings() {
+            match (topic, finding.severity) {
+                // A command that judges its inputs has these among its own findings.
+                (Topic::Data, _) if judges_logs => {}
+                (Topic::Data, Severity::Note) => {
+                    self.warn(&Message::note(output::escape(&finding.message)).line(input));
                 }
-                _ => say(&output::finding_message(remark).line(input)),
+                (Topic::Data | Topic::Archive, severity) => {
+                    is_damaged |= *topic == Topic::Archive || severity == Severity::Damage;
+                    say(&output::finding_message(finding).line(input));
+                }
+                // The lines about the WAL and about the chosen time say the same in more detail.
+                _ => {}
             }
         }
-        if is_damaged || (state.lacking.is_some() && !judges_logs) {
-            self.damaged.store(true, Ordering::Relaxed);
-        }
+        self.damaged.fetch_or(is_damaged, Ordering::Relaxed);
+
+        let has = |code| state.findings_about(Topic::Data).any(|finding| finding.code == code);
+        let has_holes = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged)
+            || state.losses.as_ref().is_some_and(|losses| !losses.complete)
+            || [Code::Replay, Code::TornMeta, Code::RevisionGap].into_iter().any(has);
+        self.has_holes.fetch_or(has_holes, Ordering::Relaxed);
+        self.skipped_db.fetch_or(has(Code::DbDamaged), Ordering::Relaxed);
 
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
         self.lacks_db.fetch_or(lacks_db, Ordering::Relaxed);

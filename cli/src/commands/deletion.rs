@@ -10,7 +10,7 @@ use std::{
 use etcdsnap_engine::{
     Cause, Error,
     finding::counted,
-    internal::shell,
+    internal::{member::is_continuous, shell},
     jobs::{
         Change, StateRead,
         deletion::{Deletion, deletion},
@@ -84,7 +84,10 @@ impl Lost<'_> {
         if context.global.quiet {
             return None;
         }
-        deletion(path, which, reading, &context.ui).ok()?
+        // The whole WAL is searched. Only a continuous archive ends at the moment.
+        let mut reading = reading.clone();
+        reading.moment = reading.moment.filter(|_| is_continuous(path, &reading.unpacking));
+        deletion(path, which, &reading, &context.ui).ok()?
     }
 
     fn say(&self, found: &Deletion) {

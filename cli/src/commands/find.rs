@@ -6,6 +6,7 @@ use anyhow::{Result, anyhow, ensure};
 use etcdsnap_engine::{
     finding::{Code, counted},
     jobs::{
+        Topic,
         find::{Location, Match, Options, Place, Unopened, find},
         trace::{self, Matches, Shelf},
         wal::Outcome,
@@ -82,10 +83,10 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     say_flags(context, args, found.hidden > 0, found.unopened.iter());
     say_namespace(args, found.lacks_namespace);
     let unusable_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
-    let has_skipped_db = state.remarks.iter().any(|it| unusable_db.contains(&it.code));
+    let has_skipped_db = state.findings_about(Topic::Data).any(|it| unusable_db.contains(&it.code));
     let is_salvaged = context.salvage && context.exit(Exit::Success) == Exit::Damage;
     let unreliable = [Code::Digest, Code::DigestCut, Code::Replay];
-    let is_unreliable = state.remarks.iter().any(|it| unreliable.contains(&it.code));
+    let is_unreliable = state.findings_about(Topic::Data).any(|it| unreliable.contains(&it.code));
     let exit = if has_skipped_db || is_salvaged || is_unreliable {
         Exit::Failure
     } else {

@@ -4,6 +4,9 @@
 //! is what the program prints with `-w json`. If a running server changes the files during the read, the job starts again, so
 //! an answer always describes one state.
 //!
+//! Every job follows [`Options::moment`](crate::member::Options::moment) or refuses it. The jobs
+//! that describe whole files, such as `verify`, `check` and `doctor`, refuse it.
+//!
 //! A long answer goes to a [`Sink`] piece by piece, so memory does not grow with it. [`Reader`](crate::Reader) offers the jobs that
 //! read one input as methods, which open it once and return a `Vec`.
 //!
@@ -58,7 +61,7 @@ pub use kubernetes::{
     kube, kube_access, kube_audit, kube_certs, kube_check, kube_deleted, kube_diff,
     kube_encryption, kube_history, kube_top,
 };
-pub use reading::ask::{Answered, StateRead, ask};
+pub use reading::ask::{Answered, ask};
 pub use reading::change::{Change, ChangeType, FromWal, Record};
 pub use reading::history_coverage::HistoryCoverage;
 pub use reading::input::Input;
@@ -66,6 +69,7 @@ pub use reading::memory::require_enough_memory;
 pub use reading::past::WalPeriod;
 pub use reading::secrets::ShownValues;
 pub use reading::sink::{Long, Sink};
+pub use reading::state::{StateRead, Topic};
 pub use reading::wording::{PlainWords, Words};
 #[cfg(feature = "kube")]
 pub(crate) use recovery::node;
@@ -79,3 +83,4 @@ pub use undo::{archive, deletion, put_back};
 pub use writing::{KeepReason, KeptBackup, Output, Packed, Packing, Planned, Removed};
 
 use reading::ask::{ask_about_few, ask_without_decompressing, require_non_negative_revision};
+use reading::input::refuse_moment;

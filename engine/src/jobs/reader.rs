@@ -13,7 +13,7 @@ use crate::{
     base::progress::{Progress, Silent},
     base::source::{Access, FaultGuard},
     error::Error,
-    input::member::{NeededContent, Options},
+    input::member::{Moment, NeededContent, Options},
 };
 
 /// A data dir, a db file or a backup that stays open for any number of queries.
@@ -86,15 +86,30 @@ impl<'p> Reader<'p> {
 
     /// Like [`Reader::open`], with `reading` for maps, decryption keys and the WAL, and with
     /// `progress` for all queries.
+    ///
+    /// If [`Options::moment`] is set, every method describes that moment or returns an error. A
+    /// revision in the options of a method comes first. The methods about whole files, such as
+    /// [`Reader::verify`], need a reader without a moment.
+    ///
+    /// # Errors
+    /// As [`Reader::open`], and if the input does not show which revision a time stands for.
     pub fn open_with(
         path: impl AsRef<Path>,
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
         let reading = reading.keeping_open().with_job(|job| job.builds_key_index_eagerly = true);
+        // A time is looked up only once, so that all queries read the same revision.
+        let reading = match reading.moment {
+            Some(time @ (Moment::At(_) | Moment::Before(_))) => {
+                at::select(path.as_ref(), &reading, time, progress)?.reading
+            }
+            _ => reading,
+        };
+
         // The first query checks the checksum during its scan.
         let opening = reading.with_needed_content(NeededContent::Records).without_hash_check();
-        ask(path.as_ref(), &opening, progress, |_| Ok(()))?;
+        ask(path.as_ref(), &opening.following_moment(), progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }
 
@@ -164,8 +179,9 @@ impl<'p> Reader<'p> {
     /// ```
     ///
     /// # Errors
-    /// If a page or record is damaged, WAL entries are lost, or the WAL is truncated. To read what
-    /// is left, set [`Options::salvage`], or set [`Options::to`] to the entry in [`Error::next`].
+    /// If a page or record is damaged, records or WAL entries are lost, the WAL is truncated, or
+    /// the newest meta page is invalid and no WAL supplies its writes. To read what is left, set
+    /// [`Options::salvage`], or set [`Options::to`] to the entry in [`Error::next`].
     pub fn kv(&self) -> Result<Kv, Error> {
         Kv::open(&self.path, &self.reading, self.progress)
     }

@@ -19,6 +19,7 @@ use crate::{
     error::Error,
     input::archive::is_url,
     input::member::{self, NeededContent},
+    jobs::at,
     keyspace::{mvcc::Versions, snapshot::Digest},
     serve::{self, Served},
 };
@@ -69,6 +70,9 @@ pub fn serve(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Served>, Error> {
+    let (reading, revision) =
+        at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
+    let options = &Options { reading, revision, ..options.clone() };
     require_non_negative_revision(options.revision)?;
     if let Some(out) = &options.save {
         check_output(path, out, &options.reading, progress)?;
@@ -105,7 +109,7 @@ pub fn serve(
     }
     let (versions, shown, newest) = indexed.map_err(|error| add_path_and_hint(&input, error))?;
     input.refuse_checksum_damage()?;
-    let Answered { committed, state, .. } = Answered::of(&input, ());
+    let Answered { committed, state, .. } = Answered::of(&input, &reading, ());
     let served = Served::new(input.into_opened(), versions, shown, newest);
     let served = served.map_err(|error| Error::new(error).at(path))?;
     if options.save.is_some() && served.is_past() {

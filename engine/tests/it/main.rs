@@ -36,6 +36,7 @@ mod kv;
 mod layering;
 mod mapped;
 mod members;
+mod missing_data;
 mod named;
 mod patch;
 mod paths;

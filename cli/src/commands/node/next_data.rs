@@ -13,7 +13,7 @@ use etcdsnap_engine::{
         datadir::size_bytes,
         node::{Order, Staged},
     },
-    jobs::doctor::LedgerPart,
+    jobs::{Topic, doctor::LedgerPart},
     staging::Owner,
 };
 
@@ -169,7 +169,7 @@ fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextDat
         .restored
         .findings
         .iter()
-        .chain(&state.archive_damage)
+        .chain(state.findings_about(Topic::Archive))
         .filter(|it| it.severity == Severity::Damage);
     let kinds = BTreeSet::from_iter(
         damage.map(|it| it.message.clone()).chain(state.lacking.iter().map(ToString::to_string)),

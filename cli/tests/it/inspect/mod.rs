@@ -12,5 +12,6 @@ pub mod inside;
 pub mod lent;
 pub mod listings;
 pub mod main_commands;
+pub mod missing_data;
 pub mod on_disk;
 pub mod v2_data;

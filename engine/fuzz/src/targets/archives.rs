@@ -5,7 +5,7 @@ use std::{fs, sync::Arc};
 use etcdsnap_engine::{
     archive::{Archive, Unpacking},
     container::Container,
-    jobs::{self, list, status::status},
+    jobs::{self, Topic, list, status::status},
     member,
     progress::Silent,
     replay::empty_db,
@@ -53,7 +53,8 @@ pub fn delta(json: &[u8]) {
     fs::write(dir.path().join(format!("Incr-2-{last}-2")), [json, &Digest::of(json).0].concat())
         .unwrap();
     let Ok(read) = status(dir.path(), &member::Options::default(), &Silent) else { return };
-    let is_lost = read.state.remarks.iter().any(|remark| remark.code.as_str() == "delta-lost");
+    let is_lost =
+        read.state.findings_about(Topic::Data).any(|remark| remark.code.as_str() == "delta-lost");
     let revision = read.answer.status.expect("the pages are sound").revision;
     assert_eq!(revision, if is_lost { 0 } else { last }, "a delta applies whole or not at all");
 }
@@ -75,7 +76,10 @@ pub fn continuous(bytes: &[u8]) {
     fs::write(run.join(name), piece).unwrap();
     let verified = jobs::verify::verify(dir.path(), &Default::default(), &Silent).unwrap().answer;
     let read = jobs::history::history(dir.path(), &Default::default(), &Silent);
-    assert!(!verified.sound || read.unwrap().state.remarks.len() == 1, "a sound archive is whole");
+    assert!(
+        !verified.sound || read.unwrap().state.findings_about(Topic::Data).count() == 1,
+        "a sound archive is whole"
+    );
 }
 
 pub fn age(bytes: &[u8]) {

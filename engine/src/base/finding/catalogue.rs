@@ -525,9 +525,9 @@ catalogue! {
         "A db requires at least two pages, but this file is smaller. The file contains no data.",
         "Check that you specified the correct file. If so, copy the file from its source again.", []),
     /// One meta page is invalid, and the other one is used.
-    TornMeta("torn-meta", Pages, [Warning],
-        "bbolt keeps two meta pages, so that a crash can damage only one of them. The file is read using the intact meta page. Only the last transaction before the crash can be missing from the db, and its writes are still in the member's WAL.",
-        "After a crash, no action is needed, because etcd continues from the intact meta page. If there was no crash, check the disk.", [Verify]),
+    TornMeta("torn-meta", Pages, [Damage, Warning],
+        "bbolt keeps two meta pages, so that a crash can damage only one of them. The file is read using the intact meta page. Only the last transaction before the crash can be missing from the db, and its writes are still in the member's WAL. If this is reported as damage, keys were read from the db without that WAL, so they may lack those writes.",
+        "After a crash, no action is needed, because etcd continues from the intact meta page. To read the latest keys, specify the data dir instead of the db file. If there was no crash, check the disk.", [Verify]),
     /// The last WAL record is incomplete after a crash.
     TornWal("torn-wal", Member, [Warning, Note],
         "etcd was writing to its WAL when it stopped, so the last record is incomplete. That record was never acknowledged to a client. If this is reported as a warning, the file itself ends inside or right after the last record. This may indicate an incomplete copy, which would be missing all later writes.",

@@ -98,6 +98,38 @@ pub struct Metas {
     pub slots: [Result<Meta, MetaError>; 2],
 }
 
+impl Metas {
+    /// Returns the slot of an invalid meta page in `file`, unless what is left of that page shows
+    /// that it had no newer data than the active one.
+    pub(crate) fn lost_commit(&self, file: &[u8]) -> Option<u8> {
+        /// Unrelated checksums are this close in fewer than one of a billion cases.
+        const MAX_FLIPPED_BITS: u32 = 8;
+
+        let slot = self.slots.iter().position(Result::is_err)? as u8;
+        let file = Raw::new(file);
+        let offset = |slot: u8| u64::from(slot) * u64::from(self.active.page_size);
+        let Some(torn) = RawMeta::parse(file, offset(slot)) else { return Some(slot) };
+
+        // Whether the torn page has the checksum of the fields of meta `fields_of` with this txid.
+        let matches_checksum = |fields_of: u8, txid: u64| {
+            let start = offset(fields_of) as usize + layout::META;
+            file.slice(start, layout::META_TXID).is_some_and(|fields| {
+                let checksum = layout::fnv1a64(&[fields, &txid.to_le_bytes()].concat());
+                (checksum ^ torn.checksum).count_ones() <= MAX_FLIPPED_BITS
+            })
+        };
+        let TxId(active) = self.active.txid;
+        let (previous, next) = (active.wrapping_sub(1), active.wrapping_add(1));
+
+        // The damage may be in the txid itself.
+        let is_older = matches_checksum(slot, previous)
+            || (torn.txid == previous && !matches_checksum(slot, next));
+        // bbolt writes a copy of a db with two metas for the same tree.
+        let has_same_tree = [active, next].iter().any(|id| matches_checksum(self.active.slot, *id));
+        (!is_older && !has_same_tree).then_some(slot)
+    }
+}
+
 impl RawMeta {
     /// Parses the meta on the page at `page_offset`. Returns `None` if the file ends before it.
     pub fn parse(file: Raw<'_>, page_offset: u64) -> Option<RawMeta> {

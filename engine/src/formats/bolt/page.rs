@@ -335,6 +335,13 @@ impl<'a> Leaf<'a> {
         self.elements.count
     }
 
+    /// Whether it counts no element, but has the remains of one. bbolt writes an empty page with
+    /// nothing but zeros after its header.
+    pub(crate) fn was_emptied(&self) -> bool {
+        let first_element = || self.elements.raw.slice(layout::PAGE_HEADER, layout::ELEMENT);
+        self.count() == 0 && first_element().is_some_and(|bytes| bytes.iter().any(|it| *it != 0))
+    }
+
     /// Length of the page with its overflow pages in bytes. For an inline bucket, the length of its inline page.
     pub fn len_bytes(&self) -> u64 {
         self.elements.raw.len() as u64

@@ -1,21 +1,28 @@
 //! The marks that etcdsnap leaves in data that is not a faithful copy: salvaged or redacted.
 
 use super::{DbOnDisk, Opened};
-use crate::keyspace::schema::{Store, redacted, salvaged::SalvageRecord};
+use crate::{
+    formats::bolt::Db,
+    keyspace::schema::{Store, redacted, salvaged::SalvageRecord},
+};
 
 impl Opened {
     /// What the data lacks, if an earlier salvage wrote it and etcd has not run on it since.
     ///
     /// The file on disk decides, because applying a WAL in memory fills no gap.
     pub(crate) fn salvage_record(&self) -> Option<SalvageRecord> {
+        SalvageRecord::read(&Store::new(self.db_before_replay()?))
+    }
+
+    /// The db without the patch that the WAL or the deltas have appended to it.
+    pub(crate) fn db_before_replay(&self) -> Option<Db<'_>> {
         let db = self.database().ok()?;
-        let db_in_file = match self.db_on_disk() {
+        Some(match self.db_on_disk() {
             DbOnDisk::BaseOfReplay(file) if self.still_compressed_db().is_none() => {
                 db.before_patch(file.meta)
             }
             _ => db,
-        };
-        SalvageRecord::read(&Store::new(db_in_file))
+        })
     }
 
     /// Whether this is salvaged data with gaps in a new raft log, to which nothing was written.

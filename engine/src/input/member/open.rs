@@ -48,7 +48,6 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
     opened.dir_in_tar_or_zip = packed_member_dir.or(enclosing_packed_dir);
     opened.unpack_settings = unpacking.clone();
-    opened.time_to_revision_warnings.clone_from(&options.job.time_to_revision_warnings);
     Ok(opened)
 }
 

@@ -60,8 +60,6 @@ pub struct Opened {
     pub(super) dir_in_tar_or_zip: Option<Arc<PackedTree>>,
     /// Opens the files around it.
     pub(crate) unpack_settings: Unpacking,
-    /// What was uncertain when the caller's time became a revision.
-    pub(crate) time_to_revision_warnings: Vec<Finding>,
 }
 
 impl AsRef<Opened> for Opened {
@@ -91,7 +89,6 @@ impl Opened {
             backup_files_in_tar_or_zip: None,
             dir_in_tar_or_zip: None,
             unpack_settings: Unpacking::default(),
-            time_to_revision_warnings: Vec::new(),
         }
     }
 

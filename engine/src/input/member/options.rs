@@ -52,9 +52,9 @@ pub struct Options {
     /// but may return a changed value without a finding. This has no effect on the jobs that verify
     /// or write files, on a salvage, or on a snapshot to which a WAL or deltas are applied.
     pub skip_hash_check: bool,
-    /// The moment to read; `None` for the job's revision, or else the newest.
-    /// [`open`](super::open()) follows it in a continuous archive.
-    /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
+    /// The revision or time to read; `None` for the newest. Every job follows it or refuses it. If
+    /// a job has a revision in its own options, it reads that revision instead.
+    /// [`open`](super::open()) only follows it in a continuous archive.
     pub moment: Option<Moment>,
     pub(crate) job: JobState,
 }
@@ -62,6 +62,10 @@ pub struct Options {
 /// What a job adds to the options of its caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JobState {
+    /// Whether the job takes care of [`Options::moment`]. Other jobs are refused if it is set.
+    pub follows_moment: bool,
+    /// The value of [`Options::moment`] if it needs no further look at the input.
+    pub selected_moment: Option<Moment>,
     /// Whether the path of a member's `snap/db` stands for that member, if its WAL is beside it.
     pub applies_adjacent_wal: bool,
     /// What was uncertain when a time became the revision of `moment`.
@@ -225,6 +229,11 @@ impl Options {
     /// The same for a job that needs only these parts of a compressed snapshot.
     pub(crate) fn leaving_db_compressed(&self, wanted_parts: StreamingScanNeeds) -> Self {
         self.with_needed_content(NeededContent::scan_of(wanted_parts))
+    }
+
+    /// The same for a query that takes care of [`Options::moment`] itself.
+    pub(crate) fn following_moment(&self) -> Self {
+        self.with_job(|job| job.follows_moment = true)
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.

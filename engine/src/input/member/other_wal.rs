@@ -109,7 +109,6 @@ impl Opened {
             ignored_data_files: self.ignored_data_files,
             backup_files_in_tar_or_zip: self.backup_files_in_tar_or_zip,
             dir_in_tar_or_zip: self.dir_in_tar_or_zip,
-            time_to_revision_warnings: self.time_to_revision_warnings,
             ..replayed
         })
     }

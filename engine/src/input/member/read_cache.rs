@@ -22,6 +22,8 @@ pub(crate) struct ReadCache {
     pub checksum_damage: OnceLock<Option<Finding>>,
     /// Whether elements were removed from a page. Set once the pages have been checked.
     pub is_repaired: OnceLock<bool>,
+    /// The first place where the key space lacks records. Set once a job has read the keys.
+    pub missing_records: OnceLock<Option<Finding>>,
     pub complete_index: OnceLock<Arc<Versions>>,
     /// The module `clock` builds on this one, so its type cannot be named here.
     pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,

@@ -14,7 +14,7 @@ use crate::{
     input::datadir::Kind,
     input::member::{self, Committed},
     jobs::{
-        Input, Output, Planned, Removed, StateRead,
+        Input, Output, Planned, Removed, StateRead, at,
         writing::{
             OutputKind, Replacement, file_or_object, findings, refuse_dry_stream, scratch, sources,
             target, verified, write_while_verifying,
@@ -106,6 +106,8 @@ fn compact_here(
     refuse_dry_stream(&target, options.dry_run)?;
     // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
+    let (reading, _) = at::resolve(path, &options.reading, 0, at::Reach::Db, progress)?;
+    let options = &Options { reading, ..options.clone() };
     Input::open_and_run_without_retry(
         path,
         &options.reading.with_adjacent_wal(),
@@ -152,7 +154,7 @@ fn compact_input(
         planned,
         committed: input.committed(),
         findings: findings(input, verification),
-        state: StateRead::of(input),
+        state: StateRead::of(input, &options.reading),
     })
 }
 

@@ -11,7 +11,7 @@ use crate::{
         member,
     },
     jobs::{
-        Input,
+        Input, refuse_moment,
         writing::{Packing, manifest_facts::SnapshotProvenance, scratch, sources, verified},
     },
     keyspace::snapshot::{self, Digest, Trailer, Verification},
@@ -44,6 +44,7 @@ pub fn convert(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
+    refuse_moment(&options.reading)?;
     let no_file = || {
         let message = "only a file can be converted: for a data dir, save a snapshot instead";
         Err(Error::new(Cause::Option(message.into())).at(path))

@@ -20,7 +20,9 @@ use crate::{
     input::datadir::Kind,
     input::member,
     input::shelf::{State, node_files_path_of},
-    jobs::{ask_without_decompressing, inspect::status::status, reading::json},
+    jobs::{
+        Topic, ask_without_decompressing, inspect::status::status, reading::json, refuse_moment,
+    },
 };
 
 /// How to list backups.
@@ -102,6 +104,7 @@ pub fn list(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Ve
 /// # Errors
 /// If the directory or the state file cannot be read. A backup that cannot be read is not an error.
 pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Listed, Error> {
+    refuse_moment(&options.reading)?;
     let reading = &options.reading;
     let mut state = options.state.as_deref().map(State::read).transpose()?.unwrap_or_default();
     let Shelf { items, mut companions, .. } = Shelf::of(dir, Depth::All, reading, progress)?;
@@ -197,9 +200,9 @@ impl Backup {
         };
         self.revision = read.committed.revision_committed;
         (self.kind, self.keys) = read.answer.status.map(|one| (one.kind, one.total_key)).unzip();
-        let mut remarks = read.state.remarks.iter();
+        let mut remarks = read.state.findings_about(Topic::Data);
         self.damaged = self.kind.is_none()
-            || !read.state.archive_damage.is_empty()
+            || read.state.findings_about(Topic::Archive).next().is_some()
             || read.state.lacking.is_some()
             || remarks.any(|it| it.severity == Severity::Damage || it.code == Code::Transit);
         Ok(())

@@ -24,6 +24,7 @@ use crate::{
             input::{archive_error_at, explain_open_error},
             json,
         },
+        refuse_moment,
         writing::{scratch_for, verified},
     },
     keyspace::snapshot::Verification,
@@ -100,6 +101,7 @@ impl Moments {
 /// # Errors
 /// If the archive cannot be listed, or has a later format.
 pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Moments, Error> {
+    refuse_moment(reading)?;
     let unpacking = &reading.unpacking;
     let series = match crate::input::member::is_continuous(path, unpacking) {
         true => unpacking.multi_file_backup_unpacked_from(path),

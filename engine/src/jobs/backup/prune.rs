@@ -39,6 +39,7 @@ use crate::{
     jobs::{
         ask_without_decompressing,
         reading::{input::archive_error_at, json},
+        refuse_moment,
     },
 };
 
@@ -135,6 +136,7 @@ fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok
 /// # Errors
 /// If the policy is empty, the directory cannot be read, or a backup cannot be deleted.
 pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<Pruned, Error> {
+    refuse_moment(&options.reading)?;
     options.require_rule()?;
     let reading = &options.reading;
     let items =
@@ -210,6 +212,7 @@ pub fn prune_beside(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Pruned, Error> {
+    refuse_moment(&options.reading)?;
     options.require_rule()?;
     let (path, reading) = (&saved.output.path, &options.reading);
     let refusal = |why: &str| {

@@ -20,7 +20,7 @@ use crate::{
     input::shelf::{GeneratedName, Suspect},
     input::v2store::Summary,
     jobs::{
-        Input, Output, Planned, StateRead,
+        Input, Output, Planned, StateRead, at,
         writing::{
             LowerRevision, Packed, Packing, SharedWriter, SnapshotDestination, Standing,
             manifest_facts::SnapshotProvenance, sources,
@@ -137,17 +137,19 @@ pub(in crate::jobs) fn save_to_writer(
 }
 
 fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
-    let reading = &job.options.reading.with_adjacent_wal();
+    let (reading, _) = at::resolve(path, &job.options.reading, 0, at::Reach::Db, job.progress)?;
+    let reading = &reading.with_adjacent_wal();
 
     Input::open_and_run_without_retry(path, reading, job.progress, |input| {
         input.require_complete_and_consistent(reading, job.progress)?;
         let input_at_requested_time = input.at_moment(reading, job.progress)?;
 
-        let saved = if job.is_output_a_directory {
+        let mut saved = if job.is_output_a_directory {
             save_under_generated_name(path, &input_at_requested_time, job)?
         } else {
             save_to_destination(&input_at_requested_time, job)?
         };
+        saved.state.note_moment(reading);
         Ok(job.with_node_files_of_input(path, input, saved))
     })
 }

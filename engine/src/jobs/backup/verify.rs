@@ -19,7 +19,7 @@ use crate::{
     error::Error,
     input::in_place::{IntegrityLevel, StreamingScanNeeds},
     input::member::{self, Opened},
-    jobs::{Answered, Input, ask, reading::json, require_enough_memory},
+    jobs::{Answered, Input, ask, reading::json, refuse_moment, require_enough_memory},
     keyspace::snapshot::{Check, CheckStatus, Statuses, Verification},
     recovery::diagnose::{describe_wal, log_findings},
 };
@@ -131,6 +131,7 @@ pub fn verify(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
+    refuse_moment(&options.reading)?;
     require_enough_memory(|| {
         if let Some(verification) =
             verify_if_node_files_or_continuous_archive(path, &options.reading, progress)?
@@ -143,7 +144,8 @@ pub fn verify(
             verify_opened_input(path, input, options, progress)
         })?;
 
-        remove_duplicate_input_findings(&mut answered);
+        // `Verified::findings` already contains these findings.
+        answered.state.clear_findings();
         Ok(answered)
     })
 }
@@ -216,13 +218,6 @@ fn verify_opened_input(
 
     add_findings_from_opening(input, &mut verification);
     Ok(Verified::new(path, verification))
-}
-
-/// [`Verified::findings`] already contains these findings.
-fn remove_duplicate_input_findings(answered: &mut Answered<Verified>) {
-    answered.state.archive_damage.clear();
-    answered.state.remarks.clear();
-    answered.state.wal_findings.clear();
 }
 
 /// Runs the checks of [`verify`] that remain after those of the db.

@@ -30,6 +30,7 @@ use crate::{
     jobs::{
         Answered,
         reading::input::archive_error_at,
+        refuse_moment,
         writing::{OutputKind, file_target, write_small},
     },
     keyspace::snapshot::Check,
@@ -119,6 +120,7 @@ pub fn verify_jobs(
     progress: &dyn Progress,
     mut report: impl FnMut(&Path, Result<Answered<Verified>, Error>),
 ) -> Result<Summary, Error> {
+    refuse_moment(&options.each.reading)?;
     let started = Instant::now();
     let unpacking = &options.each.reading.unpacking;
 

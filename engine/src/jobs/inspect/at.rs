@@ -1,11 +1,14 @@
 //! Finds the revision of a time, and the state of a moment.
 //!
-//! Start at [`select`], which decides what a moment means for any input.
+//! Start at [`select`], which decides what a moment means for any input. The jobs call it
+//! themselves if [`Options::moment`] is set.
 
+mod resolve;
 mod selection;
 mod since;
 mod state;
 
+pub(crate) use resolve::{Reach, resolve};
 pub(crate) use selection::select_as;
 pub use selection::{Selected, select, select_past, select_until};
 pub(crate) use since::Since;
@@ -68,7 +71,7 @@ pub fn at(
 ) -> Result<Answered<At>, Error> {
     let reading = Options {
         moment: Some(Moment::At(time)),
-        ..reading.with_needed_content(NeededContent::Records)
+        ..reading.with_needed_content(NeededContent::Records).following_moment()
     };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
 }
@@ -86,7 +89,7 @@ pub fn before(
 ) -> Result<Answered<At>, Error> {
     let reading = Options {
         moment: Some(Moment::Before(time)),
-        ..reading.with_needed_content(NeededContent::Records)
+        ..reading.with_needed_content(NeededContent::Records).following_moment()
     };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
 }

@@ -32,7 +32,8 @@ pub struct Options {
     pub prefix: Vec<u8>,
     /// Whether to include the values of both sides.
     pub values: bool,
-    /// For a continuous archive: the moment of each side, instead of that of its revision.
+    /// The moment of each side that has no revision; `None` for the moment in `reading`. A
+    /// continuous archive is opened at this moment in any case.
     pub moments: [Option<Moment>; 2],
     /// How [`Options::select`] has decided to read each side.
     selected: [Option<member::Options>; 2],
@@ -65,6 +66,29 @@ impl Options {
         let found = both.each_ref().map(|side| side.as_ref()?.at);
         self.selected = both.map(|side| side.map(|it| it.reading));
         Ok(found)
+    }
+
+    /// The same, with a revision for each side that has only a moment.
+    pub(crate) fn at_moments(
+        &self,
+        before: &Path,
+        after: Option<&Path>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let mut options = self.clone();
+        let readings = self.readings(before, after)?;
+        let sides = [(before, &mut options.from), (after.unwrap_or(before), &mut options.to)];
+        for (side, (path, revision)) in sides.into_iter().enumerate() {
+            let is_chosen = self.selected[side].is_some() || revision.is_some_and(|it| it != 0);
+            if let Some(moment) = self.moments[side].or(self.reading.moment).filter(|_| !is_chosen)
+            {
+                let selected =
+                    select_as(path, &readings[side], (moment, Wanted::Certain), progress)?;
+                *revision = Some(selected.revision);
+                options.selected[side] = Some(selected.reading);
+            }
+        }
+        Ok(options)
     }
 
     /// Gives the options about the WAL to the input that has the better claim.
@@ -190,12 +214,14 @@ pub fn diff<T, S: Sink<T>>(
     render: impl Fn(Difference) -> T,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Diff<S>, Error> {
+    let options = &options.at_moments(before, after, progress)?;
     let compare = |sides: [One<'_, '_>; 2]| compare(sides, options, progress, &render, &begin);
     let (answer, states) = ask_both(before, after, options, progress, compare)?;
     Ok(Diff { answer, states })
 }
 
-/// Opens both inputs, or one for two revisions of it, and answers `question` about them.
+/// Opens both inputs, or one for two revisions of it, and answers `question` about them. `options` must
+/// come from [`Options::at_moments`].
 ///
 /// # Errors
 /// If an input cannot be read, and the question's own errors.
@@ -208,10 +234,11 @@ pub(crate) fn ask_both<T>(
 ) -> Result<(T, Vec<StateRead>), Error> {
     let [first, second] = options.readings(before, after)?;
     let side = |side: usize, reading, revision: Option<i64>| {
-        options.selected[side].clone().unwrap_or_else(|| {
+        let reading = options.selected[side].clone().unwrap_or_else(|| {
             member::Options { moment: options.moments[side], ..reading }
                 .at_revision(revision.unwrap_or_default())
-        })
+        });
+        reading.following_moment()
     };
     let (first, second) = (side(0, first, options.from), side(1, second, options.to));
     // Two moments of an archive may lie on either side of a compaction, so each is opened.

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     formats::bolt::Passes,
     input::{in_place::StreamingScanNeeds, member},
-    jobs::{Answered, ask, require_non_negative_revision},
+    jobs::{Answered, ask, at, require_non_negative_revision},
     keyspace::mvcc::{KeySpace, hash_kv},
     keyspace::schema::Store,
 };
@@ -46,6 +46,9 @@ pub fn hashkv(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
+    let (reading, revision) =
+        at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
+    let options = &Options { reading, revision };
     require_non_negative_revision(options.revision)?;
     let reading = options.reading.leaving_db_compressed(StreamingScanNeeds {
         needs_value_checksums: true,

@@ -13,7 +13,7 @@ use crate::{
     },
     jobs::{
         Answered, Change, KeyName, ShownValues, WalPeriod, ask,
-        at::Since,
+        at::{self, Since},
         reading::{
             change::{ChangeDescriber, min_as_null, zero_as_null},
             index::IndexScope,
@@ -97,6 +97,14 @@ pub fn history(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<History>, Error> {
+    let (reading, revision) = at::resolve(
+        path,
+        &options.reading,
+        options.revision,
+        at::Reach::ChangesInWal(options.past),
+        progress,
+    )?;
+    let options = &Options { reading, revision, ..options.clone() };
     let revision = require_non_negative_revision(options.revision)?;
     let key = options.key.clone();
     let wanted =

@@ -10,7 +10,7 @@ use crate::{
     input::container::{Container, Facts},
     input::member::{self, NeededContent, Proof},
     jobs::{
-        Answered, Input, Long, Sink, ask, ask_about_few, ask_without_decompressing,
+        Answered, Input, Long, Sink, ask, ask_about_few, ask_without_decompressing, at,
         reading::{
             index::{IndexScope, KeyRange},
             key_value::{copy_batch, copy_without_value},
@@ -109,6 +109,14 @@ pub fn keys<T, S: Sink<T>>(
     render: impl Fn(KeyValue) -> T,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
+    let (reading, revision) = at::resolve(
+        path,
+        &options.reading,
+        options.revision,
+        at::Reach::StateInWal(options.past),
+        progress,
+    )?;
+    let options = &Options { reading, revision, ..options.clone() };
     require_non_negative_revision(options.revision)?;
     // A `Reader` would have to open and decrypt the file again for this shortcut.
     let indexed = match options.reading.is_open_and_still_compressed(path) || options.past {

@@ -9,7 +9,6 @@ use crate::{
     error::Error,
     input::member::Options,
     jobs::{Answered, KeyName, ask},
-    keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{Store, small},
 };
 
@@ -54,8 +53,8 @@ pub fn leases(
     progress: &dyn Progress,
 ) -> Result<Answered<Leases>, Error> {
     ask(path, &super::at::exactly(path, reading, progress)?, progress, |input| {
-        let store = Store::new(input.sound_db(progress)?);
-        let view = View::at(&KeySpace::open(&store)?, None, progress)?;
+        let view = input.view(None, progress)?;
+        let store = Store::new(input.db()?);
         let mut attached: BTreeMap<i64, Vec<KeyName>> = BTreeMap::new();
         for key in view.keys(b"") {
             if let Some(record) = view.get(key)?

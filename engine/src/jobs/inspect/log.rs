@@ -12,7 +12,7 @@ use crate::{
     },
     jobs::{
         Answered, Change, Input, Long, ShownValues, Sink, StateRead, WalPeriod, ask,
-        at::Since,
+        at::{self, Since},
         reading::{
             change::ChangeDescriber,
             past::{
@@ -79,6 +79,12 @@ pub fn log<T: Send, S: Sink<T>>(
     render: impl Fn(Change) -> T + Sync,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
+    let (last, reach) = (options.span.to, at::Reach::ChangesInWal(options.past));
+    let (reading, revision) =
+        at::resolve(path, &options.reading, last.unwrap_or_default(), reach, progress)?;
+    let span = Span { to: if revision > 0 { Some(revision) } else { last }, ..options.span };
+    let options = &Options { reading, span, ..options.clone() };
+
     if let (Some(from), Some(to)) = (options.span.from, options.span.to)
         && from > to
     {
@@ -111,10 +117,7 @@ pub fn log<T: Send, S: Sink<T>>(
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let state = StateRead {
-            time_warnings: reading.job.time_to_revision_warnings.clone(),
-            ..StateRead::of(input)
-        };
+        let state = StateRead::of_query(input, &reading);
         let findings = [state.findings(), since.findings.clone()].concat();
         // The later of two beginnings counts, and an archive was only read from there.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);

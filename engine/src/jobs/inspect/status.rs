@@ -10,7 +10,7 @@ use crate::{
     error::Error,
     formats::bolt::{Db, Passes},
     input::{archive::is_url, datadir::Kind, member::Options},
-    jobs::{Answered, ask, ask_without_decompressing},
+    jobs::{Answered, ask, ask_without_decompressing, at},
     keyspace::snapshot,
 };
 
@@ -60,6 +60,7 @@ pub fn status(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
+    let (reading, _) = &at::resolve(path, reading, 0, at::Reach::Db, progress)?;
     let stated = ask_without_decompressing(path, reading, progress, |container, facts, kind| {
         if reading.moment.is_some() {
             return Ok(None);

@@ -16,7 +16,7 @@ use crate::{
         map::{PageCounts, PageMap},
     },
     input::{in_place::StreamingScanNeeds, member},
-    jobs::{Answered, Input, KeyName, ask, require_non_negative_revision},
+    jobs::{Answered, Input, KeyName, ask, at, require_non_negative_revision},
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
     keyspace::schema::Store,
 };
@@ -244,6 +244,9 @@ pub fn top(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Top>, Error> {
+    let (reading, revision) =
+        at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
+    let options = &Options { reading, revision, ..options.clone() };
     let wanted = stats::Options {
         grouping: options.grouping.clone(),
         revision: Some(require_non_negative_revision(options.revision)?),
@@ -287,7 +290,10 @@ pub(crate) fn measure<T>(
     let passes = if is_newest { Passes::One } else { Passes::Several };
     let (result, totals) =
         match input.try_verify_pages_and_scan_in_one_pass(passes, progress, job)? {
-            Some(regular) => (regular.result, regular.totals),
+            Some(regular) => {
+                input.read_cache.note_readable_pages();
+                (regular.result, regular.totals)
+            }
             None => {
                 let db = input.sound_db(progress)?;
                 (job(&db), PageMap::read(&db, progress)?.totals())

@@ -19,7 +19,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::member,
-    jobs::{Answered, Long, Sink},
+    jobs::{Answered, Long, Sink, at},
     keyspace::mvcc::View,
     kubernetes::kube::{self, Fields, Object, ObjectKey, encryption::Configuration, view::Asked},
 };
@@ -65,6 +65,17 @@ pub struct Options {
 }
 
 impl Options {
+    /// The same, with the revision of the moment in `reading`, unless there is a revision already.
+    pub(super) fn at_moment(
+        &self,
+        path: &Path,
+        reach: at::Reach,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let (reading, revision) = at::resolve(path, &self.reading, self.revision, reach, progress)?;
+        Ok(Self { reading, revision, ..self.clone() })
+    }
+
     pub(super) fn is_within(&self, key: &ObjectKey<'_>) -> bool {
         self.within.as_ref().is_none_or(|namespace| key.belongs_to(namespace))
     }

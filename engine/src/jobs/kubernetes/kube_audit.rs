@@ -31,7 +31,7 @@ use crate::{
     },
     jobs::{
         Answered, Long, Sink, WalPeriod,
-        at::Since,
+        at::{Reach, Since},
         reading::{
             past::{SearchedRevisions, TimeCutoff},
             sink::sink_error,
@@ -158,6 +158,8 @@ pub fn audit<T: Send, S: Sink<T>>(
     render: impl Fn(Event) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Audit<S>>, Error> {
+    let objects = options.objects.at_moment(path, Reach::ChangesInWal(options.past), progress)?;
+    let options = &Options { objects, ..options.clone() };
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
     let reading = options
         .objects

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::progress::Progress,
     error::{Cause, Error},
-    jobs::{Answered, Closed, Sink},
+    jobs::{Answered, Closed, Sink, at::Reach},
     kubernetes::kube::{
         self, Encrypted, ObjectKey,
         encryption::{Configuration, State, audit},
@@ -54,6 +54,7 @@ pub fn check(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
+    let options = &options.at_moment(path, Reach::Db, progress)?;
     let keys = options.encryption_config.as_deref().map(configuration).transpose()?;
     ask_checked_store(path, (options, &options.reading), false, progress, |store| {
         store.require_objects()?;

@@ -150,6 +150,8 @@ pub fn diff<T: Send, S: Sink<T>>(
     render: impl Fn(Difference) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Diff<S>, Error> {
+    let inputs = options.inputs.at_moments(before, after, progress)?;
+    let options = &Options { inputs, ..options.clone() };
     let by = options.encryption_config.as_deref().map(configuration).transpose()?;
     let question = |sides: [One<'_, '_>; 2]| {
         let ([before, after], compared) = diff::keys(sides, &options.inputs, progress)?;

@@ -24,7 +24,7 @@ use crate::{
     input::member::{Committed, Opened},
     jobs::{
         Answered, FromWal, Long, Sink, WalPeriod,
-        at::Since,
+        at::{Reach, Since},
         reading::{
             change::{min_as_null, zero_as_null},
             past::{SearchedRevisions, TimeCutoff},
@@ -214,6 +214,8 @@ pub fn history<T: Send, S: Sink<T>>(
     render: impl Fn(Version) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<History<S>>, Error> {
+    let objects = options.objects.at_moment(path, Reach::ChangesInWal(options.past), progress)?;
+    let options = &Options { objects, ..options.clone() };
     let by = options.objects.encryption_config.as_deref().map(configuration).transpose()?;
     let wanted = Wanted {
         arguments: options.arguments.clone(),

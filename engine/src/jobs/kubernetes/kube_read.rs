@@ -14,7 +14,9 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error},
     jobs::reading::input::no_db_records_error,
-    jobs::{Answered, Long, Sink, reading::sink::sink_error, reading::text::read_config_file},
+    jobs::{
+        Answered, Long, Sink, at::Reach, reading::sink::sink_error, reading::text::read_config_file,
+    },
     keyspace::mvcc::View,
     kubernetes::kube::{self, Encrypted, ObjectKey, encryption::Configuration},
 };
@@ -76,6 +78,7 @@ pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
     render: impl Fn(&Stored<'_>, Option<&Configuration>) -> Option<T> + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
+    let options = &options.at_moment(path, Reach::Db, progress)?;
     let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
     ask_store(path, (options, &options.reading), progress, |store| {
         if options.prefix.is_some() {

@@ -18,6 +18,7 @@ use crate::{
     input::clock::Clock,
     jobs::{
         Answered, KeyName, ask,
+        at::Reach,
         inspect::top::{Prediction, Records, Sums, measure},
         require_non_negative_revision,
     },
@@ -172,6 +173,8 @@ pub fn top(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Top>, Error> {
+    let objects = options.objects.at_moment(path, Reach::Db, progress)?;
+    let options = &Options { objects, ..options.clone() };
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
     let wanted = stats::Options {

@@ -43,10 +43,7 @@ impl IndexedInput {
                 result => result.is_err(),
             };
 
-            let state = StateRead {
-                time_warnings: reading.job.time_to_revision_warnings.clone(),
-                ..StateRead::of(input)
-            };
+            let state = StateRead::of_query(input, reading);
             Ok(Self {
                 input: Input(Arc::clone(&input.0)),
                 index,
@@ -109,8 +106,10 @@ fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
     }
 
     let path = &input.located().path;
-    if let Some(finding) = unapplied_wal_finding(input) {
-        let cause = snapshot::Error::Damaged { findings: vec![finding] };
+    let findings =
+        Vec::from_iter(unapplied_wal_finding(input).into_iter().chain(input.missing_data()));
+    if !findings.is_empty() {
+        let cause = snapshot::Error::Damaged { findings };
         return Err(Error::new(cause).at(path).hint(Hint::VerifyAndSalvage));
     }
 

@@ -47,8 +47,9 @@ use crate::{
 /// a part of the data, you get an error in place of that `None`, and after the last item. The items
 /// may then be outdated.
 ///
-/// The pages and the WAL are checked, but the keys and values in a db have no checksums. Only
-/// [`Reader::verify`](crate::Reader::verify) checks the SHA-256 checksum of a snapshot.
+/// The pages, the sequence of the revisions, the WAL and the SHA-256 checksum of a snapshot are
+/// checked. But the keys and values in a member's db have no checksums, so a changed byte in one of
+/// them can go unnoticed.
 ///
 /// # Compressed snapshots
 ///
@@ -77,13 +78,9 @@ impl Kv {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let selected = match reading.moment {
-            Some(moment) => at::select(path, reading, moment, progress)?,
-            None => at::Selected { reading: reading.clone(), revision: 0, at: None },
-        };
-
-        let shared = IndexedInput::open(path, &selected.reading, progress)?;
-        Self::at_revision(Arc::new(shared), selected.revision)
+        let (reading, revision) = at::resolve(path, reading, 0, at::Reach::Db, progress)?;
+        let shared = IndexedInput::open(path, &reading, progress)?;
+        Self::at_revision(Arc::new(shared), revision)
     }
 
     fn at_revision(shared: Arc<IndexedInput>, revision: i64) -> Result<Self, Error> {

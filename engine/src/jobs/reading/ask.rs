@@ -1,34 +1,28 @@
 //! Reads an input and answers one question about its state.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use serde::{Serialize, Serializer, ser::SerializeMap as _};
+use serde::Serialize;
 
 use super::{
     history_coverage::HistoryCoverage,
     input::{archive_error_at, explain_open_error},
     memory::{fail_if_memory_ran_out, require_enough_memory},
     salvage,
-    wal_findings::wal_findings,
+    state::StateRead,
 };
 use crate::{
-    base::{
-        finding::{Finding, Severity},
-        progress::Progress,
-    },
+    base::progress::Progress,
     error::{Cause, Error, ErrorKind},
     input::archive::{self, Archive},
     input::container::{Container, Facts},
-    input::datadir::{Kind, dir_with_wal_of},
+    input::datadir::Kind,
     input::member::{
-        Committed, Lacking, Losses, Options, Rebuilt, get_cached_or_open_with,
-        may_have_deltas_or_wal_chunks, open_cached, query_with_retry_if_files_change,
-        retry_while_files_change,
+        Committed, Options, get_cached_or_open_with, may_have_deltas_or_wal_chunks, open_cached,
+        query_with_retry_if_files_change, retry_while_files_change,
     },
-    input::replay::{self, Base},
     jobs::Input,
     keyspace::{mvcc, snapshot::Depth},
-    recovery::diagnose::truncated_wal_warning,
 };
 
 /// An answer about the state of an input, and how much of that state is known to be committed.
@@ -46,162 +40,10 @@ pub struct Answered<T> {
     pub state: StateRead,
 }
 
-/// Describes which state of an input was read.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct StateRead {
-    /// The path that was given. For a member's db that was read with its WAL, the data dir.
-    pub path: PathBuf,
-    /// Whether a server had the files open.
-    pub running: bool,
-    /// Result of applying the WAL; `None` if no WAL was applied.
-    pub report: Option<replay::Report>,
-    /// Set if the db file could not be used, and the state comes from other files.
-    pub rebuilt: Option<Rebuilt>,
-    /// Set if the input is damaged, and [`Options::salvage`] has let the job read what is left of
-    /// it.
-    pub losses: Option<Losses>,
-    /// Which entries and revisions the answer covers. Set if the job was asked for past changes or
-    /// for a salvage, unless the input is a continuous archive.
-    pub coverage: Option<HistoryCoverage>,
-    /// Entries that the state lacks because the WAL is damaged before its end.
-    pub lacking: Option<Lacking>,
-    /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete
-    /// copy.
-    pub may_be_cut: bool,
-    /// If the state comes from a log that a restore created, without the restored data: the number
-    /// of later requests that delete keys or have conditions, which may have changed nothing.
-    pub without_restored: Option<u64>,
-    /// Whether a member's db was read without its WAL.
-    pub db_alone: bool,
-    /// Damage in the compressed file that held the state.
-    pub archive_damage: Vec<Finding>,
-    /// Which entry of an archive was read, what was undone, which deltas were applied or lost, and
-    /// whether the checksum of a snapshot is wrong.
-    pub remarks: Vec<Finding>,
-    pub(crate) applied_entry_count: Option<u64>,
-    pub(crate) time_warnings: Vec<Finding>,
-    pub(crate) wal_findings: Vec<Finding>,
-    pub(crate) is_continuous: bool,
-    /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
-    #[cfg(feature = "kube")]
-    pub kube: super::coverage::Coverage,
-}
-
-impl StateRead {
-    /// Describes the state that `input` was opened with.
-    pub fn of(input: &Input) -> Self {
-        if let Some(original) = input.original_with_later_revisions() {
-            // Only the original knows the files that were read.
-            return Self {
-                remarks: remarks_and_checksum_damage(input),
-                ..Self::of(&Input(original.clone()))
-            };
-        }
-
-        Self {
-            #[cfg(feature = "kube")]
-            kube: super::coverage::Coverage::default(),
-            path: input.located().path.clone(),
-            running: input.is_running(),
-            report: input.wal_replay().cloned(),
-            rebuilt: input.rebuilt(),
-            losses: input.losses().cloned(),
-            coverage: None,
-            lacking: input.wal_damage(),
-            may_be_cut: truncated_wal_warning(input).is_some(),
-            without_restored: count_deletes_and_conditional_txns_since_restore(input),
-            db_alone: input.member_files().is_none()
-                && (input.is_from_member_dir() || dir_with_wal_of(&input.located().path).is_some()),
-            archive_damage: input
-                .unpacked()
-                .map(|unpacked| unpacked.checked.findings.clone())
-                .unwrap_or_default(),
-            remarks: remarks_and_checksum_damage(input),
-            applied_entry_count: input.applied_entry_count(),
-            time_warnings: input.time_to_revision_warnings.clone(),
-            wal_findings: wal_findings(input),
-            is_continuous: input.is_continuous_archive(),
-        }
-    }
-
-    /// Whether the state comes from a continuous archive, which may lie in a tar or zip archive.
-    pub fn is_continuous(&self) -> bool {
-        self.is_continuous
-    }
-
-    /// Why the state may not be the one that the caller wants: WAL entries that are or may be
-    /// lost, parts that were not applied, and a moment that is uncertain or was not reached.
-    pub fn findings(&self) -> Vec<Finding> {
-        let mut findings = self.non_wal_findings();
-        for finding in &self.wal_findings {
-            // A salvage describes the same damage in its remarks.
-            let is_duplicate = findings.iter().any(|listed| listed.code == finding.code);
-            if !is_duplicate {
-                findings.push(finding.clone());
-            }
-        }
-        findings
-    }
-
-    pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
-        let findings = self.archive_damage.iter().chain(&self.remarks).chain(&self.time_warnings);
-        findings.filter(|finding| finding.severity != Severity::Note).cloned().collect()
-    }
-
-    pub(crate) fn serialize_findings<S: Serializer>(
-        &self,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let unknown_length = None;
-        let mut json = serializer.serialize_map(unknown_length)?;
-
-        let findings = self.findings();
-        if !findings.is_empty() {
-            json.serialize_entry("inputFindings", &findings)?;
-        }
-        if let Some(db_rebuild) = &self.rebuilt {
-            json.serialize_entry("rebuilt", db_rebuild)?;
-        }
-        if let Some(losses) = &self.losses {
-            // A list, because a comparison has two inputs.
-            let losses_per_input = std::slice::from_ref(losses);
-            json.serialize_entry("losses", losses_per_input)?;
-        }
-        if let Some(coverage) = &self.coverage {
-            let searched_history_per_input = std::slice::from_ref(coverage);
-            json.serialize_entry("coverage", searched_history_per_input)?;
-        }
-
-        json.end()
-    }
-
-    /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.
-    pub fn entries_applied(&self) -> Option<u64> {
-        self.report.as_ref().map(|report| report.applied).or(self.applied_entry_count)
-    }
-}
-
-fn remarks_and_checksum_damage(input: &Input) -> Vec<Finding> {
-    input.remarks().iter().chain(input.known_checksum_damage()).cloned().collect()
-}
-
-/// Returns `None` unless the state lacks the restored keys, on which such requests may depend.
-fn count_deletes_and_conditional_txns_since_restore(input: &Input) -> Option<u64> {
-    let is_from_wal_alone = input.wal_replay()?.base == Base::Empty;
-    if !is_from_wal_alone {
-        return None;
-    }
-
-    let raft_index_of_restore = input.wal()?.restored?;
-    let wal = input.raft_files()?.as_log();
-    Some(wal.dependent_after(raft_index_of_restore))
-}
-
 impl<T> Answered<T> {
-    /// Combines `answer` with the state of `input`.
-    pub fn of(input: &Input, answer: T) -> Self {
-        Self { answer, committed: input.committed(), state: StateRead::of(input) }
+    /// Combines `answer` with the state of `input`, which was opened with `reading`.
+    pub(crate) fn of(input: &Input, reading: &Options, answer: T) -> Self {
+        Self { answer, committed: input.committed(), state: StateRead::of_query(input, reading) }
     }
 
     fn with_answer<U>(self, answer: U) -> Answered<U> {
@@ -210,17 +52,17 @@ impl<T> Answered<T> {
 
     /// Creates an answer for which no db was opened at `path`.
     pub fn with_only_input_path(path: &Path, answer: T) -> Self {
-        let state = StateRead { path: path.to_path_buf(), ..StateRead::default() };
+        let state = StateRead::of_path(path.to_path_buf());
         Self { answer, committed: Committed::default(), state }
     }
 }
 
 #[cfg(feature = "kube")]
-impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
-    /// Moves what a question has found out about its input to the remarks.
+impl<T, F: IntoIterator<Item = crate::base::finding::Finding>> Answered<(T, F)> {
+    /// Moves what a question has found out about its input to the findings of the state.
     pub(crate) fn move_findings_to_remarks(self) -> Answered<T> {
         let Self { answer: (answer, findings), committed, mut state } = self;
-        state.remarks.extend(findings);
+        state.add_findings(super::state::Topic::Data, findings);
         Answered { answer, committed, state }
     }
 }
@@ -233,6 +75,8 @@ impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
 ///
 /// # Errors
 /// If the path cannot be opened, if the files changed during every attempt, or if `query` fails.
+/// Also if [`Options::moment`] is set and the opened input has later revisions, because `query`
+/// would read those.
 pub fn ask<T>(
     path: &Path,
     options: &Options,
@@ -260,6 +104,7 @@ fn run_query_retrying_if_files_change(
     let options = &options.with_adjacent_wal();
     let mut searched_revisions_and_gaps = None;
     let query_with_coverage = &mut |input: &Input| {
+        input.require_moment_followed(options)?;
         // Some questions write files.
         fail_if_memory_ran_out()?;
         query(input)?;
@@ -357,8 +202,10 @@ pub fn ask_about_few<T>(
     let without_verifying_all_records =
         Options { depth: Depth::Small, ..options.with_adjacent_wal() };
     let open_input = || open_cached(path, &without_verifying_all_records, progress).map(Input);
-    let checked_query =
-        |input: &Input| input.check_checksum_during(options, progress, || query(input));
+    let checked_query = |input: &Input| {
+        input.require_moment_followed(options)?;
+        input.check_checksum_during(options, progress, || query(input))
+    };
     let (input, answer) = require_enough_memory(|| {
         query_with_retry_if_files_change(open_input, checked_query)
             .map_err(|error| explain_open_error(path, error))
@@ -425,7 +272,9 @@ pub(crate) fn ask_without_decompressing<T>(
 
 fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
     let must_warn_about_requested_time = !options.job.time_to_revision_warnings.is_empty();
-    if options.requires_wal() || options.salvage || must_warn_about_requested_time {
+    let ignores_moment = options.moment.is_some() && !options.job.follows_moment;
+    if options.requires_wal() || options.salvage || must_warn_about_requested_time || ignores_moment
+    {
         return true;
     }
 
@@ -444,10 +293,7 @@ fn add_input_description<T>(
         .map_err(|error| attribute_error_to_checksum(input, error))
         .map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
-    let mut answered = Answered::of(input, answer);
-    // An input that stays open still has the warnings of an earlier query.
-    answered.state.time_warnings.clone_from(&options.job.time_to_revision_warnings);
-    Ok(answered)
+    Ok(Answered::of(input, options, answer))
 }
 
 /// Adds the path and a hint to an error about pages or the key space, unless the error already has

@@ -2,13 +2,19 @@
 
 mod checksum;
 mod errors;
+mod missing_data;
+mod moment;
 
 use std::{path::Path, sync::Arc};
 
 pub(crate) use self::errors::{
     archive_error_at, explain_open_error, file_changed_error, no_db_records_error,
 };
-use super::memory::{require_enough_memory, with_out_of_memory_as_root_cause};
+pub(crate) use self::moment::refuse_moment;
+use super::{
+    ask::add_path_and_hint,
+    memory::{require_enough_memory, with_out_of_memory_as_root_cause},
+};
 use crate::{
     base::finding::{Code, Finding, Purpose, Severity},
     base::ids::{ClusterId, MemberId},
@@ -89,6 +95,8 @@ impl Input {
             let opened = member::open_cached(path, &options_for_writing_job, progress);
             opened.map(Self).map_err(|error| explain_open_error(path, error))
         })?;
+
+        input.require_moment_followed(options)?;
 
         with_out_of_memory_as_root_cause(|| {
             work(&input).map_err(|error| input.replace_with_root_cause(error))
@@ -206,10 +214,15 @@ impl Input {
                 self.try_verify_pages_and_scan_in_one_pass(expected_read_passes, progress, &job)?
         {
             self.read_cache.note_readable_pages();
+            // After a single pass, the pages may no longer be in memory.
+            if expected_read_passes == Passes::Several {
+                self.look_for_missing_records(progress)?;
+            }
             return Ok(scan_of_intact_pages.result);
         }
 
         let checked_db = self.sound_db(progress)?;
+        self.look_for_missing_records(progress)?;
         Ok(job(&checked_db))
     }
 
@@ -242,18 +255,20 @@ impl Input {
     /// As [`Input::db`], and if the revision is compacted or in the future, or a page or record is
     /// damaged.
     pub fn view(&self, revision: Option<i64>, progress: &dyn Progress) -> Result<View<'_>, Error> {
-        let key_space = KeySpace::open(&Store::new(self.sound_db(progress)?))
-            .map_err(|error| self.add_context_to_mvcc_error(error))?;
+        let key_space = self.key_space(progress).map_err(|error| add_path_and_hint(self, error))?;
         View::at(&key_space, revision, progress)
             .map_err(|error| self.add_context_to_mvcc_error(error))
     }
 
-    /// Returns the key space of the database, after checking the page tree.
+    /// Returns the key space of the database, after checking the page tree. Missing records are
+    /// no error: [`Input::missing_data`] reports them afterwards.
     ///
     /// # Errors
     /// As [`Input::sound_db`], and if the last record's key or a compaction record is damaged.
     pub(crate) fn key_space(&self, progress: &dyn Progress) -> Result<KeySpace<'_>, Error> {
-        Ok(KeySpace::open(&Store::new(self.sound_db(progress)?))?)
+        let db = self.sound_db(progress)?;
+        self.look_for_missing_records(progress)?;
+        Ok(KeySpace::open(&Store::new(db))?)
     }
 
     /// Returns the findings of the page check of `db`, which must be the database of this input.

@@ -16,6 +16,7 @@ pub(super) mod salvage;
 pub(super) mod secrets;
 pub(super) mod sibling_backups;
 pub(super) mod sink;
+pub(super) mod state;
 #[cfg(feature = "kube")]
 pub(super) mod text;
 pub(super) mod timesketch;

@@ -11,6 +11,7 @@ use crate::{
     error::{Cause, Error},
     input::member::{self, LikelihoodOfHavingWal},
     jobs::Words,
+    jobs::refuse_moment,
     jobs::require_enough_memory,
 };
 
@@ -130,6 +131,7 @@ pub fn doctor_with(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Answer, Error> {
+    refuse_moment(&options.reading)?;
     require_enough_memory(|| diagnose_inputs(paths, options, progress, words))
 }
 

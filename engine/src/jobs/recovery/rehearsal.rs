@@ -7,7 +7,9 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     input::member,
-    jobs::{Input, inspect::hashkv::HashKv, reading::files::files, writing::restore_plan},
+    jobs::{
+        Input, inspect::hashkv::HashKv, reading::files::files, refuse_moment, writing::restore_plan,
+    },
     keyspace::{mvcc::hash_kv, snapshot::Digest},
     recovery::restore,
 };
@@ -29,6 +31,7 @@ impl Rehearsal {
         reading: &member::Options,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
+        refuse_moment(reading)?;
         let input = Input::open(path, reading, progress)?;
         input.require_complete_and_consistent(reading, progress)?;
         Ok(Self { input, reading: reading.clone() })

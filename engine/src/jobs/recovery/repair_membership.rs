@@ -10,6 +10,7 @@ use crate::{
     input::member::{self, Committed},
     jobs::{
         reading::json,
+        refuse_moment,
         writing::{new_directory, sources},
     },
     recovery::repair::membership::Plan,
@@ -56,6 +57,7 @@ pub fn repair_membership(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Repaired, Error> {
+    refuse_moment(&options.reading)?;
     let directory = new_directory(&sources(path, &options.reading), out, progress)?;
     let plan = Plan::new(path, &options.reading, progress)?;
     if !options.dry_run && !plan.changes().is_empty() {

@@ -29,7 +29,7 @@ use crate::{
     input::member::{self, Committed, NeededContent},
     input::v2store::Summary,
     jobs::{
-        Input, Planned, Removed, StateRead,
+        Input, Planned, Removed, StateRead, at,
         reading::json,
         recovery::several_inputs::suggest_newest_backup_if_input_is_folder,
         writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
@@ -189,6 +189,8 @@ pub(super) fn restore_with_adjusted_plan(
 ) -> Result<Restored, Error> {
     let input_paths = sources(path, &options.reading);
     let mut plan = restore_plan(&input_paths, &options.plan, progress)?;
+    let options = &options_at_moment(path, options, progress)?;
+    plan.contents.revision = options.plan.contents.revision;
     let reading = reading_options_for_plan(&plan, options);
 
     let result = Input::open_and_run_without_retry(path, &reading, progress, |input| {
@@ -211,6 +213,23 @@ pub(super) fn restore_with_adjusted_plan(
     result.map_err(|error| {
         suggest_newest_backup_if_input_is_folder(error, &options.reading, progress)
     })
+}
+
+/// Gives the plan the revision of the moment, unless it has its own.
+fn options_at_moment(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Options, Error> {
+    let own_revision = options.plan.contents.revision.unwrap_or_default();
+    let (reading, revision) =
+        at::resolve(path, &options.reading, own_revision, at::Reach::Db, progress)?;
+
+    let mut options = Options { reading, ..options.clone() };
+    if revision > 0 {
+        options.plan.contents.revision = Some(revision);
+    }
+    Ok(options)
 }
 
 fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
@@ -348,7 +367,7 @@ impl InputSummary {
                 Some(checks) => checks.clone(),
                 None => InputChecks::performed_on(input, options.skip_hash_check),
             },
-            how_input_was_read: StateRead::of(input),
+            how_input_was_read: StateRead::of(input, &options.reading),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 use super::facts::Facts;
 use crate::{
     base::finding::Severity,
+    input::member::Options,
     input::member::{Committed, Rebuilt},
     jobs::{Input, StateRead, reading::json},
     recovery::diagnose::{Verdict, cluster::Answer},
@@ -69,7 +70,7 @@ impl<T> Part<T> {
 }
 
 impl<T> Summary<T> {
-    pub(super) fn new(input: &Input, facts: &Facts<'_>, shown: T) -> Self {
+    pub(super) fn new(input: &Input, reading: &Options, facts: &Facts<'_>, shown: T) -> Self {
         let damage = facts.count(Severity::Damage);
         let of_file = if damage > 0 { "damaged" } else { "sound" };
         Self {
@@ -80,7 +81,7 @@ impl<T> Summary<T> {
             damage,
             sha256: facts.files.first().map(|file| file.sha256.to_string()).unwrap_or_default(),
             committed: input.committed(),
-            state: StateRead::of(input),
+            state: StateRead::of(input, reading),
         }
     }
 }

@@ -11,7 +11,10 @@ use crate::{
     error::Error,
     input::member::{Options, retry_while_files_change},
     jobs::require_enough_memory,
-    jobs::{Input, Words, reading::ask::add_path_and_hint, recovery::several_inputs::Examiner},
+    jobs::{
+        Input, Words, reading::ask::add_path_and_hint, recovery::several_inputs::Examiner,
+        refuse_moment,
+    },
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
 
@@ -32,6 +35,7 @@ pub fn report<T>(
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
 ) -> Result<Report<T>, Error> {
+    refuse_moment(reading)?;
     require_enough_memory(|| {
         collect_report(paths, reading, encryption_config, progress, words, show)
     })
@@ -106,7 +110,8 @@ fn look<T>(
     let input = Input::from(opened);
     let known = (examined.verification, examined.clock);
     let facts = gather((&input, reading), known, (&judged, start), keys, progress, words);
-    let read = facts.map(|facts| Summary::new(&input, &facts, show(number, &input, &facts)));
+    let read =
+        facts.map(|facts| Summary::new(&input, reading, &facts, show(number, &input, &facts)));
     let read = read.map(Ok).map_err(|error| add_path_and_hint(&input, error));
     Looked { input: Some(input), read }
 }

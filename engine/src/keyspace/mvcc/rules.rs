@@ -108,6 +108,16 @@ pub(crate) fn judge_with(
     Ok(rules.finish(index.live_keys()))
 }
 
+/// Whether records are missing between two adjacent ones, which a compaction to the revision
+/// `compact` cannot have removed.
+pub(super) fn has_gap(previous: Revision, next: Revision, compact: i64) -> bool {
+    let from =
+        if previous.main <= compact { Revision { main: compact, sub: i64::MAX } } else { previous };
+    let follows = (next.main == from.main && Some(next.sub) == from.sub.checked_add(1))
+        || (Some(next.main) == from.main.checked_add(1) && next.sub == 0);
+    next.main > compact && !follows
+}
+
 /// Checks the first record of a key in the file.
 fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
     let Revision { main, sub } = record.key.revision;
@@ -260,17 +270,7 @@ impl Rules<'_> {
 
     /// Checks two adjacent records. The tree already guarantees their order.
     fn succession(&mut self, previous: Revision, next: Revision, unplaced: Option<Place>) {
-        if next.main <= self.compact {
-            return;
-        }
-        let from = if previous.main <= self.compact {
-            Revision { main: self.compact, sub: i64::MAX }
-        } else {
-            previous
-        };
-        let follows = (next.main == from.main && Some(next.sub) == from.sub.checked_add(1))
-            || (Some(next.main) == from.main.checked_add(1) && next.sub == 0);
-        if !follows {
+        if has_gap(previous, next, self.compact) {
             let message = format!(
                 "revision {next} follows {previous}{}: records between them are missing",
                 self.above_mark()

@@ -214,7 +214,7 @@ impl<'o> SaveJob<'o> {
             input.check()?;
         }
 
-        let input_description = StateRead::of(input);
+        let input_description = StateRead::of(input, &self.options.reading);
         let packing = &self.options.packing;
         let mut saved = Saved {
             output: self.destination.output.clone(),

@@ -56,7 +56,10 @@ pub fn select_past(
     let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
     let Some(at) = ask(
         path,
-        &reading.with_needed_content(NeededContent::Records).without_hash_check(),
+        &reading
+            .with_needed_content(NeededContent::Records)
+            .without_hash_check()
+            .following_moment(),
         progress,
         in_wal,
     )?
@@ -131,11 +134,22 @@ pub(crate) fn select_as(
     (moment, before): (Moment, Wanted),
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
-    let (time, wanted) = match moment {
-        Moment::Revision(revision) => return by_revision(path, reading, revision, progress),
-        Moment::At(time) => (time, Wanted::Possible),
-        Moment::Before(time) => (time, before),
-    };
+    let mut selected = match moment {
+        Moment::Revision(revision) => by_revision(path, reading, revision, progress),
+        Moment::At(time) => by_time(path, reading, moment, (time, Wanted::Possible), progress),
+        Moment::Before(time) => by_time(path, reading, moment, (time, before), progress),
+    }?;
+    selected.reading.job.selected_moment = selected.reading.moment;
+    Ok(selected)
+}
+
+fn by_time(
+    path: &Path,
+    reading: &Options,
+    moment: Moment,
+    (time, wanted): (Time, Wanted),
+    progress: &dyn Progress,
+) -> Result<Selected, Error> {
     let with = |moment| Options { moment: Some(moment), ..reading.clone() };
     let measured = Selected { reading: with(moment), revision: 0, at: None };
     if reading.wal_dir.is_none()
@@ -144,8 +158,10 @@ pub(crate) fn select_as(
         return Ok(measured);
     }
     // This state has every revision that is in question.
-    let widest =
-        with(Moment::At(time)).with_needed_content(NeededContent::Records).without_hash_check();
+    let widest = with(Moment::At(time))
+        .with_needed_content(NeededContent::Records)
+        .without_hash_check()
+        .following_moment();
     let at =
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {
@@ -196,7 +212,9 @@ fn by_revision(
         && earlier
             .iter()
             .any(|it| it.timeline == newest.timeline && it.revisions().contains(&revision))
-        && ask(path, &reading.without_hash_check(), progress, Input::revisions)?.answer.compacted
+        && ask(path, &reading.without_hash_check().following_moment(), progress, Input::revisions)?
+            .answer
+            .compacted
             > revision
     {
         reading.to = Some(revision.unsigned_abs());

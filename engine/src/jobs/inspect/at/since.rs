@@ -7,7 +7,7 @@ use crate::{
     base::time::Time,
     input::clock::Clock,
     jobs::{
-        Answered, Input,
+        Answered, Input, Topic,
         reading::past::{ChangeFilter, TimeCutoff, WalHistory},
     },
     keyspace::mvcc::KeySpace,
@@ -111,7 +111,7 @@ impl Since {
     /// Adds the findings to the state of an answer.
     pub fn noted<T>(answered: Answered<(T, Self)>) -> Answered<T> {
         let Answered { answer: (answer, since), committed, mut state } = answered;
-        state.remarks.extend(since.findings);
+        state.add_findings(Topic::Data, since.findings);
         Answered { answer, committed, state }
     }
 }

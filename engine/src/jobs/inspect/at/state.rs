@@ -76,6 +76,7 @@ pub(crate) fn exactly(
     progress: &dyn Progress,
 ) -> Result<Options, Error> {
     let Some(moment) = reading.moment else { return Ok(reading.clone()) };
+    let reading = reading.following_moment();
     let refused = |why: String| {
         let message =
             format!("a db keeps no history of leases, users, members or alarms, and {why}");

@@ -22,6 +22,7 @@ use crate::{
     error::Error,
     jobs::{
         Answered, Sink,
+        at::Reach,
         kubernetes::kube_read::{Stored, configuration, pass},
         kubernetes::kube_store::ask_checked_store,
         reading::sink::sink_error,
@@ -113,6 +114,7 @@ fn write_tree(
     dry_run: bool,
     progress: &dyn Progress,
 ) -> Result<Answered<Exported>, Error> {
+    let options = &options.at_moment(path, Reach::Db, progress)?;
     let target = new_directory(&sources(path, &options.reading), target, progress)?;
     // `clean` removes the status anyway.
     let status = clean.then_some("status");

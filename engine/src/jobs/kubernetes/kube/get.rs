@@ -25,6 +25,7 @@ use crate::{
     input::member::NeededContent,
     jobs::{
         Answered, Sink,
+        at::Reach,
         kubernetes::kube_history::add_deleted,
         kubernetes::kube_read::{self, configuration},
         kubernetes::kube_store::{Layout, Run, Store, ask_checked_past_store, ask_past_store},
@@ -128,6 +129,8 @@ pub fn get<S: Sink<Vec<u8>>>(
     progress: &dyn Progress,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Got<S>>, Error> {
+    let objects = options.objects.at_moment(path, Reach::StateInWal(options.past), progress)?;
+    let options = &GetOptions { objects, ..options.clone() };
     let encryption_config = options.objects.encryption_config.as_deref();
     let question = Question {
         options,

@@ -33,7 +33,11 @@ use crate::{
     error::Error,
     input::clock::{Bounds, Clock},
     input::wal_changes::WalChanges,
-    jobs::{Answered, Long, Sink, at::Since, forensics::wal::may_blame_db},
+    jobs::{
+        Answered, Long, Sink,
+        at::{Reach, Since},
+        forensics::wal::may_blame_db,
+    },
     kubernetes::kube::{Object, PREFIX},
 };
 use search::{Search, Sources};
@@ -174,6 +178,8 @@ pub fn deleted<T: Send, S: Sink<T>>(
     render: impl Fn(Deleted) -> T + Sync,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Summary, S>>, Error> {
+    let objects = options.objects.at_moment(path, Reach::Db, progress)?;
+    let options = &Options { objects, ..options.clone() };
     let encryption_config = options.objects.encryption_config.as_deref();
     let configuration = encryption_config.map(configuration).transpose()?;
     let wanted = Wanted {

@@ -132,7 +132,9 @@ impl BackupFolder {
         if Suspect::of(path).is_some_and(Suspect::is_damage) {
             return None;
         }
-        let options = verify::Options { reading: self.options.clone(), against_log: false };
+        let mut options = verify::Options { reading: self.options.clone(), against_log: false };
+        // The whole backup is verified, whichever moment is recovered.
+        options.reading.moment = None;
         let is_inaccessible =
             self.entries.iter().any(|entry| entry.path == path && entry.is_inaccessible_backup());
         let shown = path.display();

@@ -188,6 +188,7 @@ impl Found {
         manifests: &[PathBuf],
         progress: &dyn Progress,
     ) -> Result<(restore_nodes::Options, Vec<String>), Error> {
+        let cluster = &self.cluster_at_moment(cluster, progress)?;
         let mut options = restore_nodes::Options {
             restore: self.restoring(cluster)?,
             ..cluster.node_options(manifests)

@@ -38,6 +38,7 @@ use crate::{
     base::progress::Progress,
     base::time::Time,
     error::{Cause, Error, Hint},
+    input::member::Moment,
     input::{
         member::{self, Rebuilt},
         replay::restored,
@@ -260,10 +261,30 @@ impl Found {
     /// Whether the state already ends at the moment of the options, as a continuous archive does if it is the only input. Otherwise
     /// [`Found::at`] or [`Found::before`] finds the revision to restore.
     pub fn is_at_moment(&self) -> bool {
-        self.state.as_ref().is_some_and(|state| {
-            state.position_in_wal_archive().is_some_and(|it| it.requested_point_in_time.is_some())
-                && state.wal_replay().is_none_or(|report| report.applied == 0)
+        self.state.as_ref().is_some_and(Input::ends_at_moment)
+    }
+
+    /// The revision of the moment of the options, or `None` if the whole state is wanted.
+    fn revision_of_moment(&self, progress: &dyn Progress) -> Result<Option<i64>, Error> {
+        Ok(match self.reading.moment.filter(|_| !self.is_at_moment()) {
+            Some(Moment::Revision(revision)) => Some(revision),
+            Some(Moment::At(time)) => Some(self.at(time, progress)?.revision),
+            Some(Moment::Before(time)) => Some(self.before(time, progress)?.revision),
+            None => None,
         })
+    }
+
+    /// `cluster` with the revision of the moment, unless it has its own.
+    fn cluster_at_moment(
+        &self,
+        cluster: &Cluster,
+        progress: &dyn Progress,
+    ) -> Result<Cluster, Error> {
+        let mut cluster = cluster.clone();
+        if cluster.contents.revision.is_none() {
+            cluster.contents.revision = self.revision_of_moment(progress)?;
+        }
+        Ok(cluster)
     }
 
     /// Finds the newest revision of the state that existed at `time`.
@@ -287,6 +308,7 @@ impl Found {
     /// # Errors
     /// If there is no state to recover, and as [`restore::restore`].
     pub fn data_dirs(&self, cluster: &Cluster, progress: &dyn Progress) -> Result<Restored, Error> {
+        let cluster = &self.cluster_at_moment(cluster, progress)?;
         let (initial_cluster, target, changes) = self.members(cluster)?;
         let mut options = self.restoring(cluster)?;
         options.plan.initial_cluster_token = self.token(cluster, &initial_cluster, progress)?;
@@ -326,7 +348,7 @@ impl Found {
     }
 
     /// Writes the state as a snapshot, with its history. `bump` raises its revision and marks it as compacted, for programs
-    /// that restore without a bump of their own. A moment in `options` selects an earlier revision.
+    /// that restore without a bump of their own. A moment in `options` replaces that of [`find`].
     ///
     /// # Errors
     /// If there is no state to recover, if [`Options::only_data_dirs`] has left it compressed, and as [`save::save`].
@@ -349,7 +371,11 @@ impl Found {
             .into());
         }
         let order = SaveJob::new(&self.sources(), out, options, progress)?;
-        let state = &state.at_moment(&options.reading, progress)?;
+        let mut reading = options.reading.clone();
+        if reading.moment.is_none() {
+            reading.moment = self.revision_of_moment(progress)?.map(Moment::Revision);
+        }
+        let state = &state.at_moment(&reading, progress)?;
         let origin =
             || SnapshotProvenance::of(state, &self.reading, options.packing.created, progress);
         let mut replacement =

@@ -28,7 +28,7 @@ pub(super) fn refuse_unsafe_file(
 
     // A file that is no database, or whose given WAL does not fit, has a more useful error.
     input.db()?;
-    if StateRead::of(input).db_alone && !options.reading.no_wal {
+    if StateRead::of(input, &options.reading).db_alone && !options.reading.no_wal {
         refuse_db_behind_its_wal(&located.path, &options.reading, progress)?;
     }
     if !options.skip_hash_check {

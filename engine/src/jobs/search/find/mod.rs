@@ -17,7 +17,7 @@ use crate::{
     error::{Cause, Error},
     input::member,
     jobs::forensics::wal::{Outcome, empty_input, unusable_db},
-    jobs::{Answered, Input, KeyName, Sink, StateRead, ask, kube_history::ObjectName},
+    jobs::{Answered, Input, KeyName, Sink, StateRead, Topic, ask, at, kube_history::ObjectName},
 };
 
 /// What to search for, and where.
@@ -162,7 +162,7 @@ impl<S> Found<S> {
     pub fn has_searched_everything(&self, state: &StateRead) -> bool {
         self.unopened.is_empty()
             && state.lacking.is_none()
-            && state.remarks.iter().all(|remark| remark.severity == Severity::Note)
+            && state.findings_about(Topic::Data).all(|remark| remark.severity == Severity::Note)
     }
 }
 
@@ -180,6 +180,9 @@ pub fn find<T, S: Sink<T>>(
     render: impl Fn(Match) -> T,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Found<S>>, Error> {
+    let (reading, revision) =
+        at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
+    let options = &Options { reading, revision, ..options.clone() };
     let finder = Finder::new(options, progress)?;
     // Without `has_db`, only the bytes of the files are searched.
     let search = |input: &Input, has_db: bool| {

@@ -14,7 +14,7 @@ use crate::{
     input::member,
     input::member::may_share_members,
     jobs::{
-        Answered, Input, KeyName,
+        Answered, Input, KeyName, Topic,
         backup::catalog::Bombs,
         find::{Unopened, strays},
         kube_history::ObjectName,
@@ -231,7 +231,10 @@ fn whole<S>(backup: &Path, read: Result<Answered<S>, Error>) -> Result<Result<S,
         Err(error) if error.kind() == ErrorKind::Interrupted => Err(error),
         Err(error) => Ok(Err(Gap::of_error(backup, &error))),
         Ok(Answered { answer, state, .. }) => {
-            let damage = state.remarks.into_iter().find(|it| it.severity == Severity::Damage);
+            let damage = state
+                .findings_about(Topic::Data)
+                .find(|it| it.severity == Severity::Damage)
+                .cloned();
             let why = state.lacking.map(|it| it.to_string()).or(damage.map(|it| it.message));
             Ok(why.map_or(Ok(answer), |why| Err(Gap::new(why, None))))
         }

@@ -46,6 +46,7 @@ use crate::{
     error::{Cause, Error, Hint},
     formats::pb::rpcpb::{HashKvResponse, StatusResponse},
     input::{archive::Recipients, datadir, member},
+    jobs::refuse_moment,
 };
 
 /// The running member. Several threads call it, and each call must end by itself.
@@ -120,6 +121,7 @@ pub fn archive(
     progress: &dyn Progress,
     tell: &(dyn Fn(Event<'_>) + Sync),
 ) -> Result<(), Error> {
+    refuse_moment(&options.reading)?;
     if member::is_continuous(path, &options.reading.unpacking) {
         return Err(refused(
             path,

@@ -13,7 +13,7 @@ use crate::{
     error::{Cause, Error, Hint},
     formats::pb::kvpb::PutRequest,
     input::archive::{self, Unpacking},
-    jobs::{Answered, reading::input::archive_error_at},
+    jobs::{Answered, Topic, reading::input::archive_error_at},
 };
 
 /// Enough to reach the db in a snapshot that begins with etcdctl's log lines.
@@ -81,7 +81,7 @@ pub(super) fn taken(
     };
 
     let mut answered = Answered::with_only_input_path(path, taken);
-    answered.state.remarks = dump.findings();
+    answered.state.add_findings(Topic::Data, dump.findings());
     Ok(answered)
 }
 

@@ -25,7 +25,7 @@ use crate::{
     },
     input::member,
     jobs::{
-        Answered, Input, KeyName, ask,
+        Answered, Input, KeyName, ask, at,
         keys::Which,
         require_non_negative_revision,
         writing::{scratch_for, verified},
@@ -129,10 +129,15 @@ pub fn take(
         return dump::taken(path, options, progress);
     }
 
-    let reading = options
-        .reading
-        .without_salvage()
-        .at_revision(require_non_negative_revision(options.revision)?);
+    let (reading, revision) = at::resolve(
+        path,
+        &options.reading.without_salvage(),
+        options.revision,
+        at::Reach::Db,
+        progress,
+    )?;
+    let options = &Options { reading, revision, ..options.clone() };
+    let reading = options.reading.at_revision(require_non_negative_revision(options.revision)?);
     // A snapshot is verified below.
     ask(path, &reading.without_hash_check(), progress, |input: &Input| {
         if let Some(taken) = logged::taken(input, options, progress)? {

@@ -1,0 +1,66 @@
+//! Notices lost data that the page check accepts, for the jobs that only read.
+//!
+//! bbolt opens a db with an emptied leaf or a torn meta page without a word, and its keys then
+//! seem never to have existed.
+
+use super::Input;
+use crate::{
+    base::finding::{Code, Finding, Place, Severity},
+    base::progress::{Interrupted, Progress},
+    keyspace::{mvcc, schema::Store},
+};
+
+impl Input {
+    /// Why keys may be missing or outdated, as far as the queries so far have looked.
+    pub(crate) fn missing_data(&self) -> Vec<Finding> {
+        let missing_records = self.read_cache.missing_records.get().cloned().flatten();
+        self.lost_commit().into_iter().chain(missing_records).collect()
+    }
+
+    /// Looks for a gap in the key space, unless an earlier query has done so. The pages must have
+    /// been checked.
+    pub(super) fn look_for_missing_records(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<(), Interrupted> {
+        // A salvage reports its own losses, and a merged history has only the requested keys.
+        let has_known_gaps = self.is_salvaged()
+            || self.position_in_wal_archive().is_some_and(|it| it.merged_key_history.is_some());
+        if has_known_gaps || self.read_cache.missing_records.get().is_some() {
+            return Ok(());
+        }
+
+        // The entries of a WAL would fill an emptied last leaf, and take its revisions.
+        let db =
+            if self.is_backup_series() { self.database().ok() } else { self.db_before_replay() };
+        let mut missing = match db.map(|db| mvcc::find_missing_records(&Store::new(db), progress)) {
+            Some(Ok(missing)) => missing,
+            Some(Err(mvcc::Error::Interrupted(interrupted))) => return Err(interrupted),
+            // A query that needs the unreadable record fails on it.
+            Some(Err(_)) | None => None,
+        };
+
+        // As in a verification, such a snapshot has everything that its member served.
+        if let Some(finding) = missing.as_mut().filter(|_| self.is_repaired(progress)) {
+            finding.severity = Severity::Warning;
+        }
+        self.read_cache.missing_records.get_or_init(|| missing);
+        Ok(())
+    }
+
+    /// Reports an invalid meta page that may have had newer data, unless a WAL supplies that data.
+    fn lost_commit(&self) -> Option<Finding> {
+        // Jobs that do not rely on the pages, such as `check`, describe the meta pages themselves.
+        if !self.read_cache.has_readable_pages() || self.wal_replay().is_some() {
+            return None;
+        }
+
+        let db = self.database().ok()?;
+        let (slot, active) = (db.metas().lost_commit(db.bytes())?, db.meta());
+        let message = format!(
+            "meta {slot} is invalid, so the data is from transaction {} and the latest writes may be missing",
+            active.txid
+        );
+        Some(Finding::damage(Code::TornMeta, Place::Page(slot.into()), message))
+    }
+}

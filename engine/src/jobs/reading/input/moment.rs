@@ -1,0 +1,31 @@
+//! Refuses [`Options::moment`] for the jobs that do not follow it.
+
+use super::Input;
+use crate::{error::Error, input::member::Options};
+
+impl Input {
+    /// Whether this is a continuous archive that was replayed only up to the requested moment.
+    /// Any other input is opened with all its revisions.
+    pub(crate) fn ends_at_moment(&self) -> bool {
+        self.position_in_wal_archive().is_some_and(|it| it.requested_point_in_time.is_some())
+            && self.wal_replay().is_none_or(|report| report.applied == 0)
+    }
+
+    /// Keeps a job that knows nothing about the moment from answering with later data.
+    pub(crate) fn require_moment_followed(&self, reading: &Options) -> Result<(), Error> {
+        if reading.job.follows_moment || self.ends_at_moment() {
+            return Ok(());
+        }
+        refuse_moment(reading).map_err(|error| error.at(&self.located().path))
+    }
+}
+
+/// For a job that is about whole files, and cannot go back to an earlier state.
+pub(crate) fn refuse_moment(reading: &Options) -> Result<(), Error> {
+    match reading.moment {
+        Some(_) => Err(Error::refusal(
+            "this job cannot be limited to a revision or a time: run it without `Options::moment`",
+        )),
+        None => Ok(()),
+    }
+}
