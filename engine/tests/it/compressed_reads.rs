@@ -180,6 +180,22 @@ fn any_order_of_reads_costs_a_few_passes() {
 }
 
 #[test]
+fn the_jobs_of_one_reader_cost_a_few_passes_together() {
+    in_own_process("", || {
+        let snapshot = Scattered::compressed();
+        let reader = Reader::open(&snapshot.packed).unwrap();
+
+        let mut items = Vec::new();
+        assert_few_passes(|| {
+            (10..100)
+                .for_each(|prefix| items.extend(reader.keys(prefix.to_string()).unwrap().answer));
+        });
+
+        assert!(items == snapshot.items);
+    });
+}
+
+#[test]
 fn serving_pages_costs_a_few_passes_and_one_copy() {
     in_own_process("", || {
         let snapshot = Scattered::compressed();

@@ -21,6 +21,8 @@ pub(crate) struct SpooledChunks {
     file: File,
     /// Whether the file has each chunk. The lock keeps two threads from decompressing the same one.
     is_written: Vec<Mutex<bool>>,
+    /// File systems let one thread write at a time, and the others would spin in the kernel.
+    writing: Mutex<()>,
     written_bytes: AtomicU64,
     has_failed: AtomicBool,
 }
@@ -32,6 +34,7 @@ impl SpooledChunks {
         Ok(Self {
             file,
             is_written: (0..container.chunks()).map(|_| Mutex::new(false)).collect(),
+            writing: Mutex::default(),
             written_bytes: AtomicU64::new(0),
             has_failed: AtomicBool::new(false),
         })
@@ -73,9 +76,12 @@ impl SpooledChunks {
     ) -> io::Result<Arc<Plain>> {
         let mut is_written = self.lock(number);
         let plain = decompress()?;
+        if *is_written || plain.lost.is_some() || self.has_failed() {
+            return Ok(plain);
+        }
 
-        let should_write = !*is_written && plain.lost.is_none() && !self.has_failed();
-        if should_write && self.succeeded(self.file.write_all_at(&plain.bytes, chunk.plain.start)) {
+        let _only_writer = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.succeeded(self.file.write_all_at(&plain.bytes, chunk.plain.start)) {
             *is_written = true;
             self.written_bytes.fetch_add(plain.bytes.len() as u64, Relaxed);
         }
