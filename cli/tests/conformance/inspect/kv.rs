@@ -151,10 +151,13 @@ fn compare_variant(
     let (is_descending, is_keys_only) = (rng.bool(), rng.bool());
     let limit = [1, rng.usize(2..30), 1000][rng.usize(..3)];
     request["sort_order"] = json!(if is_descending { "DESCEND" } else { "ASCEND" });
-    request["keys_only"] = json!(is_keys_only);
     request["limit"] = json!(limit.to_string());
+    let with_values = range_items(server, &request)?;
+    request["keys_only"] = json!(is_keys_only);
     let answer = server.call("kv/range", &request)?;
-    let served = list(&answer["kvs"]).iter().map(facts::kv).collect::<Result<Vec<_>>>()?;
+    let mut served = list(&answer["kvs"]).iter().map(facts::kv).collect::<Result<Vec<_>>>()?;
+    // etcd 3.7 leaves out the lease together with the value. Earlier versions keep it, as we do.
+    served.iter_mut().zip(with_values).for_each(|(item, whole)| item.lease = whole.lease);
 
     let ours = if is_keys_only { ours.keys_only() } else { ours };
     ensure!(ours.try_count()? as i64 == int(&answer["count"])?, "the count of {request}");
