@@ -22,6 +22,17 @@ use etcdsnap_engine::{
     progress::Silent,
 };
 
+use self::harness::life::{Input, Life};
+
+// A unit test of the engine shares `harness`, but picks no input by its name.
+impl Life {
+    /// The input at `path`, or the only one in that directory.
+    fn input(&self, path: &str) -> &Input {
+        let input = self.inputs.iter().find(|input| input.path.starts_with(path));
+        input.unwrap_or_else(|| panic!("{} has no input {path}", self.name))
+    }
+}
+
 #[test]
 fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
     let tally = harness::run(harness::Checks { choice: true }, &|paths, options| {

@@ -59,7 +59,10 @@ fn collect_report<T>(
             let answer = examiner.answer(&examined);
             // The comparison has added what it found about each input.
             for (one, member) in examined.iter_mut().zip(answer.iter().flat_map(|it| &it.members)) {
-                one.facts.judged.iter_mut().for_each(|it| it.findings.clone_from(&member.findings));
+                one.facts
+                    .diagnosis
+                    .iter_mut()
+                    .for_each(|it| it.findings.clone_from(&member.findings));
             }
             let start = |number: usize| answer.as_ref().ok()?.members.get(number)?.start.clone();
             let inputs = examined.into_iter().enumerate();
@@ -101,7 +104,7 @@ fn look<T>(
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
 ) -> Looked<T> {
-    let (opened, judged) = match (examined.opened, examined.facts.judged) {
+    let (opened, judged) = match (examined.opened, examined.facts.diagnosis) {
         (Some(opened), Ok(judged)) => (opened, judged),
         (_, judged) => {
             return Looked { input: None, read: Ok(Err(judged.err().unwrap_or_default())) };

@@ -63,12 +63,8 @@ impl Against {
         Self { has_compared_all_records: false, findings, ways: None }
     }
 
-    pub(super) fn recovery_methods(&self) -> Option<&[Way]> {
-        self.ways.as_deref()
-    }
-
     fn is_unclear_which_is_right(&self) -> bool {
-        self.recovery_methods().is_some_and(|methods| methods.len() > 1)
+        self.ways.as_ref().is_some_and(|methods| methods.len() > 1)
     }
 
     fn mark_as_unclear_which_is_right(&mut self) {

@@ -89,7 +89,7 @@ fn add_wal_comparison(comparison: &Against, diagnosis: &mut DiagnosisBuilder) {
         diagnosis.add(verdict, finding.clone());
     }
 
-    if let Some(recovery_methods) = comparison.recovery_methods() {
+    if let Some(recovery_methods) = comparison.ways.as_deref() {
         diagnosis.recovery_methods = recovery_methods.to_vec();
     }
 }

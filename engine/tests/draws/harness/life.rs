@@ -115,6 +115,8 @@ impl Life {
         }
         let mut life: Self = serde_json::from_slice(&files[Path::new("record.json")]).unwrap();
         life.name = name.to_owned();
+        let has_indexes = life.inputs.iter().any(|input| input.index > 0);
+        assert!(has_indexes || name != KUBERNETES, "the record of {name} lacks its raft indexes");
         for (path, mut bytes) in files {
             if let Some(input) = life.inputs.iter_mut().find(|it| path.starts_with(&it.path)) {
                 if name == KUBERNETES && is_log(&path) {
@@ -138,11 +140,6 @@ impl Life {
             life.moments[n].state = state;
         }
         life
-    }
-
-    /// The input at `path`, or the only one in that directory.
-    pub fn input(&self, path: &str) -> &Input {
-        self.inputs.iter().find(|input| input.path.starts_with(path)).unwrap()
     }
 
     /// `moment` and its ancestors, the newest first.

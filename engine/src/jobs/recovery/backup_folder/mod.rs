@@ -119,7 +119,7 @@ impl BackupFolder {
             self.choose_backup(inputs, preference, progress, examine, is_intact)?;
         let mut examined = attempt?;
         let mut salvaged = salvaged.into_inner();
-        if let Ok(diagnosis) = &mut examined.facts.judged {
+        if let Ok(diagnosis) = &mut examined.facts.diagnosis {
             let choice = self.finding_about_choice(&examined.facts.path, &timeline, &salvaged);
             diagnosis.findings.push(choice);
             finding::sort(&mut diagnosis.findings);

@@ -22,7 +22,8 @@ impl Examiner<'_> {
             self.redacted_copies.push(examined.remove(place).facts.path);
         }
 
-        if let Some(diagnosis) = examined.iter_mut().find_map(|it| it.facts.judged.as_mut().ok()) {
+        if let Some(diagnosis) = examined.iter_mut().find_map(|it| it.facts.diagnosis.as_mut().ok())
+        {
             for path in &self.redacted_copies {
                 let subject = format!("{} was not used, because it", path.display());
                 diagnosis.findings.push(redacted::finding(Severity::Warning, &subject));

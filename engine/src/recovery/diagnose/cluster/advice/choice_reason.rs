@@ -58,11 +58,10 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
 }
 
 fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
-    let chosen_backup = gathered.source;
     let comparison = gathered
         .backup_comparisons
         .iter()
-        .find(|FileStanding { backup: backup_index, .. }| Some(*backup_index) == chosen_backup);
+        .find(|FileStanding { backup: backup_index, .. }| Some(*backup_index) == gathered.source);
     if let Some(FileStanding {
         reference: compared_dir_index, ahead: writes_only_in_backup, ..
     }) = comparison

@@ -17,7 +17,7 @@ fn never_had_leader(input: &Facts) -> bool {
     const BOOTSTRAP_TERM: u64 = 1;
 
     input.log.as_ref().is_some_and(|log| {
-        let is_complete_since_first_start = log.whole && log.from_start;
+        let is_complete_since_first_start = log.is_intact && log.has_all_records;
         is_complete_since_first_start && log.last().term == BOOTSTRAP_TERM
     })
 }

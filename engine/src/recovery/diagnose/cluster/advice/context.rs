@@ -116,11 +116,11 @@ pub(super) fn has_db_but_no_wal(data_dir: &Facts) -> bool {
 
 /// Whether etcd can start on `data_dir` with all its data, perhaps after files are moved away.
 pub(super) fn is_startable(data_dir: &Facts) -> bool {
-    data_dir.starts.is_some()
+    data_dir.files_to_move_before_start.is_some()
 }
 
 pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
-    data_dir.starts.as_deref().unwrap_or_default()
+    data_dir.files_to_move_before_start.as_deref().unwrap_or_default()
 }
 
 /// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.

@@ -75,9 +75,8 @@ fn describe_missing_entries(
 
 /// Terms show this only if all inputs have one cluster and one timeline.
 pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
-    let holding_input = entries.holding_input;
     let discarded_range =
-        gathered.input_at(holding_input).and_then(|input| input.overlap.overruled);
+        gathered.input_at(entries.holding_input).and_then(|input| input.overlap.overruled);
     gathered.is_single_timeline() && discarded_range.is_some()
 }
 
@@ -90,28 +89,26 @@ pub(super) fn snapshot_findings(
     let was_checked_for_lost_writes = checked.recovery.is_some();
     let mut findings = Vec::new();
     for snapshot in gathered.backup_comparisons {
-        let snapshot_input = snapshot.backup;
-        let reference_input = snapshot.reference;
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let has_reported_loss = file_reports
-            .any(|report| report.input_index == snapshot_input && report.is_possible_loss());
-        if has_reported_loss || is_reported_as_divergence(checked, snapshot_input, reference_input)
+            .any(|report| report.input_index == snapshot.backup && report.is_possible_loss());
+        if has_reported_loss
+            || is_reported_as_divergence(checked, snapshot.backup, snapshot.reference)
         {
             continue;
         }
 
-        let path = gathered.path(snapshot_input);
-        let reference_path = gathered.path(reference_input);
-        let may_be_unrelated = snapshot.unrelated;
+        let path = gathered.path(snapshot.backup);
+        let reference_path = gathered.path(snapshot.reference);
         match &snapshot.differing {
             Some(at_shared_revisions) => findings.push(differing_snapshot_finding(
                 &path,
                 &reference_path,
                 &at_shared_revisions.difference,
-                may_be_unrelated,
+                snapshot.may_be_unrelated,
             )),
-            None if may_be_unrelated && was_checked_for_lost_writes => {}
-            None if may_be_unrelated => {
+            None if snapshot.may_be_unrelated && was_checked_for_lost_writes => {}
+            None if snapshot.may_be_unrelated => {
                 findings.push(unrelated_snapshot_finding(gathered, &path, &reference_path));
             }
             None => {

@@ -33,8 +33,7 @@ pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
 
 fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Finding> {
     let path = input.path.display();
-    let is_db_of_other_cluster = input.stranger;
-    if is_db_of_other_cluster {
+    if input.is_of_other_cluster {
         let message = format!(
             "{path} has no WAL, and its db has no members in common with the other data dirs. The \
              db belongs to another cluster and was not compared"

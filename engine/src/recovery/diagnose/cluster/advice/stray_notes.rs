@@ -37,7 +37,7 @@ pub(crate) fn with_unused_file_notes(
     let mut facts = facts.clone();
     let can_start = is_startable(&facts);
     let Some(opened) = inputs.opened(input_index) else { return Ok(facts) };
-    let Ok(diagnosis) = &mut facts.judged else { return Ok(facts) };
+    let Ok(diagnosis) = &mut facts.diagnosis else { return Ok(facts) };
     let findings = &mut diagnosis.findings;
     let leftovers_with_unique_data = &mut facts.strays;
 

@@ -24,7 +24,7 @@ pub struct FileStanding {
     /// The differences up to the revision that both contain.
     pub differing: Option<Differing>,
     /// Whether nothing shows that one of them continues the other.
-    pub unrelated: bool,
+    pub may_be_unrelated: bool,
 }
 
 /// A backup that is the proposed state, or that its cluster was restored from, is left out.
@@ -103,6 +103,6 @@ fn compare_backup(
         ahead: writes_only_in_backup,
         behind: writes_since_backup,
         differing: difference_at_shared_revisions,
-        unrelated: may_have_other_history,
+        may_be_unrelated: may_have_other_history,
     })
 }

@@ -77,17 +77,17 @@ pub struct Facts {
     /// Facts about its database, or `None` if that cannot be read.
     pub state: Option<StateFacts>,
     /// The diagnosis of this path alone, or the reason why it could not be read.
-    pub judged: Result<Diagnosis, String>,
+    pub diagnosis: Result<Diagnosis, String>,
     /// The data that no server reads, and that the member lacks.
     pub strays: Vec<Stray>,
     /// If the path is no data dir, the one that it contains.
     pub inside: Option<PathBuf>,
     /// The files to move away before a server can start on this dir with all of its data. `None` if
     /// no server can.
-    pub starts: Option<Vec<PathBuf>>,
+    pub files_to_move_before_start: Option<Vec<PathBuf>>,
     /// Whether this is a db without a log that lists none of the members of the other paths'
     /// cluster.
-    pub stranger: bool,
+    pub is_of_other_cluster: bool,
     /// Whether a server is using the files.
     pub running: bool,
     /// Time of the last write to one of its files, in seconds since 1970.
@@ -101,7 +101,7 @@ impl Facts {
     ) -> Self {
         Self {
             path: path.to_path_buf(),
-            judged: diagnosis_or_open_error,
+            diagnosis: diagnosis_or_open_error,
             is_backup_file: false,
             member: None,
             cluster: None,
@@ -111,24 +111,24 @@ impl Facts {
             state: None,
             strays: Vec::new(),
             inside: None,
-            starts: None,
-            stranger: false,
+            files_to_move_before_start: None,
+            is_of_other_cluster: false,
             running: false,
             modified: None,
         }
     }
 
     pub(crate) fn clone_with_diagnosis(&self, diagnosis: Diagnosis) -> Self {
-        Self { judged: Ok(diagnosis), ..self.clone() }
+        Self { diagnosis: Ok(diagnosis), ..self.clone() }
     }
 
     /// The verdict on this path, or `None` if it could not be read.
     pub fn verdict(&self) -> Option<Verdict> {
-        self.judged.as_ref().ok().map(|diagnosis| diagnosis.verdict)
+        self.diagnosis.as_ref().ok().map(|diagnosis| diagnosis.verdict)
     }
 
     pub(super) fn diagnosis_mut(&mut self) -> Option<&mut Diagnosis> {
-        self.judged.as_mut().ok()
+        self.diagnosis.as_mut().ok()
     }
 
     pub(super) fn has_usable_db(&self) -> bool {
@@ -137,13 +137,13 @@ impl Facts {
 
     /// The findings about this path alone.
     pub(crate) fn findings(&self) -> &[Finding] {
-        self.judged.as_ref().map_or(&[], |diagnosis| &diagnosis.findings)
+        self.diagnosis.as_ref().map_or(&[], |diagnosis| &diagnosis.findings)
     }
 
     /// Returns the methods by which this input's data can be recovered, such as with or without its
     /// WAL, the best first. The list is empty if there is none or the input is unreadable.
     pub(crate) fn recovery_methods(&self) -> &[Way] {
-        self.judged.as_ref().map_or(&[], |diagnosis| &diagnosis.ways)
+        self.diagnosis.as_ref().map_or(&[], |diagnosis| &diagnosis.ways)
     }
 
     /// Whether its diagnosis has a finding with this code.
@@ -157,19 +157,19 @@ impl Facts {
     }
 
     pub(super) fn is_wal_intact(&self) -> bool {
-        self.log.as_ref().is_some_and(|log| log.whole)
+        self.log.as_ref().is_some_and(|log| log.is_intact)
     }
 
     pub(super) fn can_server_start(&self) -> bool {
-        self.files_to_move_before_start().is_some()
+        self.files_to_move_before_start.is_some()
     }
 
     pub(super) fn mark_able_to_start_after_moving(&mut self, files: Vec<PathBuf>) {
-        self.starts = Some(files);
+        self.files_to_move_before_start = Some(files);
     }
 
     pub(super) fn mark_unable_to_start(&mut self) {
-        self.starts = None;
+        self.files_to_move_before_start = None;
     }
 
     pub(super) fn is_voter_in(&self, conf: &Conf) -> bool {
@@ -212,8 +212,7 @@ impl Facts {
     /// Whether this is the dir of a new member that never had a leader or a key.
     pub(crate) fn never_had_leader_or_keys(&self) -> bool {
         let never_had_leader = |log: &LogFacts| {
-            let covers_whole_life_of_member = log.from_start;
-            covers_whole_life_of_member
+            log.has_all_records
                 && log.proposers.is_empty()
                 && log.recorded_votes().all(|vote| vote.term <= BOOTSTRAP_TERM)
         };
@@ -278,11 +277,7 @@ impl Facts {
     }
 
     pub(crate) fn open_error(&self) -> Option<&str> {
-        self.judged.as_ref().err().map(String::as_str)
-    }
-
-    pub(crate) fn files_to_move_before_start(&self) -> Option<&[PathBuf]> {
-        self.starts.as_deref()
+        self.diagnosis.as_ref().err().map(String::as_str)
     }
 
     pub(crate) fn is_recovered_from_own_db_and_wal(&self) -> bool {

@@ -186,7 +186,7 @@ impl KnownCluster {
 }
 
 fn exclude_as_db_of_unknown_cluster(dir: &mut Facts) {
-    dir.stranger = true;
+    dir.is_of_other_cluster = true;
     dir.log = None;
     dir.state = None;
 }

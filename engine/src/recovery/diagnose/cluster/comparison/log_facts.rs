@@ -163,7 +163,7 @@ pub struct LogFacts {
     pub starts_at: u64,
     /// Whether the log contains everything that the member wrote, without damage, gaps or a missing
     /// end.
-    pub whole: bool,
+    pub is_intact: bool,
     /// The membership after all entries.
     pub conf: Conf,
     /// The last membership change after `start`.
@@ -172,11 +172,11 @@ pub struct LogFacts {
     pub restored: Option<u64>,
     /// If a restore created the log, the number of requests since then that depend on the restored
     /// data.
-    pub dependent: u64,
+    pub dependent_writes: u64,
     /// Index of the last entry with which `--force-new-cluster` removed another member.
     pub forced: Option<u64>,
     /// Whether it has every record since the member was first started.
-    pub from_start: bool,
+    pub has_all_records: bool,
     /// What its entries show about each member, by the last 16 bits of its id.
     pub proposers: BTreeMap<u16, Proposer>,
 }
@@ -210,7 +210,7 @@ impl LogFacts {
             last_membership_change: membership.last_change,
             votes: log.votes.clone(),
             forced: membership.last_forced_removal_index,
-            from_start: covers_whole_life_of_member,
+            has_all_records: covers_whole_life_of_member,
             proposers: collect_proposers(&entries, request_origins),
             ..Self::default()
         };
@@ -224,7 +224,7 @@ impl LogFacts {
             || commit_index > facts.last().index;
         let is_intact_since_raft_snapshot =
             !is_damaged && !facts.lacks_beginning() && !has_lost_end;
-        facts.whole = is_intact_since_raft_snapshot;
+        facts.is_intact = is_intact_since_raft_snapshot;
 
         facts
     }
@@ -235,20 +235,19 @@ impl LogFacts {
     }
 
     pub(super) fn mark_wal_as_not_intact(&mut self) {
-        self.whole = false;
+        self.is_intact = false;
     }
 
     /// Returns a warning to append to the advice to rebuild a restored member from its WAL alone.
     /// It counts the requests whose outcome depends on the restored data, which the WAL does not
     /// contain. The text is empty if there are none.
     pub(crate) fn dependent_writes_warning(&self) -> String {
-        let writes_depending_on_backup = self.dependent;
-        if writes_depending_on_backup == 0 {
+        if self.dependent_writes == 0 {
             return String::new();
         }
 
         let dependent_writes = counted(
-            writes_depending_on_backup,
+            self.dependent_writes,
             "conditional update or deletion is",
             "conditional updates and deletions are",
         );
@@ -407,15 +406,13 @@ impl LogFacts {
     /// entries of its WAL count if that is undamaged. A membership change that may be uncommitted
     /// is ignored in deciding who votes.
     pub fn committed(&self, member: Option<MemberId>) -> u64 {
-        let recorded_commit_index = self.recorded_commit_index;
         let committed_conf = match &self.last_membership_change {
-            Some(change) if change.index > recorded_commit_index => &change.before,
+            Some(change) if change.index > self.recorded_commit_index => &change.before,
             _ => &self.conf,
         };
 
         let is_only_voter = member.is_some_and(|MemberId(id)| committed_conf.voters == [id]);
-        let is_wal_intact = self.whole;
-        if is_only_voter && is_wal_intact { self.last().index } else { recorded_commit_index }
+        if is_only_voter && self.is_intact { self.last().index } else { self.recorded_commit_index }
     }
 
     pub(super) fn recorded_votes(&self) -> impl Iterator<Item = RaftVote> {

@@ -95,7 +95,7 @@ impl<'a> DirsWithCompleteWal<'a> {
     ) -> Option<&'l LastChange> {
         let change = newest_log.last_membership_change.as_ref()?;
 
-        let may_wal_have_lost_commit_of_change = !newest_log.whole;
+        let may_wal_have_lost_commit_of_change = !newest_log.is_intact;
         if may_wal_have_lost_commit_of_change {
             return None;
         }

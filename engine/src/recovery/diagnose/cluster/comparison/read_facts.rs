@@ -61,7 +61,7 @@ pub(super) fn read_raft_facts(
     log.restored = opened.wal().and_then(|summary| summary.restored);
     let writes_depending_on_backup =
         log.restored.map_or(0, |restore_index| wal_across_gaps.dependent_after(restore_index));
-    log.dependent = writes_depending_on_backup;
+    log.dependent_writes = writes_depending_on_backup;
 
     // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
     let wal_contradicts_intact_db =

@@ -185,7 +185,7 @@ impl Examined {
         let Some(opened) = &self.opened else { return Vec::new() };
         let wal_continues_db = opened.wal_replay().is_some_and(|replay| replay.base == Base::Db);
         let starts_without_moving_files =
-            self.facts.files_to_move_before_start().is_some_and(|files| files.is_empty());
+            self.facts.files_to_move_before_start.as_ref().is_some_and(|files| files.is_empty());
         if !wal_continues_db || !starts_without_moving_files {
             return Vec::new();
         }

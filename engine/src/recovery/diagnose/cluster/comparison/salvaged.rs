@@ -33,7 +33,11 @@ pub(super) fn treat_salvaged_inputs_as_damaged(facts: &mut [Facts], examined: &[
         *input = if opened.as_ref().is_some_and(Opened::is_restored_salvage) {
             Facts { is_backup_file: true, ..Facts::with_only_diagnosis(&input.path, Ok(diagnosis)) }
         } else {
-            Facts { state: None, starts: None, ..input.clone_with_diagnosis(diagnosis) }
+            Facts {
+                state: None,
+                files_to_move_before_start: None,
+                ..input.clone_with_diagnosis(diagnosis)
+            }
         };
     }
 }

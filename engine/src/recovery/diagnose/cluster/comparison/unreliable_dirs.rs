@@ -89,8 +89,7 @@ fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -
         all_votes.filter(|vote| vote.candidate == member && vote.term > BOOTSTRAP_TERM);
 
     votes_for_member.any(|vote| {
-        let has_all_records_since_first_start = member_wal.from_start;
-        let should_be_in_wal = has_all_records_since_first_start || vote.term > member_wal.term;
+        let should_be_in_wal = member_wal.has_all_records || vote.term > member_wal.term;
         should_be_in_wal && !member_wal.has_vote(vote)
     })
 }
@@ -116,8 +115,7 @@ fn do_member_requests_prove_wal_incomplete(
 
     all_logs(facts).filter_map(|log| log.proposers.get(&member_id_low_bits)).any(|proposer| {
         let Proposer { term: first_proposal_term, applied: proven_applied_index, .. } = *proposer;
-        let has_all_records_since_first_start = member_wal.from_start;
-        let wal_lacks_term_of_first_proposal = has_all_records_since_first_start
+        let wal_lacks_term_of_first_proposal = member_wal.has_all_records
             && first_proposal_term > BOOTSTRAP_TERM
             && first_election_term.is_none_or(|term| first_proposal_term < term);
         let wal_lacks_applied_entry =

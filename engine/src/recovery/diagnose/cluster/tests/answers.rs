@@ -32,7 +32,7 @@ fn member(id: u64, terms: &[u64], commit_index: u64) -> Facts {
         marks: terms.iter().map(|term| Mark { term: *term, digest: *term }).collect(),
         term: terms.last().copied().unwrap_or_default(),
         recorded_commit_index: commit_index,
-        whole: true,
+        is_intact: true,
         conf: Conf { voters: vec![1, 2, 3], learners: Vec::new() },
         ..LogFacts::default()
     };
@@ -404,14 +404,14 @@ fn what_the_db_of_one_member_contains_is_under_every_choice() {
     let mut db_ahead_of_wal = member(1, &[1, 1], 8);
     if let Some(log) = &mut db_ahead_of_wal.log {
         log.db = Position { term: 2, index: 8 };
-        log.whole = false;
+        log.is_intact = false;
     }
     if let Some(state) = &mut db_ahead_of_wal.state {
         state.applied = Some(8);
         state.term = Some(2);
     }
-    db_ahead_of_wal.starts = None;
-    if let Ok(diagnosis) = &mut db_ahead_of_wal.judged {
+    db_ahead_of_wal.files_to_move_before_start = None;
+    if let Ok(diagnosis) = &mut db_ahead_of_wal.diagnosis {
         diagnosis.verdict = Verdict::RecoverableWithLoss;
         diagnosis.ways = vec![Way::NoWal];
     }

@@ -380,7 +380,7 @@ impl RaftSimulation {
             term: node.term,
             recorded_commit_index: node.persisted_commit_index.max(node.snapshot_index) as u64,
             starts_at: node.persisted_commit_index.max(node.snapshot_index) as u64,
-            whole: true,
+            is_intact: true,
             conf: self.membership_at(node, node.log.len()),
             last_membership_change: last_change_index.map(|index| LastChange {
                 index: index as u64,
@@ -445,13 +445,13 @@ pub(super) fn intact_member_facts(id: u64, log: LogFacts, applied: u64) -> Facts
         }),
         strays: Vec::new(),
         inside: None,
-        judged: Ok(Diagnosis {
+        diagnosis: Ok(Diagnosis {
             verdict: Verdict::Healthy,
             findings: Vec::new(),
             ways: vec![Way::Plain],
         }),
-        starts: Some(Vec::new()),
-        stranger: false,
+        files_to_move_before_start: Some(Vec::new()),
+        is_of_other_cluster: false,
         running: false,
         modified: None,
     }

@@ -3,7 +3,6 @@
 use crate::recovery::diagnose::cluster::choice::rules::sabotage;
 
 #[path = "../../../../../tests/draws/harness/mod.rs"]
-#[expect(dead_code, reason = "other tests use the rest")]
 mod harness;
 
 #[test]

@@ -344,13 +344,13 @@ fn after_power_cut(
     log.recorded_commit_index = log.recorded_commit_index.max(db_index as u64);
     if db_index > last_wal_index {
         // The db contains the entries that the log has lost.
-        log.whole = false;
-        facts.starts = None;
+        log.is_intact = false;
+        facts.files_to_move_before_start = None;
         let state = facts.state.as_mut().unwrap();
         state.applied = Some(db_index as u64);
         state.revision = db_index as i64;
         state.term = Some(log.db.term);
-        facts.judged = Ok(Diagnosis {
+        facts.diagnosis = Ok(Diagnosis {
             verdict: Verdict::RecoverableWithLoss,
             findings: Vec::new(),
             ways: vec![Way::NoWal],
