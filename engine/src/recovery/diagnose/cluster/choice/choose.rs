@@ -347,8 +347,8 @@ impl RecoveryDecision {
             && let Some(histories) =
                 find_diverged_histories(inputs, &self.recoveries_to_choose_from)
         {
-            // Keep only the histories: a quorum or a most up-to-date WAL has no meaning across
-            // them.
+            // Keep only the histories: a quorum or a member's lag has no meaning across them.
+            self.log_overlaps.fill(LogOverlap::default());
             self.survey = Survey::without_quorum(histories, inputs.facts.len());
         }
     }
