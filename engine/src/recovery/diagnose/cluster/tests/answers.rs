@@ -61,8 +61,9 @@ fn member_record(id: u64, scheme: &str) -> Member {
     }
 }
 
-fn members_with_one_entry(ids: &[u64]) -> Vec<Facts> {
-    ids.iter().map(|id| member(*id, &[1], 1)).collect()
+/// Members at revision 2. A store at revision 1 has no keys, so it would not be recovered.
+fn members_with_one_key(ids: &[u64]) -> Vec<Facts> {
+    ids.iter().map(|id| member(*id, &[1, 1], 2)).collect()
 }
 
 fn wal_of(input: &mut Facts) -> &mut LogFacts {
@@ -73,22 +74,29 @@ fn db_of(input: &mut Facts) -> &mut StateFacts {
     input.state.as_mut().unwrap()
 }
 
-/// Diagnoses inputs with these `facts`. The check for loss reads files, so each input is a link to
-/// the same recorded data dir, and only the facts tell them apart.
+/// Diagnoses inputs that all hold the same data, so that only their `facts` tell them apart.
 fn diagnose(facts: &[Facts]) -> Answer {
-    let dir = tempfile::tempdir().unwrap();
-    let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/members/clean-36.tar.zst");
-    let decoder = zstd::Decoder::new(File::open(recorded).unwrap()).unwrap();
-    tar::Archive::new(decoder).unpack(dir.path().join("recorded")).unwrap();
+    diagnose_with_data(facts, &vec!["clean-36"; facts.len()])
+}
 
-    let examine = |facts: &Facts| {
+/// The check for loss reads files, so each input is a link to one of the recorded data dirs.
+fn diagnose_with_data(facts: &[Facts], recordings: &[&str]) -> Answer {
+    let dir = tempfile::tempdir().unwrap();
+    let examine = |(facts, name): (&Facts, &&str)| {
+        let unpacked = dir.path().join(name);
+        if !unpacked.exists() {
+            let root = env!("CARGO_MANIFEST_DIR");
+            let file = File::open(format!("{root}/../testdata/members/{name}.tar.zst")).unwrap();
+            tar::Archive::new(zstd::Decoder::new(file).unwrap()).unpack(&unpacked).unwrap();
+        }
+
         let path = dir.path().join(&facts.path);
-        symlink("recorded/data", &path).unwrap();
+        symlink(unpacked.join("data"), &path).unwrap();
         let opened = member::open(&path, &Options::default(), &Silent).unwrap();
         let facts = Facts { path, ..facts.clone() };
         Examined { opened: Some(opened), verification: None, clock: Clock::default(), facts }
     };
-    let examined = Vec::from_iter(facts.iter().map(examine));
+    let examined = Vec::from_iter(facts.iter().zip(recordings).map(examine));
 
     let settings = RecoverySettings::default();
     let outcome =
@@ -130,7 +138,7 @@ fn members_that_lack_what_was_committed_are_not_started() {
 
 #[test]
 fn tls_needs_files_that_only_the_operator_knows() {
-    let mut inputs = members_with_one_entry(&[1, 2]);
+    let mut inputs = members_with_one_key(&[1, 2]);
     for input in &mut inputs {
         db_of(input).members = (1..=3).map(|id| member_record(id, "https")).collect();
     }
@@ -157,7 +165,7 @@ fn commands_if_no_other_member_runs(inputs: &[Facts]) -> Vec<String> {
 
 #[test]
 fn members_with_the_same_name_get_different_ones() {
-    let mut input = member(1, &[1], 1);
+    let mut input = member(1, &[1, 1], 2);
     for record in &mut db_of(&mut input).members {
         record.name = "etcd".into();
     }
@@ -185,7 +193,7 @@ fn a_name_that_the_flags_of_etcd_cannot_contain_is_replaced() {
 
 #[test]
 fn next_to_a_learner_a_lost_voter_returns_as_a_voter() {
-    let mut inputs = members_with_one_entry(&[1, 2, 4]);
+    let mut inputs = members_with_one_key(&[1, 2, 4]);
     for input in &mut inputs {
         wal_of(input).conf.learners = vec![4];
         db_of(input).members.push(member_record(4, "http"));
@@ -205,7 +213,7 @@ fn next_to_a_learner_a_lost_voter_returns_as_a_voter() {
 
 #[test]
 fn all_lost_members_are_removed_before_one_is_added() {
-    let mut inputs = members_with_one_entry(&[1, 2, 3]);
+    let mut inputs = members_with_one_key(&[1, 2, 3]);
     for input in &mut inputs {
         wal_of(input).conf.voters = (1..=5).collect();
         db_of(input).members = (1..=5).map(|id| member_record(id, "http")).collect();
@@ -222,7 +230,7 @@ fn all_lost_members_are_removed_before_one_is_added() {
 
 #[test]
 fn etcdctl_gets_a_user_if_authentication_is_on() {
-    let mut inputs = members_with_one_entry(&[1, 2]);
+    let mut inputs = members_with_one_key(&[1, 2]);
     let without_auth = commands_if_no_other_member_runs(&inputs).concat();
     assert_eq!(without_auth.matches("etcdctl ").count(), 4);
     assert_eq!(without_auth.matches("--user=root:PASSWORD ").count(), 0);
@@ -291,7 +299,7 @@ fn commands_with_edited_members(
     voter_count: u64,
     edit_member: impl Fn(&mut Member),
 ) -> Vec<String> {
-    let mut input = member(1, &[1], 1);
+    let mut input = member(1, &[1, 1], 2);
     let state = input.state.as_mut().unwrap();
     let template = state.members[0].clone();
     let peer_urls_of = |id: u64| vec![format!("http://host-{id}:2380")];
@@ -389,12 +397,13 @@ fn dbs_without_a_log_are_not_compared_across_clusters() {
         input
     };
 
-    let chosen_path = |facts: &[Facts]| source_name(&diagnose(facts)).map(str::to_owned);
-    assert_eq!(
-        chosen_path(&[db_without_wal(1, &[1, 2, 3]), db_without_wal(2, &[1, 2, 3])]).as_deref(),
-        Some("it's n2")
-    );
-    assert_eq!(chosen_path(&[db_without_wal(1, &[1, 2, 3]), db_without_wal(2, &[4, 5, 6])]), None);
+    let one_cluster = [db_without_wal(1, &[1, 2, 3]), db_without_wal(2, &[1, 2, 3])];
+    assert_eq!(source_name(&diagnose(&one_cluster)), Some("it's n2"));
+
+    let two_clusters = [db_without_wal(1, &[1, 2, 3]), db_without_wal(2, &[4, 5, 6])];
+    let answer = diagnose_with_data(&two_clusters, &["clean-36", "kube-36"]);
+    assert_eq!(source_name(&answer), None);
+    assert!(finding_codes(&answer).contains(&"two-histories"), "{:?}", answer.findings);
 }
 
 #[test]
