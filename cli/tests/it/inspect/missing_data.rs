@@ -18,7 +18,14 @@ fn a_read_reports_an_emptied_leaf_and_a_torn_newest_meta_page() {
         let counted = run("keys FILE --count-only", file);
         assert_eq!(String::from_utf8_lossy(&counted.stdout).trim(), keys);
 
-        for line in ["keys FILE --count-only", "keys FILE --rev 3", "log FILE", "leases FILE"] {
+        for line in [
+            "keys FILE --count-only",
+            "keys FILE --rev 3",
+            "log FILE",
+            "leases FILE",
+            "top FILE",
+            "hashkv FILE",
+        ] {
             let output = run(line, file);
             let errors = String::from_utf8_lossy(&output.stderr);
             assert_eq!(output.status.code(), Some(code.is_some().into()), "{line}: {errors}");

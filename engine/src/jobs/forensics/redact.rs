@@ -117,7 +117,7 @@ fn redact_input(
 ) -> Result<Redacted, Error> {
     let on = Filesystem::of(target.require_file()?);
     let explain = |error| match error {
-        redact::Error::Bolt(error) => input.explain(error),
+        redact::Error::Bolt(error) => input.add_context_to_bolt_error(error),
         error => error.into(),
     };
     let image = input.image();

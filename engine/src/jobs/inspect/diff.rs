@@ -284,7 +284,8 @@ fn scan<T>(
 ) -> Result<T, Error> {
     input.require_db_records()?;
     let result = input.verify_pages_and_scan(Passes::Several, progress, |db| {
-        let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
+        let space = KeySpace::open(&Store::new(*db))
+            .map_err(|error| input.add_context_to_mvcc_error(error))?;
         job(One { space: &space, path, committed: input.committed() })
     });
     result.map_err(|error| add_path_and_hint(input, error))?

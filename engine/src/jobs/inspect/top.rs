@@ -291,11 +291,12 @@ pub(crate) fn measure<T>(
     let (result, totals) =
         match input.try_verify_pages_and_scan_in_one_pass(passes, progress, job)? {
             Some(regular) => {
-                input.read_cache.note_readable_pages();
+                input.note_regular_pages(&regular, passes, progress)?;
                 (regular.result, regular.totals)
             }
             None => {
                 let db = input.sound_db(progress)?;
+                input.look_for_missing_records(progress)?;
                 (job(&db), PageMap::read(&db, progress)?.totals())
             }
         };

@@ -57,7 +57,7 @@ pub struct Options {
     /// Read only this namespace and the objects in it. It applies to [`objects`], and to the jobs of `kube_audit`, `kube_certs`,
     /// `kube_check`, `kube_encryption` and `kube_top`. The others take a namespace in their own options.
     pub within: Option<String>,
-    /// Whether to clean objects for `kubectl apply` although the SHA-256 of their snapshot fails. The state then has a remark.
+    /// Whether to clean objects for `kubectl apply` although the SHA-256 of their snapshot fails. The state then has a finding.
     pub skip_hash_check: bool,
     /// Whether [`get`](fn@get) and `kube_deleted` return the content of Secrets that only `all`, or the lack of a type, selects. Objects
     /// that are cleaned for `kubectl apply` always include them.

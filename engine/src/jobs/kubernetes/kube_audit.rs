@@ -122,7 +122,7 @@ pub struct Head {
     pub revision: i64,
     /// Revision of the last compaction; −1 if the history was never compacted, and [`i64::MIN`] if no record of the db can be read.
     pub compact_revision: i64,
-    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
+    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the findings of the state.
     pub compared_with_wal: Compared,
     /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
     pub wal: Option<WalPeriod>,
@@ -241,7 +241,7 @@ pub fn audit<T: Send, S: Sink<T>>(
         let events = Long { head, sink };
         Ok(((Audit { events, expired, removed, timeless, unreadable }, since), changed))
     })
-    .map(Answered::move_findings_to_remarks)
+    .map(Answered::move_findings_to_state)
     .map(Since::noted)
 }
 

@@ -74,7 +74,7 @@ pub struct Head {
     /// record of the db can be read.
     #[serde(serialize_with = "min_as_null")]
     pub compact_revision: i64,
-    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the remarks of the state.
+    /// Which values were compared with the WAL. Differences, and a wrong digest, are among the findings of the state.
     pub compared_with_wal: Compared,
     /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -291,7 +291,7 @@ pub fn history<T: Send, S: Sink<T>>(
         let versions = Long { head, sink };
         Ok(((History { versions, found, left_out, missing, unreadable }, since), changed))
     })
-    .map(Answered::move_findings_to_remarks)
+    .map(Answered::move_findings_to_state)
     .map(Since::noted)
 }
 

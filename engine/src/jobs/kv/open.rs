@@ -70,7 +70,7 @@ impl IndexedInput {
         self.input
             .check_contents_unchanged()
             .map_err(|error| explain_open_error(&self.state.path, error))?;
-        copied.map_err(|error| self.input.name(error))
+        copied.map_err(|error| self.input.add_context_to_mvcc_error(error))
     }
 
     fn keys_at(&self, revision: i64) -> Result<Past<'_, '_>, mvcc::Error> {

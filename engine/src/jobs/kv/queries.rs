@@ -88,9 +88,9 @@ impl Kv {
             Ok(revision) => Ok(Self { shared, revision }),
             Err(error @ mvcc::Error::Future { .. }) => {
                 shared.require_proof_of_absence()?;
-                Err(shared.input.name(error))
+                Err(shared.input.add_context_to_mvcc_error(error))
             }
-            Err(error) => Err(shared.input.name(error)),
+            Err(error) => Err(shared.input.add_context_to_mvcc_error(error)),
         }
     }
 

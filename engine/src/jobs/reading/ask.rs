@@ -60,7 +60,7 @@ impl<T> Answered<T> {
 #[cfg(feature = "kube")]
 impl<T, F: IntoIterator<Item = crate::base::finding::Finding>> Answered<(T, F)> {
     /// Moves what a question has found out about its input to the findings of the state.
-    pub(crate) fn move_findings_to_remarks(self) -> Answered<T> {
+    pub(crate) fn move_findings_to_state(self) -> Answered<T> {
         let Self { answer: (answer, findings), committed, mut state } = self;
         state.add_findings(super::state::Topic::Data, findings);
         Answered { answer, committed, state }

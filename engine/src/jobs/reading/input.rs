@@ -213,17 +213,28 @@ impl Input {
             && let Some(scan_of_intact_pages) =
                 self.try_verify_pages_and_scan_in_one_pass(expected_read_passes, progress, &job)?
         {
-            self.read_cache.note_readable_pages();
-            // After a single pass, the pages may no longer be in memory.
-            if expected_read_passes == Passes::Several {
-                self.look_for_missing_records(progress)?;
-            }
+            self.note_regular_pages(&scan_of_intact_pages, expected_read_passes, progress)?;
             return Ok(scan_of_intact_pages.result);
         }
 
         let checked_db = self.sound_db(progress)?;
         self.look_for_missing_records(progress)?;
         Ok(job(&checked_db))
+    }
+
+    /// Remembers that a `scan` has found the pages intact, and looks for missing records.
+    pub(crate) fn note_regular_pages<T>(
+        &self,
+        scan: &Regular<T>,
+        read_passes: Passes,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
+        self.read_cache.note_readable_pages();
+        // After a single pass, the pages may have left the memory, so a second one needs a reason.
+        if read_passes == Passes::Several || scan.has_emptied_leaf {
+            self.look_for_missing_records(progress)?;
+        }
+        Ok(())
     }
 
     /// Runs `job` as [`check_during`] does, unless the pages were checked when the input was
@@ -480,11 +491,6 @@ impl Input {
     pub(crate) fn read_v2_summary(&self) -> Summary {
         let original_input = self.as_originally_opened();
         original_input.v2_summary().and_then(Result::ok).unwrap_or_default()
-    }
-
-    /// Reads the v2 store now, so that [`Input::read_v2_summary`] need not touch the files later.
-    pub(crate) fn preload_v2_summary(&self) {
-        self.read_v2_summary();
     }
 
     /// Checks that every byte could be read and that the files did not change during the read.

@@ -146,7 +146,9 @@ pub(crate) fn compare_embedded_manifest_with_db(
         Some(outline) => {
             (outline.tree_summary.status_hash.crc.value(), outline.tree_summary.status_hash.entries)
         }
-        None => status_hash(&db, progress).map_err(|error| input.explain(error))?,
+        None => {
+            status_hash(&db, progress).map_err(|error| input.add_context_to_bolt_error(error))?
+        }
     };
     let facts = facts(&db, SnapshotProvenance::stated(&manifest.facts), status, live_keys)?;
     let (has_sums, hashed) = match input.still_compressed_db() {

@@ -45,7 +45,7 @@ pub(crate) fn verified_with(
 ) -> Result<Verification, Error> {
     let verified =
         verify_with_read_passes(Passes::Several, image, Limits::default(), storage, progress);
-    let mut verification = verified.map_err(|error| input.explain(error))?;
+    let mut verification = verified.map_err(|error| input.add_context_to_bolt_error(error))?;
     input.check()?;
     verification.findings.retain(is_no_note);
     if verification.is_usable() {

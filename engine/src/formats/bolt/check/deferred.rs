@@ -34,6 +34,8 @@ pub struct Regular<T> {
     pub totals: Totals,
     /// All pages that are not free.
     pub used: PageSet,
+    /// Whether a leaf counts none of its elements, which bbolt accepts.
+    pub(crate) has_emptied_leaf: bool,
 }
 
 /// Runs `job` on `db`, and checks all pages on the way. `job` should begin with a parallel scan of the whole top-level
@@ -68,7 +70,8 @@ pub fn check_during<T>(
         let result = job(&db.completing(&deferred));
         ensure(deferred.has_passed()).ok()?;
         let totals = checker.other_pages(Freelist::read(db).ok()?.as_ref()).ok()?;
-        Some(Regular { result, findings, totals, used: deferred.reached.pages })
+        let has_emptied_leaf = deferred.reached.has_emptied_leaf.into_inner();
+        Some(Regular { result, findings, totals, used: deferred.reached.pages, has_emptied_leaf })
     })
 }
 

@@ -2,7 +2,10 @@
 
 use std::{
     ops::Range,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use rayon::prelude::*;
@@ -63,11 +66,17 @@ pub(super) struct Reached {
     /// Only counts the pages of trees.
     totals: Mutex<Totals>,
     pub(super) ahead: ReadAhead,
+    pub(super) has_emptied_leaf: AtomicBool,
 }
 
 impl Reached {
     pub(super) fn new(db: &Db<'_>, ahead: ReadAhead) -> Self {
-        Self { pages: PageSet::new(db.pages_in_file()), totals: Mutex::default(), ahead }
+        Self {
+            pages: PageSet::new(db.pages_in_file()),
+            totals: Mutex::default(),
+            ahead,
+            has_emptied_leaf: AtomicBool::new(false),
+        }
     }
 
     fn totals(&self) -> MutexGuard<'_, Totals> {
@@ -254,6 +263,9 @@ impl<'a> Checker<'a, '_> {
         nested: &mut Vec<Bucket<'a>>,
     ) -> Result<u64, Irregular> {
         ensure(leaf.unpacked().is_none())?;
+        if leaf.was_emptied() {
+            self.reached.has_emptied_leaf.store(true, Ordering::Relaxed);
+        }
         let mut bytes = 0;
         let keys = leaf.items().map(|item| {
             let item = item?;

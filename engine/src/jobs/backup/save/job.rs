@@ -165,7 +165,8 @@ impl<'o> SaveJob<'o> {
             SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
 
         // This reads the WAL, so it must precede the writer's check that the input is unchanged.
-        input.preload_v2_summary();
+        // The input keeps the result.
+        input.read_v2_summary();
 
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?

@@ -162,7 +162,7 @@ pub(super) fn mapped<T>(
             let without_meta = Db::without_meta(input.bytes(), Limits::default(), &why);
             match without_meta.filter(|_| headers_will_do) {
                 Some(db) => look(&db, &PageMap::by_headers(&db, why)),
-                None => Err(input.explain(why)),
+                None => Err(input.add_context_to_bolt_error(why)),
             }
         }
     })

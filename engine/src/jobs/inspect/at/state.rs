@@ -45,7 +45,7 @@ impl Input {
         verified(self, &self.image(), scratch(None).as_ref(), progress)?;
         let part = Part { revision: Some(revision), ..Part::all_keys_at_newest_revision() };
         let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
-            .map_err(|error| self.name(error))?;
+            .map_err(|error| self.add_context_to_mvcc_error(error))?;
         let remark = later_leases(revision, self.revisions()?.current, cut.summary().orphans.len());
         let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;

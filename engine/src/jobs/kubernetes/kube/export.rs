@@ -77,7 +77,7 @@ pub struct Unreadable {
 ///
 /// # Errors
 /// If the directory exists or cannot be created, the input has no Kubernetes objects, or [`objects`](super::objects) fails.
-/// With `clean`, also if the SHA-256 of a snapshot fails; otherwise that is a remark of the state.
+/// With `clean`, also if the SHA-256 of a snapshot fails; otherwise that is a finding of the state.
 pub fn export(
     path: &Path,
     target: &Path,

@@ -165,7 +165,7 @@ pub struct Missing {
 /// before its objects, and a custom resource definition before its custom resources, so that `kubectl apply` can create
 /// them in this order.
 ///
-/// If the db of a member is missing, empty or damaged, only its WAL is searched. A remark in the state of the answer says so, and
+/// If the db of a member is missing, empty or damaged, only its WAL is searched. A finding in the state of the answer says so, and
 /// [`Head::revision`] is 0.
 ///
 /// # Errors

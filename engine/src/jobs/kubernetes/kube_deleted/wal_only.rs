@@ -43,7 +43,7 @@ pub(super) fn ask_wal<T>(
     }
     let Answered { answer, committed, state } = answered?;
     let (answer, finding) = answer.ok_or(error)?;
-    Ok(Answered { answer: (answer, Some(finding)), committed, state }.move_findings_to_remarks())
+    Ok(Answered { answer: (answer, Some(finding)), committed, state }.move_findings_to_state())
 }
 
 /// Asks `question` about `wal` alone. Its deleted keys show where the objects are.

@@ -60,8 +60,8 @@ impl Input {
         if reading.skip_hash_check && matches!(image.trailer(), Trailer::Present(_)) {
             image = image.skipping_checksum();
         }
-        let verification =
-            verify(&image, Limits::default(), progress).map_err(|error| self.explain(error))?;
+        let verification = verify(&image, Limits::default(), progress)
+            .map_err(|error| self.add_context_to_bolt_error(error))?;
 
         if !reading.skip_hash_check && self.unchecked_snapshot().is_some() {
             let is_about_checksum =

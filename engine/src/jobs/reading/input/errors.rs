@@ -64,11 +64,7 @@ impl Input {
 
     /// Adds the path and a hint to an error from reading the database file. If the file is not a
     /// database, says what it is if that is known.
-    pub fn explain(&self, error: impl Into<ReadError>) -> Error {
-        self.add_context_to_bolt_error(error)
-    }
-
-    pub(crate) fn add_context_to_bolt_error(&self, error: impl Into<ReadError>) -> Error {
+    pub fn add_context_to_bolt_error(&self, error: impl Into<ReadError>) -> Error {
         let bolt_error = match error.into() {
             ReadError::Bolt(error) => error,
             ReadError::Interrupted(interrupted) => return interrupted.into(),
@@ -116,11 +112,7 @@ impl Input {
     }
 
     /// Adds the path and a hint to an error from reading the key space.
-    pub fn name(&self, error: mvcc::Error) -> Error {
-        self.add_context_to_mvcc_error(error)
-    }
-
-    pub(crate) fn add_context_to_mvcc_error(&self, error: mvcc::Error) -> Error {
+    pub fn add_context_to_mvcc_error(&self, error: mvcc::Error) -> Error {
         match error {
             mvcc::Error::Interrupted(interrupted) => interrupted.into(),
             error if error.is_damage() => {

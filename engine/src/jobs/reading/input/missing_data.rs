@@ -19,7 +19,7 @@ impl Input {
 
     /// Looks for a gap in the key space, unless an earlier query has done so. The pages must have
     /// been checked.
-    pub(super) fn look_for_missing_records(
+    pub(crate) fn look_for_missing_records(
         &self,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {

@@ -168,7 +168,7 @@ impl<S> Found<S> {
 
 /// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.
 ///
-/// A search of the past also reads a member whose db is missing, empty or damaged. A remark in the state of the answer says so.
+/// A search of the past also reads a member whose db is missing, empty or damaged. A finding in the state of the answer says so.
 ///
 /// # Errors
 /// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or record is damaged, the
@@ -226,5 +226,5 @@ pub fn find<T, S: Sink<T>>(
         }
         found => found,
     })
-    .map(Answered::move_findings_to_remarks)
+    .map(Answered::move_findings_to_state)
 }
