@@ -10,6 +10,7 @@
 //! A file is read back only after it is complete, because shares and mounted buckets may refuse that earlier: see
 //! [`Bulk::reading_back`].
 
+mod cached;
 mod checksums;
 mod pipeline;
 
@@ -18,6 +19,7 @@ use std::{
     io::{self, Seek, SeekFrom, Write},
 };
 
+pub(crate) use self::cached::{CACHED_WRITE_BYTES, write_cached};
 pub use self::checksums::Checksums;
 use self::pipeline::{Piece, Pipeline};
 
@@ -26,7 +28,7 @@ use crate::{
     base::source::{begin_writeback, exceeds_cache, prefer_huge_pages},
 };
 
-/// How many bytes one system call writes.
+/// The length of a piece in bytes. With direct I/O, one system call writes it.
 const STEP: usize = 4 << 20;
 /// Alignment of memory and offsets that direct I/O needs.
 const ALIGNMENT: usize = 4096;
@@ -209,7 +211,11 @@ impl<'f> Bulk<'f> {
         if self.filled > 0 {
             self.send(false)?;
         }
-        match self.file.write_all_at(piece, offset) {
+        let written = match self.direct {
+            true => self.file.write_all_at(piece, offset),
+            false => write_cached(self.file, piece, offset),
+        };
+        match written {
             Ok(()) => self.offset = end,
             // A copy lets the guard of a map note an unreadable page. The pipeline handles a refusal of direct I/O.
             Err(error) if os::is_bad_buffer(&error) => return Ok(false),
@@ -221,9 +227,9 @@ impl<'f> Bulk<'f> {
         Ok(true)
     }
 
-    /// The length of the current piece when it is full. The page cache only gives huge pages to aligned writes.
+    /// The length of the current piece when it is full. In the page cache, it ends where a write ends anyway.
     fn piece_bytes(&self) -> usize {
-        STEP - if self.cached { (self.offset % HUGE_PAGE as u64) as usize } else { 0 }
+        STEP - if self.cached { (self.offset % CACHED_WRITE_BYTES as u64) as usize } else { 0 }
     }
 
     /// Queues the current buffer for writing, and decides whether it is read back.
@@ -248,7 +254,8 @@ impl<'f> Bulk<'f> {
         self.offset = offset.saturating_add(len as u64);
         let next = self.pipeline.free_buffer()?;
         let buffer = std::mem::replace(&mut self.buffer, next);
-        self.pipeline.send(Piece { buffer, len, offset, read_back, write_back: self.cached })
+        let (direct, write_back) = (self.direct, self.cached);
+        self.pipeline.send(Piece { buffer, len, offset, direct, read_back, write_back })
     }
 }
 

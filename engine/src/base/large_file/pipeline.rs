@@ -11,7 +11,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use super::{AHEAD, Buffer, Checksums, Reader, checksums::Checksum, set_direct};
+use super::{AHEAD, Buffer, Checksums, Reader, checksums::Checksum, set_direct, write_cached};
 use crate::base::{
     os::{self, FileExt as _},
     source::begin_writeback,
@@ -22,6 +22,8 @@ pub(super) struct Piece {
     pub(super) buffer: Buffer,
     pub(super) len: usize,
     pub(super) offset: u64,
+    /// Whether the file is open for direct I/O.
+    pub(super) direct: bool,
     /// Whether the piece will be read back, so that it needs a checksum.
     pub(super) read_back: bool,
     /// Whether the kernel should pass the piece on to the disk at once.
@@ -197,10 +199,14 @@ fn step<T: Send + 'static>(
 /// Writes a piece. If the file system turns out to refuse direct I/O, writes through the page cache instead.
 fn write_at(file: &File, piece: &mut Piece) -> io::Result<()> {
     let offset = piece.offset;
-    match file.write_all_at(piece.bytes(), offset) {
+    let written = match piece.direct {
+        true => file.write_all_at(piece.bytes(), offset),
+        false => write_cached(file, piece.bytes(), offset),
+    };
+    match written {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             set_direct(file, false)?;
-            file.write_all_at(piece.bytes(), offset)?;
+            write_cached(file, piece.bytes(), offset)?;
         }
         other => other?,
     }

@@ -8,7 +8,8 @@ use std::{
 
 use super::{Error, TempFilePolicy};
 use crate::{
-    base::os::{self, FileExt as _, FlattenedError, SystemFault},
+    base::large_file::write_cached,
+    base::os::{self, FlattenedError, SystemFault},
     base::source::{Access, Source},
 };
 
@@ -104,7 +105,7 @@ impl Spool {
 
     /// Writes within the length that was reserved.
     pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, offset).map_err(|error| self.failed(error))?;
+        write_cached(&self.file, bytes, offset).map_err(|error| self.failed(error))?;
         if self.chosen.is_some() {
             // Linux begins to write dirty pages after this advice, and keeps them. The final sync then has little to do.
             os::drop_cache(&self.file, offset, bytes.len());

@@ -7,15 +7,14 @@ use std::{fs::File, io, ops::Range, sync::OnceLock};
 use super::layout::{Layout, OWN, Slot};
 use crate::{
     base::collections::StableSort,
-    base::os::{self, FileExt as _},
+    base::large_file::{CACHED_WRITE_BYTES, write_cached},
+    base::os,
     base::source::begin_writeback,
     formats::bolt::write::Reserved,
 };
 
 /// The disk gets the new file in regions of this many bytes, each as soon as it has all its records.
 const REGION: u64 = 2 << 20;
-/// Neighbours share a write of about this many bytes at most, which the processor's cache holds.
-const SPAN: usize = 256 << 10;
 
 pub(crate) struct LeafPageFiller<'f> {
     layout: &'f Layout,
@@ -131,7 +130,7 @@ impl Layout {
                 }
             }
         }
-        file.write_all_at(&span.bytes, span.offset)
+        write_cached(file, &span.bytes, span.offset)
     }
 }
 
@@ -145,8 +144,9 @@ struct Span<'f> {
 impl Span<'_> {
     /// The buffer to which to append the bytes for `offset`.
     fn at(&mut self, offset: u64) -> io::Result<&mut Vec<u8>> {
-        if offset != self.offset + self.bytes.len() as u64 || self.bytes.len() >= SPAN {
-            self.file.write_all_at(&self.bytes, self.offset)?;
+        if offset != self.offset + self.bytes.len() as u64 || self.bytes.len() >= CACHED_WRITE_BYTES
+        {
+            write_cached(self.file, &self.bytes, self.offset)?;
             self.bytes.clear();
             self.offset = offset;
         }

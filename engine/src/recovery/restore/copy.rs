@@ -12,8 +12,8 @@ use super::{
     staging_area::{OWNER_ONLY_FILE_MODE, StagingArea},
 };
 use crate::{
-    base::large_file::{Bulk, Route},
-    base::os::{self, FileExt as _},
+    base::large_file::{Bulk, Route, write_cached},
+    base::os,
     base::progress::Step,
     base::staging::IoError,
     formats::bolt::{free_runs::predict_free_runs, patch::Patched},
@@ -111,7 +111,7 @@ impl Prepared<'_> {
         let wrongly_skipped_ranges =
             copy.holes.iter().filter(|hole| !contains_exact_range(&free_ranges, hole));
         for range in wrongly_skipped_ranges {
-            file.write_all_at(self.input_bytes(range), range.start)?;
+            write_cached(file, self.input_bytes(range), range.start)?;
         }
 
         patched.write_pages(&mut file)?;
@@ -154,7 +154,7 @@ fn contains_exact_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
 }
 
 /// The ranges of a file outside its `holes`. They are split at the multiples of [`CHUNK_BYTES`],
-/// because the page cache only gives huge pages to aligned writes.
+/// because aligned writes fill whole blocks of the page cache.
 fn aligned_chunks_outside_holes(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
     let mut chunks = Vec::new();
     let mut start = 0;
