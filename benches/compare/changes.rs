@@ -16,12 +16,22 @@ use super::{
 const SIGNIFICANT: f64 = 2.576;
 /// Two runs of the same program can differ by a few percent in every round, so a change must exceed this ratio.
 const MIN_RATIO: f64 = 1.05;
+/// A larger ratio of the medians is never dismissed as noise.
+const LARGE_RATIO: f64 = 1.25;
+/// With fewer rounds than the Mann-Whitney test needs, only a gap of this ratio between the rounds is a clear change.
+const WIDE_GAP: f64 = 1.5;
+/// The same gap for enough rounds, of which one is an outlier.
+const NARROW_GAP: f64 = 1.15;
+/// Fewer rounds cannot show which of them is an outlier.
+const FEWEST_ROUNDS: usize = 3;
 
 /// How the second benchmark differs from the first.
 #[derive(Debug, Default, Serialize)]
 pub struct Changes {
     /// Differences other than the program, which may explain a change.
     pub warnings: Vec<String>,
+    /// What must still be measured before one can say that no job became slower.
+    pub undecided: Vec<String>,
     /// The jobs that both have measured.
     jobs: Vec<Change>,
 }
@@ -59,7 +69,7 @@ impl Changes {
     /// If a file cannot be read or has other content, or if the two have no job in common.
     pub fn between(before: &Path, after: &Path) -> Result<Self> {
         let (a, b) = (Recorded::read(before)?, Recorded::read(after)?);
-        let mut changes = Self { warnings: a.machine_differences(&b), jobs: Vec::new() };
+        let mut changes = Self { warnings: a.machine_differences(&b), ..Self::default() };
         if a.files.len() != b.files.len() {
             changes.warnings.push("A and B measured a different number of inputs".to_owned());
         }
@@ -70,7 +80,9 @@ impl Changes {
             if let Some(other) = same.or(b.files.get(at).filter(has_no_partner)) {
                 changes.file(file, other);
             } else {
-                changes.warnings.push(format!("only A measured {file}"));
+                changes
+                    .undecided
+                    .push(format!("only A measured {file}: measure B with that input too"));
             }
         }
         let (before, after) = (before.display(), after.display());
@@ -78,7 +90,7 @@ impl Changes {
         Ok(changes)
     }
 
-    /// Whether a job became slower beyond noise.
+    /// Whether a job clearly became slower.
     pub fn has_slower(&self) -> bool {
         self.jobs.iter().any(|job| job.verdict == Verdict::Slower)
     }
@@ -96,7 +108,7 @@ impl Changes {
         for job in &a.jobs {
             match b.job_like(job) {
                 Some(other) => self.job(a.bytes, job, other),
-                None => self.warnings.push(format!("only A measured {}", job.label())),
+                None => self.undecided.push(only_in_a(&job.label(), job)),
             }
         }
         let added = b.jobs.iter().filter(|job| a.job_like(job).is_none());
@@ -104,10 +116,25 @@ impl Changes {
     }
 
     fn job(&mut self, bytes: u64, a: &Job, b: &Job) {
-        let changes = a.series().filter_map(|(threads, before)| {
-            let (_, after) = b.series().find(|(other, _)| *other == threads)?;
-            let (before_seconds, after_seconds) = (median(before)?, median(after)?);
-            Some(Change {
+        for (threads, before) in a.series() {
+            let Some(before_seconds) = median(before) else { continue };
+            let name = a.label() + &threads_suffix(threads);
+            let after = b.series().find(|(other, _)| *other == threads).unwrap_or_default().1;
+            let Some(after_seconds) = median(after) else {
+                self.undecided.push(only_in_a(&name, a));
+                continue;
+            };
+
+            let (ratio, verdict) = (after_seconds / before_seconds, verdict(before, after));
+            if verdict == Verdict::TooFewRounds && may_be_slower(before, after) {
+                let rounds = (2 * before.len().max(after.len())).clamp(5, u8::MAX.into());
+                self.undecided.push(format!(
+                    "{name} took {:.0}% longer, but the rounds cannot show whether that is noise: measure A and B again with --job {} --rounds {rounds}",
+                    (ratio - 1.0) * 100.0,
+                    a.name
+                ));
+            }
+            self.jobs.push(Change {
                 name: a.name.clone(),
                 cache: a.cache,
                 etcd: a.etcd.clone(),
@@ -115,11 +142,11 @@ impl Changes {
                 bytes,
                 before_seconds,
                 after_seconds,
-                ratio: after_seconds / before_seconds,
-                verdict: verdict(before, after),
-            })
-        });
-        self.jobs.extend(changes);
+                ratio,
+                verdict,
+            });
+        }
+
         // The same version of another program shows whether the machine was equally fast.
         let drifted = a.peers.iter().find(|peer| {
             let same = b.peers.iter().find(|other| other.program == peer.program);
@@ -135,7 +162,6 @@ impl Changes {
 
 impl Change {
     fn row(&self) -> Vec<String> {
-        let threads = self.threads.map(|count| format!(", --threads {count}")).unwrap_or_default();
         let verdict = match self.verdict {
             Verdict::Faster => "faster",
             Verdict::Slower => "slower",
@@ -143,7 +169,7 @@ impl Change {
             Verdict::TooFewRounds => "too few rounds",
         };
         vec![
-            label(&self.name, self.etcd.as_deref(), self.cache) + &threads,
+            label(&self.name, self.etcd.as_deref(), self.cache) + &threads_suffix(self.threads),
             etcdsnap_engine::internal::text::size(self.bytes),
             format!("{:.3}", self.before_seconds),
             format!("{:.3}", self.after_seconds),
@@ -153,16 +179,68 @@ impl Change {
     }
 }
 
-/// Applies the Mann-Whitney test. It only uses the order of the times, so one disturbed round cannot fake a change.
+fn threads_suffix(threads: Option<usize>) -> String {
+    threads.map(|count| format!(", --threads {count}")).unwrap_or_default()
+}
+
+fn only_in_a(label: &str, job: &Job) -> String {
+    format!("only A measured {label}: measure B with --job {} and the other options of A", job.name)
+}
+
 fn verdict(before: &[f64], after: &[f64]) -> Verdict {
-    let (n, m) = (before.len() as f64, after.len() as f64);
+    if is_slower(before, after) {
+        Verdict::Slower
+    } else if is_slower(after, before) {
+        Verdict::Faster
+    } else if !has_enough_rounds(before, after) || may_be_slower(before, after) {
+        Verdict::TooFewRounds
+    } else {
+        Verdict::WithinNoise
+    }
+}
+
+/// Whether `after` is clearly slower, by the Mann-Whitney test or by the gap between the rounds. The test only uses the
+/// order of the times, so it misses any slowdown if there are few rounds, or if one of five is an outlier.
+fn is_slower(before: &[f64], after: &[f64]) -> bool {
     // Each pair of rounds counts +1 if the second is slower, and -1 if it is faster.
     let signs = before.iter().flat_map(|a| after.iter().map(|b| f64::from(b.total_cmp(a) as i8)));
-    let (lead, needed) = (signs.sum::<f64>(), SIGNIFICANT * (n * m * (n + m + 1.0) / 3.0).sqrt());
-    match median(before).zip(median(after)) {
-        _ if n * m <= needed => Verdict::TooFewRounds,
-        Some((a, b)) if lead > needed && b > a * MIN_RATIO => Verdict::Slower,
-        Some((a, b)) if -lead > needed && a > b * MIN_RATIO => Verdict::Faster,
-        _ => Verdict::WithinNoise,
+    let is_significant = signs.sum::<f64>() > significant_lead(before, after);
+
+    let clear_gap = if has_enough_rounds(before, after) { NARROW_GAP } else { WIDE_GAP };
+    let has_gap = before.len().min(after.len()) >= FEWEST_ROUNDS && gap(before, after) > clear_gap;
+    median_ratio(before, after) > MIN_RATIO && (is_significant || has_gap)
+}
+
+/// Whether `after` took so much longer, or so consistently, that it must not pass.
+fn may_be_slower(before: &[f64], after: &[f64]) -> bool {
+    let ratio = median_ratio(before, after);
+    ratio > LARGE_RATIO || (ratio > MIN_RATIO && gap(before, after) > MIN_RATIO)
+}
+
+fn significant_lead(before: &[f64], after: &[f64]) -> f64 {
+    let (n, m) = (before.len() as f64, after.len() as f64);
+    SIGNIFICANT * (n * m * (n + m + 1.0) / 3.0).sqrt()
+}
+
+/// Whether the Mann-Whitney test can be significant at all.
+fn has_enough_rounds(before: &[f64], after: &[f64]) -> bool {
+    (before.len() * after.len()) as f64 > significant_lead(before, after)
+}
+
+fn median_ratio(before: &[f64], after: &[f64]) -> f64 {
+    median(before).zip(median(after)).map_or(1.0, |(a, b)| b / a)
+}
+
+/// The fastest round of `after` divided by the slowest of `before`, without the one round that narrows this gap most.
+fn gap(before: &[f64], after: &[f64]) -> f64 {
+    let (mut before, mut after) = (before.to_vec(), after.to_vec());
+    before.sort_by(|a, b| b.total_cmp(a));
+    after.sort_by(f64::total_cmp);
+    match (&before[..], &after[..]) {
+        ([slowest, second_slowest, _, ..], [fastest, second_fastest, _, ..]) => {
+            (fastest / second_slowest).max(second_fastest / slowest)
+        }
+        ([slowest, ..], [fastest, ..]) => fastest / slowest,
+        _ => 1.0,
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     args::{Bench, Format, Reading},
-    exit::{self, Exit, fail_code, say_error},
+    exit::{self, Exit, fail_code, say, say_error},
     input::options,
     output::{self, Table},
 };
@@ -30,7 +30,12 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     if let [before, after] = args.compare.as_slice() {
         let changes = Changes::between(before, after)?;
         changes.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
-        let exit = if changes.has_slower() { Exit::Damage } else { Exit::Success };
+        changes.undecided.iter().for_each(|line| say(&output::escape(&format!("error: {line}"))));
+        let exit = match changes.undecided.is_empty() {
+            _ if changes.has_slower() => Exit::Damage,
+            true => Exit::Success,
+            false => Exit::Failure,
+        };
         return Ok(exit::Answer::new(render(context, &changes, changes.blocks())?, exit));
     }
     let synthetic = |size_bytes| Synthetic {

@@ -134,12 +134,54 @@ fn only_a_change_beyond_noise_is_faster_or_slower() {
         (&[1.1; 5], "slower", 1),
         (&[0.9; 5], "faster", 0),
         (&[1.04; 5], "within-noise", 0),
-        (&[0.9, 1.3, 1.4, 1.5, 9.0], "within-noise", 0),
-        (&[2.0; 4], "too-few-rounds", 0),
+        (&[0.9, 0.95, 1.1, 1.5, 9.0], "within-noise", 0),
+        (&[0.9, 1.3, 1.4, 1.5, 9.0], "slower", 1),
+        (&[2.0; 4], "slower", 1),
+        (&[1.02; 3], "too-few-rounds", 0),
     ] {
         let (exit, answer, said) = compared(&recorded(&STEADY), &recorded(seconds));
         assert_eq!((exit, said.as_str()), (Some(code), ""), "{seconds:?}");
         assert_eq!(answer["jobs"][0]["verdict"], verdict, "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_slowdown_never_passes_a_comparison() {
+    for (before, after, code, advice) in [
+        (&[1.0, 1.1, 0.9][..], &[10.0, 11.0, 9.0][..], 1, ""),
+        (&[1.0, 1.0, 1.0, 1.0, 12.0], &[10.0; 5], 1, ""),
+        (&[1.0], &[10.0], 2, "--job status --rounds 5"),
+        (&[1.0; 3], &[1.2; 3], 2, "--job status --rounds 6"),
+        (&[1.0, 1.0, 1.0, 12.0, 12.0], &[10.0; 5], 2, "--job status --rounds 10"),
+        (&[1.0], &[1.0], 0, ""),
+        (&[1.0, 1.0, 30.0], &[1.0, 1.0, 30.0], 0, ""),
+        (&[10.0], &[1.0], 0, ""),
+    ] {
+        let (exit, _, said) = compared(&recorded(before), &recorded(after));
+        assert_eq!(exit, Some(code), "{before:?} {after:?}: {said}");
+        assert!(said.contains(advice) && said.is_empty() == advice.is_empty(), "{said}");
+    }
+}
+
+#[test]
+fn a_comparison_fails_if_the_new_result_lacks_a_measurement() {
+    let less = recorded(&STEADY);
+    let [mut job, mut threads, mut input] = [less.clone(), less.clone(), less.clone()];
+    let restore = serde_json::json!({ "name": "restore", "seconds": STEADY, "peers": [] });
+    job["files"][0]["jobs"].as_array_mut().unwrap().push(restore);
+    threads["files"][0]["jobs"][0]["scaling"] =
+        serde_json::json!([{ "threads": 2, "seconds": STEADY }]);
+    let mut larger = less["files"][0].clone();
+    larger["bytes"] = 8192.into();
+    input["files"].as_array_mut().unwrap().push(larger);
+
+    for (more, missing) in [(job, "--job restore"), (threads, "--threads 2"), (input, "8192 bytes")]
+    {
+        let (exit, answer, said) = compared(&more, &less);
+        assert_eq!(exit, Some(2), "{said}");
+        assert!(said.contains(missing), "{said}");
+        assert!(answer["undecided"][0].as_str().unwrap().contains(missing), "{answer}");
+        assert_eq!(compared(&less, &more).0, Some(0), "{missing}");
     }
 }
 
