@@ -288,6 +288,7 @@ impl Recovering<'_> {
             facts: self.facts(revision, committed),
             details: self.details(),
             next_steps: next,
+            elapsed: None,
         }
     }
 

@@ -1,5 +1,7 @@
 //! `save` and `convert`: write a snapshot.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
@@ -17,7 +19,10 @@ use serde::Serialize;
 use super::{
     Context, measured, node_files,
     shelf::warn_of_revision_drops,
-    written::{DRY_RUN, Fact, Summary, describe_applied_wal_entries, render_omitted_v2_keys},
+    written::{
+        DRY_RUN, Fact, Summary, describe_applied_wal_entries, describe_speed,
+        render_omitted_v2_keys,
+    },
 };
 use crate::{
     args::{self, Connection, Format, Reading},
@@ -40,6 +45,7 @@ struct SaveCommand<'c> {
     context: &'c Context,
     args: &'c args::Save,
     statistics: SaveStatistics,
+    started: Instant,
 }
 
 #[derive(Serialize)]
@@ -72,7 +78,12 @@ pub fn run(
         args.out(),
     )?;
 
-    let mut command = SaveCommand { context, args, statistics: SaveStatistics::default() };
+    let mut command = SaveCommand {
+        context,
+        args,
+        statistics: SaveStatistics::default(),
+        started: Instant::now(),
+    };
     let save_result = command.save_and_prune(connection, options.clone());
 
     let metrics_result = metrics
@@ -111,6 +122,9 @@ impl SaveCommand<'_> {
             args.node_files.is_none() || is_encrypted,
             "--node-files saves the cluster's private keys, so the backup must be encrypted: add --encrypt or --passphrase"
         );
+
+        // The time at the prompt for a passphrase is not part of the save.
+        self.started = Instant::now();
 
         if let Some(path) = args.source()? {
             input::select_revision(
@@ -155,6 +169,7 @@ impl SaveCommand<'_> {
         self.statistics.saved = Some(saved.clone());
         let mut summary = summarize_snapshot(saved);
         summary.facts.extend(summary_lines_about_source);
+        summary.elapsed = (!saved.output.dry_run).then(|| self.started.elapsed());
 
         if let Some(member_problem) = saved.suspect {
             let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
@@ -359,7 +374,7 @@ fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
 }
 
 fn render_simple(saved: &Saved, mut summary: Summary<'_>) -> String {
-    summary.facts.extend(describe_snapshot_file(saved));
+    summary.facts.extend(describe_snapshot_file(saved, summary.elapsed));
 
     let mut text = summary.verdict;
     text += &output::fact_lines(&summary.facts);
@@ -376,7 +391,7 @@ fn render_simple(saved: &Saved, mut summary: Summary<'_>) -> String {
     text + &summary.next_steps
 }
 
-fn describe_snapshot_file(saved: &Saved) -> Vec<Fact<'static>> {
+fn describe_snapshot_file(saved: &Saved, elapsed: Option<Duration>) -> Vec<Fact<'static>> {
     let mut facts =
         vec![("size", format!("{} ({} bytes)", output::bytes(saved.bytes), saved.bytes))];
     if let Some(compression) = saved.packed {
@@ -384,6 +399,12 @@ fn describe_snapshot_file(saved: &Saved) -> Vec<Fact<'static>> {
         let level = compression.level;
         let original_size = output::bytes(compression.snapshot_bytes);
         facts.push(("format", format!("{kind}, zstd level {level}, from {original_size}")));
+    }
+
+    // The rate is that of the uncompressed snapshot, whose size ends the last line so far.
+    let snapshot_bytes = saved.packed.map_or(saved.bytes, |packed| packed.snapshot_bytes);
+    if let Some((_, size)) = facts.last_mut() {
+        *size += &describe_speed(snapshot_bytes, elapsed);
     }
 
     let could_be_mistaken_for_file_checksum = saved.file_digest.is_some();

@@ -1,5 +1,7 @@
 //! Output that all writing commands share.
 
+use std::time::Duration;
+
 use etcdsnap_engine::{
     finding::{Finding, counted},
     jobs::{KeepReason, Output, StateRead},
@@ -72,6 +74,16 @@ pub struct Summary<'l> {
     pub details: String,
     /// The last lines, which say what to do next.
     pub next_steps: String,
+    /// How long the work took, if the command states that. A dry run does not.
+    pub elapsed: Option<Duration>,
+}
+
+/// The words that follow a size of `bytes` in a fact: the duration and the rate.
+pub fn describe_speed(bytes: u64, elapsed: Option<Duration>) -> String {
+    let Some(seconds) = elapsed.map(|it| it.as_secs_f64()) else { return String::new() };
+    let decimals = if seconds < 1.0 { 3 } else { 1 };
+    let rate = output::bytes((bytes as f64 / seconds) as u64);
+    format!(" in {seconds:.decimals$} s, {rate}/s")
 }
 
 /// Counts the WAL entries that were applied. `entries` is `None` if no WAL was read. Without `--verbose`, zeros are left out.

@@ -4,6 +4,8 @@ pub(super) mod nodes;
 mod options;
 mod report;
 
+use std::time::Instant;
+
 use anyhow::Result;
 use etcdsnap_engine::jobs::restore::restore;
 
@@ -25,6 +27,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
         return nodes::restore_from_manifests(context, args, options);
     }
 
+    let started = Instant::now();
     let restored =
         restore(&args.path, &options, &context.ui).inspect_err(print_keys_with_missing_lease)?;
 
@@ -34,7 +37,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     }
     next_steps += &render_start_commands(report::new_data_dirs(&restored));
 
-    let summary = report::summarize_restore(&restored, next_steps);
+    let summary = report::summarize_restore(&restored, started, next_steps);
     let json_body = &restored;
     render_answer(context, &restored, json_body, summary)
 }

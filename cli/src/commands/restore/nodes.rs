@@ -1,6 +1,8 @@
 //! `restore --manifest` and `restore --plan-from`: restores data dirs for nodes, from their
 //! manifests.
 
+use std::time::Instant;
+
 use anyhow::Result;
 use etcdsnap_engine::{
     jobs::{
@@ -69,11 +71,12 @@ pub fn restore_from_manifests(
 
     let cluster = restore_nodes::nodes(&options)?;
     options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
+    let started = Instant::now();
     let result = restore_nodes::restore(&args.path, &options, &context.ui)
         .inspect_err(print_keys_with_missing_lease)?;
 
     let next_steps = render_remaining_steps(&result.nodes);
-    let summary = summarize_restore(&result.restored, next_steps);
+    let summary = summarize_restore(&result.restored, started, next_steps);
     render_answer(context, &result.restored, &result, summary)
 }
 

@@ -1,5 +1,7 @@
 //! Tells the user what was restored.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Result;
 use etcdsnap_engine::{
     Cause, Error,
@@ -13,7 +15,7 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use super::super::written::{
-    DRY_RUN, Fact, Summary, describe_applied_wal_entries, render_omitted_v2_keys,
+    DRY_RUN, Fact, Summary, describe_applied_wal_entries, describe_speed, render_omitted_v2_keys,
 };
 use crate::{
     args::Format,
@@ -51,7 +53,11 @@ fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
     render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
 }
 
-pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'static> {
+pub fn summarize_restore(
+    restored: &Restored,
+    started: Instant,
+    next_steps: String,
+) -> Summary<'static> {
     let title = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
     let destination = match new_data_dirs(restored).len() {
         1 => "a new data dir".to_owned(),
@@ -73,7 +79,8 @@ pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'st
     facts
         .extend(describe_applied_wal_entries(restored.state.entries_applied(), restored.committed));
 
-    Summary { verdict, facts, next_steps, ..Summary::default() }
+    let elapsed = (!restored.dry_run).then(|| started.elapsed());
+    Summary { verdict, facts, next_steps, elapsed, ..Summary::default() }
 }
 
 /// The findings about the new cluster. Those about the input are on standard error already.
@@ -104,7 +111,7 @@ pub fn print_keys_with_missing_lease(error: &Error) {
 }
 
 fn render_simple(restored: &Restored, mut summary: Summary<'_>) -> String {
-    summary.facts.extend(describe_new_data_dirs(restored));
+    summary.facts.extend(describe_new_data_dirs(restored, summary.elapsed));
 
     let mut text = summary.verdict + &output::fact_lines(&summary.facts) + &summary.details;
     text += &render_removed_counts(restored);
@@ -149,7 +156,7 @@ fn render_removed_counts(restored: &Restored) -> String {
     text
 }
 
-fn describe_new_data_dirs(restored: &Restored) -> Vec<Fact<'static>> {
+fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec<Fact<'static>> {
     let Restored { verified: description_of_checks, removed, .. } = restored;
     let mut facts = vec![("verified", description_of_checks.clone())];
 
@@ -167,7 +174,8 @@ fn describe_new_data_dirs(restored: &Restored) -> Vec<Fact<'static>> {
     }
 
     facts.push(("cluster", restored.cluster_id.to_string()));
-    facts.push(("db size", output::bytes(restored.db_bytes)));
+    let speed = describe_speed(restored.db_bytes, elapsed);
+    facts.push(("db size", output::bytes(restored.db_bytes) + &speed));
     facts.push(("owner", format_owner(restored.owner)));
     facts
 }

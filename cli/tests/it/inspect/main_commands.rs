@@ -51,6 +51,9 @@ fn anywhere(dir: &Path, text: &str) -> String {
     let masked = |line: &str| match line.split_once(" needed, ") {
         Some((needed, _)) => format!("{needed} needed, SO MUCH free\n"),
         None if line.starts_with("  owner: ") => "  owner:     THIS USER\n".to_owned(),
+        None if line.ends_with("B/s\n") => {
+            format!("{} in SO MANY s, SO MUCH/s\n", line.rsplit_once(" in ").unwrap().0)
+        }
         None => line.replace(dir.to_str().unwrap(), "DIR"),
     };
     text.split_inclusive('\n').map(masked).collect()
@@ -99,6 +102,22 @@ fn details_that_need_no_action_need_verbose() {
         assert!(!shown(dir.path(), line, code).contains(detail), "{line}: {detail}");
         let verbose = shown(dir.path(), &format!("{line} --verbose"), code);
         assert!(verbose.contains(detail), "{line}: {verbose}");
+    }
+}
+
+#[test]
+fn a_real_save_or_restore_states_its_duration_and_rate() {
+    let dir = unpack("clean-36");
+    for (line, label) in [
+        ("save snapshot.db plain.db", "  size: "),
+        ("save snapshot.db packed.zst", "  format: "),
+        ("restore snapshot.db --data-dir new", "  db size: "),
+    ] {
+        assert!(!shown(dir.path(), &format!("{line} --dry-run"), 0).contains("B/s"), "{line}");
+        let told = shown(dir.path(), line, 0);
+        let fact = told.lines().find(|fact| fact.starts_with(label)).expect(&told);
+        let (seconds, rate) = fact.split_once(" in ").expect(&told).1.split_once(" s, ").unwrap();
+        assert!(seconds.parse::<f64>().is_ok() && rate.ends_with("B/s"), "{told}");
     }
 }
 
