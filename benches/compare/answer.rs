@@ -2,7 +2,15 @@
 
 use serde::Serialize;
 
-use super::{cache::Cache, contender::Contender, jobs::Job, machine::Machine, measured::Measured};
+use super::{
+    cache::Cache,
+    contender::Contender,
+    jobs::Job,
+    live::Reads,
+    machine::Machine,
+    measured::Measured,
+    stages::{self, Stage},
+};
 
 /// The results for all files.
 #[derive(Debug, Serialize)]
@@ -25,16 +33,22 @@ pub struct Answer {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FileAnswer {
-    /// The path as the caller gave it; `None` for a synthetic file.
+    /// The path as the caller gave it; `None` for a synthetic file or a live member.
     pub path: Option<String>,
+    /// The address of a live member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// How many times as large as the input the measured file is, if it was scaled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scale: Option<u16>,
     /// Size of the database in bytes.
     pub bytes: u64,
-    /// SHA-256 of the whole file, in hex.
-    pub sha256: String,
+    /// SHA-256 of the whole file, in hex; `None` for a live member.
+    pub sha256: Option<String>,
     /// Revision of the last record.
     pub revision: i64,
-    /// Revision of the last compaction.
-    pub compact_revision: i64,
+    /// Revision of the last compaction; `None` for a live member.
+    pub compact_revision: Option<i64>,
     /// The jobs that have results.
     pub jobs: Vec<JobAnswer>,
     /// The other programs that could not do a job with this file.
@@ -68,6 +82,15 @@ pub struct JobAnswer {
     pub ours: Figures,
     /// Size of the database divided by the program's median time.
     pub bytes_per_second: f64,
+    /// The stages of this program's command, for a save or a restore.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<Stage>,
+    /// The name of the longest stage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limiting_stage: Option<String>,
+    /// Size of the snapshot that this program saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_bytes: Option<u64>,
     /// The theoretical limit of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<LimitAnswer>,
@@ -100,6 +123,9 @@ pub struct Figures {
     pub seconds: Vec<f64>,
     /// The highest peak of memory, without mapped files.
     pub rss_anon_bytes: u64,
+    /// The latency of reads from a live member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads: Option<Reads>,
 }
 
 /// The shortest possible time for a job on this machine.
@@ -141,7 +167,9 @@ impl JobAnswer {
         limit: Option<(&'static str, f64)>,
     ) -> Option<Self> {
         let mut measured = measured.into_iter();
-        let ours = Figures::new(measured.next()?.1)?;
+        let (_, ours) = measured.next()?;
+        let (stages, saved_bytes) = (stages::summarize(&ours), ours.saved_bytes);
+        let ours = Figures::new(ours)?;
         let median = ours.median_seconds;
         let (scaled, peers): (Vec<_>, Vec<_>) = measured.partition(|(one, _)| one.is_ours());
         let single = scaled.first().and_then(|(_, measured)| measured.median());
@@ -166,6 +194,9 @@ impl JobAnswer {
             etcd: job.etcd().map(str::to_owned),
             scaling: scaling.collect(),
             bytes_per_second: bytes as f64 / median,
+            limiting_stage: stages::limiting(&stages).map(|stage| stage.name.clone()),
+            stages,
+            saved_bytes,
             limit: limit.map(|(what, seconds)| LimitAnswer {
                 what,
                 seconds,
@@ -183,6 +214,7 @@ impl Figures {
         Some(Self {
             median_seconds: measured.median()?,
             rss_anon_bytes: measured.memory(),
+            reads: Reads::new(&measured.reads),
             seconds: measured.seconds,
         })
     }

@@ -12,9 +12,10 @@ use etcdsnap_engine::progress::Progress;
 
 use super::{
     cache::Cache,
-    command::run,
+    command::{Launch, Variables, run},
     measured::Measured,
     peers::Peer,
+    saving::Output,
     server::{Member, Server},
 };
 
@@ -36,6 +37,10 @@ pub struct Contender {
     pub commands: Vec<Vec<OsString>>,
     /// Files and directories that the commands create. They are removed before and after each run.
     pub outputs: Vec<PathBuf>,
+    /// The snapshot that a `save` of this program creates. It is removed after each run.
+    pub saved: Option<Output>,
+    /// More environment variables for the commands.
+    pub variables: Variables,
     /// A file that a command modifies, and where to copy it before each run. The copy is not timed.
     pub fresh: Option<(PathBuf, PathBuf)>,
     /// Whether exit code 1 with a warning counts as success.
@@ -72,6 +77,8 @@ impl Contender {
             unpack: None,
             commands: vec![command],
             outputs: Vec::new(),
+            saved: None,
+            variables: Variables::default(),
             fresh: None,
             may_warn: false,
             finish: None,
@@ -157,11 +164,17 @@ impl Contender {
     /// # Errors
     /// If a command cannot be run or fails, or if the caller cancels.
     pub fn run(&self, measured: &mut Measured, progress: &dyn Progress) -> Result<()> {
-        let (mut seconds, mut anonymous) = (0.0, 0);
+        let launch = Launch {
+            may_warn: self.may_warn,
+            variables: &self.variables.0,
+            is_detached: self.saved.is_some(),
+        };
+        let (mut seconds, mut anonymous, mut stages) = (0.0, 0, Vec::new());
         for command in self.unpack.iter().map(|(_, words)| words).chain(&self.commands) {
-            let (took, peak) = run(command, self.may_warn, progress)?;
-            seconds += took;
-            anonymous = anonymous.max(peak);
+            let ran = run(command, launch, progress)?;
+            seconds += ran.seconds;
+            anonymous = anonymous.max(ran.anonymous);
+            stages.extend(ran.stages);
         }
         let start = Instant::now();
         let took = || start.elapsed().as_secs_f64();
@@ -190,6 +203,7 @@ impl Contender {
         measured.starts.push(finished);
         measured.ends.push(seconds + took());
         measured.anonymous.push(anonymous);
+        measured.stages.push(stages);
         Ok(())
     }
 

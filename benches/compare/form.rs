@@ -111,7 +111,7 @@ impl Form {
 }
 
 /// The same commands with `file` in the place of `given`.
-fn reading(mut peer: Contender, given: &Path, file: &Path) -> Contender {
+pub fn reading(mut peer: Contender, given: &Path, file: &Path) -> Contender {
     let words = peer.commands.iter_mut().flatten();
     words.filter(|word| *word == given).for_each(|word| *word = file.into());
     peer

@@ -72,8 +72,12 @@ impl Hashes {
                 }
                 Hash::Program(words) => {
                     // A program that fails gets no time, and so sets no limit.
-                    let ran = command::run(&[words, &[input.into()][..]].concat(), false, progress);
-                    seconds.extend(ran.map(|(seconds, _)| seconds));
+                    let ran = command::run(
+                        &[words, &[input.into()][..]].concat(),
+                        command::Launch::default(),
+                        progress,
+                    );
+                    seconds.extend(ran.map(|ran| ran.seconds));
                 }
             }
         }

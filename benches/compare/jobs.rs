@@ -8,6 +8,7 @@ use std::{
 use super::{
     contender::{Contender, Finish, OURS},
     form::Form,
+    live::LIVE,
     peers::{Peer, Peers},
     server::Member,
 };
@@ -78,13 +79,22 @@ pub const NAMES: [&str; 17] = [
     KUBE[1],
 ];
 
-/// The jobs for files of Kubernetes clusters. They only run if they are requested.
+/// The jobs that run unless others are named: a backup, its check, its restore, and the whole outage.
+pub const DEFAULT: [&str; 4] = [LIVE, "verify", "restore", "first-write"];
+
+/// The job that saves a snapshot of a file.
+pub const SAVE: &str = "save";
+
+/// The jobs for files of Kubernetes clusters.
 pub const KUBE: [&str; 2] = ["kube-get", "kube-export"];
 
-/// The jobs after a crash. They only run if they are requested.
+/// The jobs after a crash.
 pub const CRASH: [&str; 3] = ["info", "doctor", "recover"];
 
-/// Keeps the history of Kubernetes data, so that etcdsnap does the same work as etcdutl.
+/// The flags with which Kubernetes is restored.
+pub(super) const BUMP: &[&str] = &["--bump-revision", "1000000000", "--mark-compacted"];
+
+/// Keeps the history of Kubernetes data, as etcdutl does without a bump.
 pub(super) const NO_BUMP: &str = "--bump-revision=0";
 
 /// etcd's tools check the SHA-256 checksum only in a restore, so this gives the same work.
@@ -93,9 +103,12 @@ const SKIP_HASH_CHECK: &str = "--skip-hash-check";
 /// The members of the cluster that `restore-all` creates.
 const CLUSTER: &str = "a=http://h:1,b=http://h:2,c=http://h:3";
 
-/// Returns all jobs for `input` that need no server. They write to `work`. `program` is the path of this program.
+/// Returns all jobs for `input` that need no server. They write to `work`, except [`SAVE`], whose command still lacks its
+/// output. `program` is the path of this program.
 pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec<Job> {
-    let all = Commands { program, peers, input, work };
+    // All programs must do the same work, so one old tool takes the bump from all.
+    let bump = if peers.tools().all(Peer::can_bump) { BUMP } else { &[] };
+    let all = Commands { program, peers, input, work, bump };
     let Input { given, db, .. } = input;
     let out = work.join("out.db");
     let writing = |contender: Contender| contender.making(vec![out.clone()]);
@@ -108,6 +121,8 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
     let cat = || named("cat", &[], &[given]);
     let job = |name, ours, peers: &[Vec<Contender>]| Job::new(name, ours, peers.concat());
     let bbolt_compact = named("bbolt", &["compact", "-o"], &[&out, db]).into_iter().map(writing);
+    // `recover` has no such flag, because it always marks the history as compacted.
+    let recover_bump = all.our_bump().iter().filter(|flag| **flag != "--mark-compacted");
     let mut jobs = vec![
         job("status", ours("status"), &[status(), cat()]),
         job("status-skip-hash", ours("status").with([SKIP_HASH_CHECK]), &[status(), cat()]),
@@ -127,10 +142,10 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         job("carve", ours("carve"), &[cat()]),
         // Both files have the same keys, so every record is compared with another one.
         job("diff", all.ours("diff", &[given, db]), &[named("cat", &[], &[given, db])]),
-        job("save", writing(all.ours("save", &[]).with(["--data-dir".as_ref(), db, &out])), &[]),
+        job(SAVE, all.ours("save", &[]).with(["--data-dir".as_ref(), db]), &[]),
         job(
             "restore",
-            all.restored(ours("restore").with([NO_BUMP])),
+            all.restored(ours("restore").with(all.our_bump())),
             &[tools(&|tool| all.restore(tool))],
         ),
         job("restore-all", all.restore_all(), &[tools(&|tool| all.three_restores(tool))]),
@@ -142,7 +157,11 @@ pub fn jobs(program: &Path, peers: &Peers, input: Input<'_>, work: &Path) -> Vec
         all.compress(),
         job("info", ours("info"), &[status()]),
         job("doctor", ours("doctor"), &[status()]),
-        job("recover", all.restored(ours("recover")), &[tools(&|tool| all.restore(tool))]),
+        job(
+            "recover",
+            all.restored(ours("recover").with(recover_bump)),
+            &[tools(&|tool| all.restore(tool))],
+        ),
     ];
     jobs.push(job(KUBE[0], all.kube("get").with(["pods", "-A"]), &[cat()]));
     jobs.push(job(KUBE[1], writing(all.kube("export").with([&out])), &[]));
@@ -155,11 +174,18 @@ struct Commands<'c> {
     peers: &'c Peers,
     input: Input<'c>,
     work: &'c Path,
+    /// The flags of every restore.
+    bump: &'static [&'static str],
 }
 
 impl Commands<'_> {
     fn ours(&self, name: &str, paths: &[&Path]) -> Contender {
         Contender::new(OURS, words_of(self.program, &[name], paths))
+    }
+
+    /// Without a flag, this program would choose a bump by itself.
+    fn our_bump(&self) -> &'static [&'static str] {
+        if self.bump.is_empty() { &[NO_BUMP] } else { self.bump }
     }
 
     fn kube(&self, name: &str) -> Contender {
@@ -181,7 +207,7 @@ impl Commands<'_> {
     }
 
     fn restore(&self, tool: &Peer) -> Contender {
-        self.restored(other(tool, &["snapshot", "restore"], &[self.input.given]))
+        self.restored(other(tool, &["snapshot", "restore"], &[self.input.given]).with(self.bump))
     }
 
     /// Adds the flags to restore to a data dir, and the data dir as an output.
@@ -195,13 +221,14 @@ impl Commands<'_> {
         let data = self.work.join("data");
         self.ours("restore", &[self.input.given])
             .with(["--all-members".as_ref(), data.as_path()])
-            .with(["--initial-cluster", CLUSTER, NO_BUMP])
+            .with(["--initial-cluster", CLUSTER])
+            .with(self.our_bump())
             .making(vec![data])
     }
 
     /// Restores three members with three commands, as an administrator does with etcdutl.
     fn three_restores(&self, tool: &Peer) -> Contender {
-        let one = other(tool, &["snapshot", "restore"], &[self.input.given]);
+        let one = other(tool, &["snapshot", "restore"], &[self.input.given]).with(self.bump);
         let members = CLUSTER.split(',').filter_map(|member| member.split_once('='));
         let (commands, outputs) = members
             .map(|(name, url)| {

@@ -1,5 +1,7 @@
 //! Measurements of several rounds.
 
+use super::{live::Samples, stages::Event};
+
 /// The measurements of one contender, with one value for each round.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
@@ -11,6 +13,12 @@ pub struct Measured {
     pub ends: Vec<f64>,
     /// The peaks of `RssAnon`, which is the memory without mapped files, in bytes.
     pub anonymous: Vec<u64>,
+    /// The stages that the commands have reported.
+    pub stages: Vec<Vec<Event>>,
+    /// The reads from a live member before and during the commands.
+    pub reads: [Samples; 2],
+    /// Size of the last snapshot that was saved.
+    pub saved_bytes: Option<u64>,
     /// Why the contender failed. It then takes no further part.
     pub failure: Option<String>,
 }

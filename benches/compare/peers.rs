@@ -34,6 +34,13 @@ impl Peer {
         words.find(|word| word.starts_with(char::is_numeric) && word.contains('.')).unwrap_or("")
     }
 
+    /// Whether its `snapshot restore` has `--bump-revision`, which came with 3.4.27 and 3.5.10.
+    pub fn can_bump(&self) -> bool {
+        let patch = self.version().rsplit('.').next().and_then(|patch| patch.parse::<u32>().ok());
+        let is_before = |minor, first| self.is_of_line(minor) && patch.is_some_and(|it| it < first);
+        !is_before(4, 27) && !is_before(5, 10)
+    }
+
     /// Whether this program belongs to the release line 3.`minor` of etcd.
     pub fn is_of_line(&self, minor: u8) -> bool {
         self.version().starts_with(&format!("3.{minor}."))
@@ -67,6 +74,9 @@ pub struct Peers {
     others: Vec<Peer>,
 }
 
+/// The programs that only show how fast the machine or the server is. They do not do the work of a job.
+pub const YARDSTICKS: [&str; 4] = ["openssl", "sha256sum", "cat", "curl"];
+
 /// The programs that do not come with etcd.
 const OTHERS: [&str; 6] = ["bbolt", "zstd", "openssl", "sha256sum", "cat", "curl"];
 
@@ -75,7 +85,7 @@ impl Peers {
     /// `PATH`.
     ///
     /// # Errors
-    /// If one of `dirs` has neither a server nor a tool.
+    /// If one of `dirs` has none of etcd's programs.
     pub fn find(dirs: &[PathBuf]) -> Result<Self> {
         let installed = |name| Some(Peer::at(name, on_path(name)?));
         let mut installations = Vec::new();
@@ -84,8 +94,8 @@ impl Peers {
                 dir.join(name).is_file().then(|| Peer::at(name, dir.join(name)))
             });
             ensure!(
-                found.etcd.is_some() || found.tool.is_some(),
-                "{}: expected a directory with etcd, etcdutl or the etcdctl of 3.4",
+                found.etcd.is_some() || found.tool.is_some() || found.etcdctl.is_some(),
+                "{}: expected a directory with etcd, etcdutl or etcdctl",
                 dir.display()
             );
             installations.push(found);
@@ -101,6 +111,11 @@ impl Peers {
         self.installations.iter().flat_map(|one| &one.tool)
     }
 
+    /// Returns the client of each installation.
+    pub fn etcdctls(&self) -> impl Iterator<Item = &Peer> {
+        self.installations.iter().flat_map(|one| &one.etcdctl)
+    }
+
     /// Returns the tools, the other programs and the servers.
     pub fn all(&self) -> impl Iterator<Item = &Peer> {
         self.tools().chain(&self.others).chain(self.installations.iter().flat_map(|one| &one.etcd))
@@ -108,8 +123,7 @@ impl Peers {
 
     /// Returns the first program with this name.
     pub fn named(&self, name: &str) -> Option<&Peer> {
-        let clients = self.installations.iter().flat_map(|one| &one.etcdctl);
-        self.all().chain(clients).find(|peer| peer.name == name)
+        self.all().chain(self.etcdctls()).find(|peer| peer.name == name)
     }
 
     /// Returns the names of the programs that were not found.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use etcdsnap_engine::{progress::Progress, snapshot::Instructions};
 use serde::Serialize;
 
-use super::{Answer, Block, Options, Subject, compare};
+use super::{Answer, Block, Options, Subject, compare, tables::Detail};
 
 /// From this share of all cores on, other work distorts the times.
 const BUSY: f64 = 0.1;
@@ -36,7 +36,7 @@ impl Report {
     /// # Errors
     /// Those of [`compare`].
     pub fn measure(
-        subject: &Subject,
+        subject: &Subject<'_>,
         options: &Options,
         progress: &dyn Progress,
         tell: &dyn Fn(&str),
@@ -51,12 +51,12 @@ impl Report {
 
     /// Describes the results and their conditions.
     pub fn blocks(&self) -> Vec<Block> {
-        self.with_conditions(self.answer.blocks())
+        self.with_conditions(self.answer.blocks(Detail::Full))
     }
 
-    /// Like [`Report::blocks`], without the list of the tools' versions.
+    /// Like [`Report::blocks`], with tables that fit 80 columns.
     pub fn brief_blocks(&self) -> Vec<Block> {
-        self.with_conditions(self.answer.blocks_with_versions(&[]))
+        self.with_conditions(self.answer.blocks(Detail::Brief))
     }
 
     fn with_conditions(&self, mut blocks: Vec<Block>) -> Vec<Block> {

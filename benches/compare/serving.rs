@@ -5,15 +5,13 @@ use std::{fs, path::Path};
 use anyhow::Result;
 
 use super::{
+    command::Variables,
     contender::{Contender, Finish, OURS, Until},
-    jobs::{CRASH, Job, NAMES, NO_BUMP, other, words_of},
+    jobs::{BUMP, CRASH, Job, NAMES, NO_BUMP, other, words_of},
+    live::{self, LIVE},
     peers::{Installation, Peer, Peers},
     server::Member,
 };
-
-const LIVE: &str = "save-live";
-/// The flags with which Kubernetes is restored.
-const BUMP: &[&str] = &["--bump-revision", "1000000000", "--mark-compacted"];
 
 /// A restore and the start of its members.
 struct Outage {
@@ -103,11 +101,9 @@ impl Commands<'_> {
 
     /// All clients take the snapshot of one running server. curl discards the stream, so it shows the speed of the server.
     fn live(&self, member: Member) -> Result<Job> {
-        let (out, endpoint) = (self.work.join("out.db"), member.endpoint());
-        let save = ["snapshot", "save", "--endpoints", &endpoint, "--command-timeout", "1h"];
-        let writing = |one: Contender| one.making(vec![out.clone(), out.with_extension("db.part")]);
-        let etcdctl =
-            self.installation.etcdctl.iter().map(|one| writing(other(one, &save, &[&out])));
+        let flags = ["--endpoints", &member.endpoint(), "--command-timeout", "1h"];
+        let connection = (&flags[..], &Variables::default());
+        let mut job = live::job(self.program, &self.installation.etcdctl, connection, self.work);
         // An empty message in the framing of gRPC.
         let request = self.work.join("request");
         fs::write(&request, [0; 5])?;
@@ -118,10 +114,9 @@ impl Commands<'_> {
                 .with(["--unix-socket".as_ref(), member.socket().as_path()])
                 .with(["http://localhost/etcdserverpb.Maintenance/Snapshot"])
         });
-        let ours = writing(Contender::new(OURS, words_of(self.program, &save, &[&out])));
+        job.peers.extend(curl);
         let restore = ["restore", "-q", "--skip-hash-check", NO_BUMP, "--data-dir"];
         let restore = words_of(self.program, &restore, &[&member.data, self.input]);
-        let job = Job::new(LIVE, ours, etcdctl.chain(curl).collect());
         Ok(Job { beside: Some((self.etcd.clone(), member, restore)), ..job })
     }
 }

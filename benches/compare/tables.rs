@@ -1,11 +1,20 @@
 //! Arranges results in lines and tables. The front end escapes and draws them.
 
-use etcdsnap_engine::{finding::counted, internal::text::size, schema::compacted};
+use std::path::Path;
+
+use etcdsnap_engine::{
+    finding::counted,
+    internal::{archive::is_url, text::size},
+    schema::compacted,
+};
 
 use super::{
     answer::{Answer, Failure, Figures, FileAnswer, JobAnswer, ScaledAnswer},
     cache::Cache,
+    contender::OURS,
+    live::{LIVE, Latency, Reads},
     machine::Machine,
+    peers::YARDSTICKS,
 };
 
 /// A part of the output for people.
@@ -22,6 +31,15 @@ pub enum Block {
     },
 }
 
+/// How much the tables show.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// What fits 80 columns.
+    Brief,
+    /// Also spreads, memory, limits, and the programs that only read or hash.
+    Full,
+}
+
 impl Block {
     const GAP: Self = Self::Line(String::new());
 
@@ -33,13 +51,11 @@ impl Block {
 
 impl Answer {
     /// Describes the machine and the results for each file.
-    pub fn blocks(&self) -> Vec<Block> {
-        self.blocks_with_versions(&self.machine.peers)
-    }
-
-    pub(super) fn blocks_with_versions(&self, peers: &[String]) -> Vec<Block> {
-        let files = self.files.iter().flat_map(|one| file(one, self.rounds));
-        machine(&self.machine, peers).into_iter().chain(files).chain(growth(&self.files)).collect()
+    pub(super) fn blocks(&self, detail: Detail) -> Vec<Block> {
+        let is_shown = |banner: &&String| detail == Detail::Full || banner.starts_with("etcd");
+        let peers = Vec::from_iter(self.machine.peers.iter().filter(is_shown).cloned());
+        let files = self.files.iter().flat_map(|one| file(one, self.rounds, detail));
+        machine(&self.machine, &peers).into_iter().chain(files).chain(growth(&self.files)).collect()
     }
 }
 
@@ -67,15 +83,20 @@ fn machine(machine: &Machine, peers: &[String]) -> [Block; 2] {
         .map(Block::Line)
 }
 
-fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
-    let title = format!(
-        "{} of {}, revision {}, {}; {}, medians",
+fn title(file: &FileAnswer, rounds: usize) -> String {
+    let source = file.path.as_deref().or(file.endpoint.as_deref()).unwrap_or("a synthetic file");
+    let scale = file.scale.map(|factor| format!(" scaled by {factor}")).unwrap_or_default();
+    let compaction = file.compact_revision.map(|revision| format!(", {}", compacted(revision)));
+    format!(
+        "{} of {source}{scale}, revision {}{}; {}, medians",
         size(file.bytes),
-        file.path.as_deref().unwrap_or("a synthetic file"),
         file.revision,
-        compacted(file.compact_revision),
+        compaction.unwrap_or_default(),
         counted(rounds as u64, "round", "rounds"),
-    );
+    )
+}
+
+fn full_table(jobs: &[JobAnswer]) -> Block {
     let headers = [
         "JOB",
         "OUR SECONDS",
@@ -88,8 +109,37 @@ fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
         "PEER MEMORY",
         "RATIO",
     ];
-    let table = Block::table(&headers, file.jobs.iter().flat_map(rows));
-    let mut blocks = vec![Block::GAP, Block::Line(title), table];
+    Block::table(&headers, jobs.iter().flat_map(rows))
+}
+
+/// The first lines of the output have the versions, so a row needs them only if there are several.
+fn brief_table(jobs: &[JobAnswer]) -> Block {
+    let is_shown = |who: &str| !YARDSTICKS.contains(&who);
+    let rows = jobs.iter().flat_map(|job| {
+        let has_twin = jobs.iter().any(|other| other.name == job.name && other.etcd != job.etcd);
+        let ours = [
+            label(job.name, job.etcd.as_deref().filter(|_| has_twin), job.cache),
+            format!("{:.3}", job.ours.median_seconds),
+            rate(job.bytes_per_second),
+        ];
+        let peers = job.peers.iter().filter(|peer| is_shown(&peer.who)).map(|peer| {
+            let has_twin = job.peers.iter().filter(|other| other.who == peer.who).count() > 1;
+            let version = if has_twin { peer.version.as_str() } else { "" };
+            let seconds = format!("{:.3}", peer.figures.median_seconds);
+            [format!("{} {version}", peer.who), seconds, ratio(peer.ratio)]
+        });
+        beside(ours, peers.collect())
+    });
+    Block::table(&["JOB", "OUR SECONDS", "BYTES/S", "PEER", "PEER SECONDS", "RATIO"], rows)
+}
+
+fn file(file: &FileAnswer, rounds: usize, detail: Detail) -> Vec<Block> {
+    let table = match detail {
+        Detail::Brief => brief_table(&file.jobs),
+        Detail::Full => full_table(&file.jobs),
+    };
+    let mut blocks = vec![Block::GAP, Block::Line(title(file, rounds)), table];
+    blocks.extend(unequal_work(file).map(|line| Block::Line(line.to_owned())));
     for job in file.jobs.iter().filter(|job| job.ours.seconds.len() < rounds) {
         let (name, done) = (job.label(), job.ours.seconds.len());
         blocks.push(Block::Line(format!("{name} was stopped after {done} of {rounds} rounds")));
@@ -97,8 +147,92 @@ fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
     for Failure { job, who, why } in &file.failures {
         blocks.push(Block::Line(format!("{job} has no result for {who}: {why}")));
     }
+    blocks.extend(file.jobs.iter().flat_map(|job| stages(job).into_iter().chain(reads(job))));
     blocks.extend(scaling(&file.jobs));
     blocks
+}
+
+/// Says where a ratio compares different work.
+fn unequal_work(file: &FileAnswer) -> impl Iterator<Item = &'static str> {
+    let compared =
+        || file.jobs.iter().filter(|job| job.peers.iter().any(|it| it.who.starts_with("etcd")));
+    let is_downloaded =
+        file.scale.is_none() && file.path.as_deref().map(Path::new).is_some_and(is_url);
+    let is_packed = |job: &JobAnswer| job.stages.iter().any(|stage| stage.name == "write");
+    [
+        (
+            compared().any(|job| job.name == "verify"),
+            "The peer of verify is `snapshot status`, which skips the checksum.",
+        ),
+        (
+            compared().any(|job| job.name == LIVE && is_packed(job)),
+            "etcdctl only writes a plain snapshot to the working directory.",
+        ),
+        (
+            is_downloaded && compared().next().is_some(),
+            "Only the times of etcdsnap include the download.",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(applies, line)| applies.then_some(line))
+}
+
+/// Shows the rate of each stage, and names the one that limits the job.
+fn stages(job: &JobAnswer) -> Vec<Block> {
+    let Some(limiting) = &job.limiting_stage else { return Vec::new() };
+    let whole: f64 = job.stages.iter().map(|stage| stage.seconds).sum();
+    let rows = job.stages.iter().map(|stage| {
+        vec![
+            stage.name.clone(),
+            format!("{:.3}", stage.seconds),
+            format!("{:.0}%", 100.0 * stage.seconds / whole),
+            stage.bytes_per_second.map_or("-".to_owned(), rate),
+        ]
+    });
+    let meaning = match limiting.as_str() {
+        "receive" => " (the member, the network and SHA-256)",
+        "write" if job.saved_bytes.is_some() => " (compression, encryption and the destination)",
+        "sync" => " (the disk)",
+        "other" => " (starting, connecting and finishing)",
+        _ => "",
+    };
+    let name = job.label();
+    let mut blocks = vec![
+        Block::GAP,
+        Block::Line(format!("{name} is limited by the stage {limiting}{meaning}")),
+        Block::table(&["STAGE", "SECONDS", "SHARE", "BYTES/S"], rows),
+    ];
+    blocks.extend(
+        job.saved_bytes
+            .map(|bytes| Block::Line(format!("The saved snapshot has {}.", size(bytes)))),
+    );
+    blocks
+}
+
+/// Shows the latency of reads from a live member.
+fn reads(job: &JobAnswer) -> Vec<Block> {
+    let Some(ours) = &job.ours.reads else { return Vec::new() };
+    let row = |period: String, latency: &Latency| {
+        let times = [latency.p50_seconds, latency.p99_seconds, latency.max_seconds];
+        let counts = [period, latency.count.to_string(), latency.failed.to_string()];
+        counts.into_iter().chain(times.map(|seconds| format!("{:.1}", seconds * 1e3))).collect()
+    };
+    let rows = |(who, Reads { before, during }): (&str, &Reads)| {
+        [row(format!("before {who}"), before), row(format!("during {who}"), during)]
+    };
+    let peers =
+        job.peers.iter().filter_map(|peer| Some((peer.who.as_str(), peer.figures.reads.as_ref()?)));
+    let all = [(OURS, ours)].into_iter().chain(peers);
+    let headers = ["READ LATENCY", "READS", "FAILED", "P50 MS", "P99 MS", "MAX MS"];
+    vec![Block::GAP, Block::table(&headers, all.flat_map(rows))]
+}
+
+fn rate(bytes_per_second: f64) -> String {
+    format!("{}/s", size(bytes_per_second as u64))
+}
+
+fn ratio(ratio: f64) -> String {
+    format!("{ratio:.*}", if ratio < 1.0 { 2 } else { 1 })
 }
 
 /// Shows the seconds and the speedup of each job for each number of threads, if they were measured.
@@ -120,7 +254,7 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
         job.label(),
         format!("{:.3}", job.ours.median_seconds),
         spread(&job.ours),
-        format!("{}/s", size(job.bytes_per_second as u64)),
+        rate(job.bytes_per_second),
         size(job.ours.rss_anon_bytes),
     ];
     let peers = job.peers.iter().map(|peer| {
@@ -129,18 +263,23 @@ fn rows(job: &JobAnswer) -> Vec<Vec<String>> {
             format!("{:.3}", peer.figures.median_seconds),
             spread(&peer.figures),
             size(peer.figures.rss_anon_bytes),
-            format!("{:.*}", if peer.ratio < 1.0 { 2 } else { 1 }, peer.ratio),
+            ratio(peer.ratio),
         ]
     });
     let limit = job.limit.iter().map(|limit| {
         let (what, seconds) = (format!("limit: {}", limit.what), format!("{:.3}", limit.seconds));
         [what, seconds, String::new(), String::new(), format!("{:.2}", 1.0 / limit.ratio)]
     });
-    let mut others: Vec<[String; 5]> = peers.chain(limit).collect();
+    beside(ours, peers.chain(limit).collect())
+}
+
+/// Makes a row of each of `others`, and puts the cells of this program into the first one.
+fn beside<const N: usize>(ours: [String; N], mut others: Vec<[String; N]>) -> Vec<Vec<String>> {
+    let empty = || std::array::from_fn(|_| String::new());
     if others.is_empty() {
-        others.push(Default::default());
+        others.push(empty());
     }
-    let ours = std::iter::once(ours).chain(std::iter::repeat_with(Default::default));
+    let ours = std::iter::once(ours).chain(std::iter::repeat_with(empty));
     ours.zip(others).map(|(ours, other)| ours.into_iter().chain(other).collect()).collect()
 }
 
@@ -152,15 +291,16 @@ fn spread(Figures { seconds, median_seconds, .. }: &Figures) -> String {
     format!("{:.0}%", 100.0 * (most - least) / median_seconds)
 }
 
-/// Describes how the time of each job grows with the size of the file, if there are several.
+/// Shows the time of each job for each size of the file, if there are several. A time per byte would mislead, because
+/// much of etcd's start does not depend on the size.
 fn growth(files: &[FileAnswer]) -> Vec<Block> {
     let [first, _, ..] = files else { return Vec::new() };
     let sizes = files.iter().map(|file| size(file.bytes));
-    let headers = ["SECONDS PER GB".to_owned()].into_iter().chain(sizes).collect();
+    let headers = ["SECONDS".to_owned()].into_iter().chain(sizes).collect();
     let rows = first.jobs.iter().map(JobAnswer::label).filter_map(|name| {
         let seconds = |file: &FileAnswer| {
             let job = file.jobs.iter().find(|job| job.label() == name)?;
-            Some(format!("{:.3}", job.ours.median_seconds * 1e9 / file.bytes as f64))
+            Some(format!("{:.3}", job.ours.median_seconds))
         };
         [Some(name.clone())].into_iter().chain(files.iter().map(seconds)).collect()
     });
@@ -174,7 +314,12 @@ mod tests {
     #[test]
     fn the_spread_needs_two_rounds() {
         let of = |seconds: &[f64]| {
-            spread(&Figures { median_seconds: 2.0, seconds: seconds.into(), rss_anon_bytes: 0 })
+            spread(&Figures {
+                median_seconds: 2.0,
+                seconds: seconds.into(),
+                rss_anon_bytes: 0,
+                reads: None,
+            })
         };
         assert_eq!([of(&[2.0, 2.4, 1.9]), of(&[2.0])], ["25%", "-"]);
     }

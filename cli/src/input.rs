@@ -57,11 +57,19 @@ pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     }
     #[cfg(feature = "stores")]
     {
-        let warn = if global.quiet { |_: &str| {} } else { say_escaped };
-        let user = crate::stores::User { has_stopped: ui.stop_of_transfers(), warn };
-        unpacking.stores = Some(std::sync::Arc::new(crate::stores::Buckets::new(user)));
+        unpacking.stores = Some(stores(global, ui.stop_of_transfers()));
     }
     Ok(unpacking)
+}
+
+/// Provides the object stores. Their requests end once `has_stopped` is set.
+#[cfg(feature = "stores")]
+pub fn stores(
+    global: &Global,
+    has_stopped: std::sync::Arc<std::sync::atomic::AtomicBool>,
+) -> std::sync::Arc<dyn etcdsnap_engine::archive::Stores> {
+    let warn = if global.quiet { |_: &str| {} } else { say_escaped };
+    std::sync::Arc::new(crate::stores::Buckets::new(crate::stores::User { has_stopped, warn }))
 }
 
 /// Says once that plaintext goes to `directory`, also with `--quiet`.

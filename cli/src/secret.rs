@@ -4,7 +4,8 @@ use std::{env, io, sync::OnceLock};
 
 use clap::error::{ContextKind, ErrorKind};
 
-const VARIABLE: &str = "ETCDSNAP_PASSPHRASE";
+/// The variable that replaces the prompt.
+pub const VARIABLE: &str = "ETCDSNAP_PASSPHRASE";
 
 /// Returns the passphrase of existing files. It asks only once, even for a whole shelf.
 pub fn passphrase() -> io::Result<String> {

@@ -5,14 +5,28 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdsnap_benches::compare::Synthetic;
 
+use super::{Connection, Packing};
+
+/// The arguments that choose another subject than a running member, or that need a file.
+const NOT_LIVE: [&str; 9] =
+    ["path", "size", "keys", "value_size", "seed", "make", "compare", "cold", "scale"];
+/// The options of `save`.
+const SAVING: [&str; 6] =
+    ["destination", "compress", "encrypt", "passphrase", "compact", "read_back"];
+
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
 pub struct Bench {
     /// The snapshot, db file or data dir to measure on. Without it, bench creates a synthetic snapshot.
     ///
-    /// The snapshot may be compressed or encrypted.
+    /// The snapshot may be compressed or encrypted, and it may be in a bucket.
     #[arg(conflicts_with_all = ["size", "keys", "value_size", "seed", "make"])]
     pub path: Option<PathBuf>,
+    /// Measure a db that is N times as large as PATH, with the same keys, values and history.
+    ///
+    /// Pass several factors, separated by commas, to see how the time grows.
+    #[arg(long, value_delimiter = ',', value_name = "N", requires = "path", conflicts_with_all = ["size", "make", "compare"], value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub scale: Vec<u16>,
     /// Approximate size of the synthetic snapshot. [default: 2GiB]
     ///
     /// Pass several sizes, separated by commas, to see how the time grows.
@@ -28,7 +42,7 @@ pub struct Bench {
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Only write the synthetic snapshot to this file, and measure nothing.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = SAVING)]
     pub make: Option<PathBuf>,
     /// Check whether the synthetic snapshot can be written, without writing it.
     #[arg(long, requires = "make")]
@@ -36,7 +50,7 @@ pub struct Bench {
     /// Number of times to run each job.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     pub rounds: u8,
-    /// Run only these jobs, separated by commas.
+    /// Run these jobs, separated by commas. [default: verify, restore, first-write, save-live]
     #[arg(long, value_delimiter = ',', value_name = "JOB")]
     pub job: Vec<String>,
     /// Working directory, which needs two to five times the size of the file. [default: the temporary directory]
@@ -51,7 +65,40 @@ pub struct Bench {
     /// Directories that each contain one release of etcd and its tools, separated by commas. [default: PATH]
     #[arg(long, value_delimiter = ',', value_name = "DIR")]
     pub etcd: Vec<PathBuf>,
-    /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower by more than the noise.
-    #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"])]
+    /// Save to this directory, file or bucket, as the OUT of `save`. [default: the working directory]
+    ///
+    /// Each snapshot gets a new hidden name there, and is removed afterwards. Existing backups are never touched.
+    #[arg(long, value_name = "OUT")]
+    pub destination: Option<PathBuf>,
+    /// Compression and encryption of the saved snapshots.
+    #[command(flatten)]
+    pub packing: Packing,
+    /// Omit free pages from the saved snapshots.
+    #[arg(long)]
+    pub compact: bool,
+    /// Read each saved snapshot back from disk and compare it.
+    #[arg(long)]
+    pub read_back: bool,
+    /// Measure the backup of the running member that the ETCDCTL_* variables name. Any connection flag implies this.
+    #[arg(long, conflicts_with_all = NOT_LIVE)]
+    pub live: bool,
+    /// If you pass several --endpoints, measure the healthiest member.
+    #[arg(long, conflicts_with_all = NOT_LIVE)]
+    pub any: bool,
+    /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower, and 2 if that cannot be decided.
+    #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"], conflicts_with_all = SAVING)]
     pub compare: Vec<PathBuf>,
+}
+
+impl Bench {
+    /// Whether to measure a running member. Variables alone do not put load on a cluster.
+    pub fn is_live(&self, connection: &Connection) -> bool {
+        self.live || self.any || !connection.given.is_empty()
+    }
+
+    /// Whether an argument names other data than that of a running member.
+    pub(super) fn needs_file(&self) -> bool {
+        let is_synthetic = !self.size.is_empty() || self.keys.is_some() || self.make.is_some();
+        self.path.is_some() || is_synthetic || !self.compare.is_empty() || self.cold
+    }
 }

@@ -96,21 +96,26 @@ Example:
     --initial-cluster cp1=https://10.0.0.1:2380 \\
     --initial-advertise-peer-urls https://10.0.0.1:2380 -w json > loss.json";
 
-const BENCH_HELP: &str = "The basic jobs are status, hashkv, status-skip-hash and hashkv-skip-hash (with --skip-hash-check), check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
+const BENCH_HELP: &str = "By default, bench measures verify, restore, first-write and save-live. It adds save if etcd is not installed, or if you pass an option of `save`. Both tools restore with the same revision bump.
+
+With --endpoints, bench measures only the backup of that member, and the latency of reads before and during each save. It never writes to the cluster.
+
+The basic jobs are status, hashkv, status-skip-hash and hashkv-skip-hash (with --skip-hash-check), check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
 compact, compress and save-live (from a running server).
 
-Three jobs restore with a bumped revision and then start etcd. The first-write job measures the time from the start of the restore until etcd accepts a write, etcd-start excludes the restore from that time, and compacted measures the time until etcd has finished compacting. Append -3 to these names to use three members. The jobs restore-serve and etcd-start-plain start etcd after a restore with default options. The jobs info, doctor, \
-recover, kube-get and kube-export only run if you list them in --job.
+Three jobs restore with a bumped revision and then start etcd. The first-write job measures the time from the start of the restore until etcd accepts a write, etcd-start excludes the restore from that time, and compacted measures the time until etcd has finished compacting. Append -3 to these names to use three members. The jobs restore-serve and etcd-start-plain start etcd after a restore with default options. The other jobs are info, doctor, \
+recover, kube-get and kube-export.
 
 Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH run in turn. Timings for etcd's tools include `age -d` and \
 `zstd -d` where required. If the input is a data dir, those tools receive only the db.
 
-SPREAD is the slowest round minus the fastest, relative to the median. MEMORY is the peak memory usage, excluding mapped files. Ctrl-C prints the results of completed rounds.
+With --verbose, the table has more columns and programs. SPREAD is the slowest round minus the fastest, relative to the median. MEMORY is the peak memory usage, excluding mapped files. Ctrl-C prints the results of completed rounds.
 
 Example:
-  etcdsnap bench backup.db --rounds 7
-  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7
-  etcdsnap bench --compare old.json new.json";
+  etcdsnap bench backup.db --scale 1,4
+  etcdsnap bench --endpoints 127.0.0.1:2379 --destination /backups/
+  etcdsnap bench --compare old.json new.json
+  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7";
 
 /// Back up, inspect and recover etcd from its files.
 #[derive(Debug, Parser)]
@@ -305,7 +310,7 @@ pub enum Command {
     #[command(
         after_help = BENCH_HELP
     )]
-    Bench(Bench),
+    Bench(Box<Bench>),
     /// Explain a finding, an error or etcd's log, and what to do about it.
     #[command(
         after_help = "Without an argument, explain lists all codes.\n\nExample:\n  etcdsnap explain multiple-references\n  etcdsnap explain 'walpb: crc mismatch'\n  etcdsnap explain 'Error: snapshot missing hash'\n  journalctl -u etcd | etcdsnap explain -"

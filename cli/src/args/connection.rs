@@ -1,4 +1,4 @@
-//! etcdctl's connection flags. `save`, `archive`, `put-back` and the commands for this node use them. Scripts often pass them to every command of etcdctl, even to those that
+//! etcdctl's connection flags. `save`, `archive`, `put-back`, `bench` and the commands for this node use them. Scripts often pass them to every command of etcdctl, even to those that
 //! do not connect to a server, so `status` and `restore` accept them too.
 
 use anyhow::{Result, anyhow};
@@ -47,10 +47,11 @@ const FLAGS: [(&str, &str, &str); 19] = [
 const IDLE: &str = "Ignored; accepted for compatibility with etcdctl";
 
 /// The commands that can connect to a server, each with the heading of these flags in its help.
-const USERS: [(&str, &str); 9] = [
+const USERS: [(&str, &str); 10] = [
     ("save", "Connection options"),
     ("archive", "Connection options"),
     ("put-back", "Connection options"),
+    ("bench", "Connection options (only without a path)"),
     ("doctor", "Connection options (only without a path)"),
     ("recover", "Connection options (only with --apply)"),
     ("restore", "Connection options (only used with --apply)"),
@@ -161,7 +162,10 @@ impl Connection {
                 None => Ok(None),
                 Some(path) => Err(anyhow!("pass either {first} or {}, not both", path.display())),
             },
-            Command::Archive(_) | Command::PutBack(_) => Ok(None),
+            Command::Bench(bench) if bench.needs_file() => Err(anyhow!(
+                "bench measures either a running member or a file: remove {first}, or the arguments for the file"
+            )),
+            Command::Archive(_) | Command::PutBack(_) | Command::Bench(_) => Ok(None),
             _ if command.is_on_node() => Ok(None),
             Command::Status(_)
             | Command::Restore(_)

@@ -21,7 +21,7 @@ const MAIN_COMMANDS: [(&str, &[&str]); 3] = [
 /// The flags that `-h` shows, for the commands that have too many. The others show all flags that have no heading.
 const MAIN_FLAGS: [(&str, &str); 21] = [
     ("archive", "endpoints cacert cert key keep interval base-every encrypt standby"),
-    ("bench", "size rounds job dir cold scaling etcd compare"),
+    ("bench", "endpoints destination compress scale size job etcd compare"),
     ("doctor", "for-etcd manifest unit"),
     (
         "find",

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_benches::compare::{Block, Changes, Options, Report, Subject, Synthetic};
-use etcdsnap_engine::internal::writing::OutputKind;
-use etcdsnap_engine::jobs::Input;
+use etcdsnap_benches::compare::{Block, Changes, Options, Report, Saving, Subject, Synthetic};
+use etcdsnap_engine::{archive::Recipients, internal::writing::OutputKind, jobs::Input};
 
 use super::{
     Context,
@@ -13,20 +12,24 @@ use super::{
     written::DRY_RUN,
 };
 use crate::{
-    args::{Bench, Format, Reading},
+    args::{Bench, Connection, Format, Reading},
     exit::{self, Exit, fail_code, say, say_error},
     input::options,
     output::{self, Table},
+    secret,
 };
 
 /// Default size of the synthetic snapshot.
 const DEFAULT_SIZE: u64 = 2 << 30;
 
+/// Without --verbose, the output fits this width even in a pipe, so that it can be pasted.
+const BRIEF_COLUMNS: usize = 80;
+
 const ESSENTIAL_COLUMNS: [&str; 6] =
     ["OUR SECONDS", "PEER", "PEER SECONDS", "RATIO", "CHANGE", "VERDICT"];
 
 /// Runs the benchmark, compares two results, or only writes the synthetic snapshot.
-pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
+pub fn run(context: &Context, args: &Bench, connection: &Connection) -> Result<exit::Answer> {
     if let [before, after] = args.compare.as_slice() {
         let changes = Changes::between(before, after)?;
         changes.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
@@ -49,12 +52,37 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         let size = sizes.first().copied().unwrap_or(DEFAULT_SIZE);
         return make(context, &synthetic(size), target, args.dry_run);
     }
-    let subject = match &args.path {
-        Some(path) => Subject::File(path.clone()),
-        None => Subject::Synthetic(sizes.iter().copied().map(synthetic).collect()),
+
+    let options = benchmark_options(context, args)?;
+    if args.is_live(connection) {
+        #[cfg(feature = "live")]
+        {
+            let member = crate::live::ProbedMember::connect(context, connection, args.any)?;
+            return measure(context, &Subject::Live(member.describe()?), &options);
+        }
+        #[cfg(not(feature = "live"))]
+        anyhow::bail!(super::OFFLINE);
+    }
+
+    let Some(path) = &args.path else {
+        if connection.has_endpoint() && args.size.is_empty() {
+            context.warn("note: this run uses a synthetic snapshot. To measure the member that the ETCDCTL_* variables name, add --live");
+        }
+        let subject = Subject::Synthetic(sizes.iter().copied().map(synthetic).collect());
+        return measure(context, &subject, &options);
     };
+    refuse_plaintext_copies(context, path, &options)?;
+    let subject = match args.scale.is_empty() {
+        true => Subject::File(path.clone()),
+        false => Subject::Scaled(path.clone(), args.scale.clone()),
+    };
+    measure(context, &subject, &options)
+}
+
+fn benchmark_options(context: &Context, args: &Bench) -> Result<Options> {
+    let global = &context.global;
     let reading = Reading { no_wal: true, ..Reading::default() };
-    let options = Options {
+    Ok(Options {
         program: std::env::current_exe().context("find the etcdsnap executable")?,
         installations: args.etcd.clone(),
         cold: args.cold,
@@ -63,28 +91,91 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         jobs: args.job.clone(),
         dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         reading: options(context, &reading)?,
-        decrypting_flags: Vec::from_iter(context.global.plaintext_flag().map(Into::into)),
-    };
-    let is_allowed = args.dir.is_some() || context.global.allow_plaintext_temp;
-    if let Some(path) =
-        args.path.as_ref().filter(|_| !is_allowed || context.global.no_plaintext_temp)
-    {
-        Input::open(path, &options.reading, &context.ui)?;
-        let remedy = match context.global.no_plaintext_temp {
-            true => "and remove --no-plaintext-temp",
-            false => "or pass --allow-plaintext-temp to use TMPDIR",
-        };
-        ensure!(
-            !options.reading.unpacking.has_plaintext(),
-            "bench must write a decrypted copy of the backup to a disk. Set --dir to a trusted directory, {remedy}"
-        );
+        decrypting_flags: Vec::from_iter(global.plaintext_flag().map(Into::into)),
+        saving: saving(context, args)?,
+        allows_plaintext: (args.dir.is_some() || global.allow_plaintext_temp)
+            && !global.no_plaintext_temp,
+    })
+}
+
+/// Passes the options of `save` on to the commands that are measured.
+fn saving(context: &Context, args: &Bench) -> Result<Saving> {
+    let packing = &args.packing;
+    let mut flags = Vec::from_iter(packing.compress.map(|level| match level {
+        Some(level) => format!("--compress={level}"),
+        None => "--compress".to_owned(),
+    }));
+    if !packing.encrypt.is_empty() {
+        // A wrong recipient must fail before anything is measured.
+        Recipients::parse(&packing.encrypt)?;
+        flags.extend(packing.encrypt.iter().map(|recipient| format!("--encrypt={recipient}")));
     }
+    let switches = [
+        ("--passphrase", packing.passphrase),
+        ("--compact", args.compact),
+        ("--read-back", args.read_back),
+    ];
+    flags.extend(
+        switches.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()),
+    );
+
+    let mut saving = Saving {
+        flags: flags.into_iter().map(Into::into).collect(),
+        is_encrypted: packing.passphrase || !packing.encrypt.is_empty(),
+        destination: args.destination.clone(),
+        ..Saving::default()
+    };
+    if saving.is_encrypted {
+        saving.flags.extend(context.global.plaintext_flag().map(Into::into));
+    }
+    if packing.passphrase {
+        saving.variables.0.push((secret::VARIABLE.to_owned(), secret::new_passphrase()?.into()));
+    }
+    #[cfg(feature = "stores")]
+    {
+        // No signal stops these requests, because they remove the objects after Ctrl-C too.
+        saving.stores = Some(crate::input::stores(&context.global, Default::default()));
+    }
+    Ok(saving)
+}
+
+/// The content of an encrypted input may only reach a directory that the user has allowed, and never the destination.
+fn refuse_plaintext_copies(context: &Context, path: &Path, options: &Options) -> Result<()> {
+    let has_plain_destination =
+        options.saving.destination.is_some() && !options.saving.is_encrypted;
+    if options.allows_plaintext && !has_plain_destination {
+        return Ok(());
+    }
+    Input::open(path, &options.reading, &context.ui)?;
+    if !options.reading.unpacking.has_plaintext() {
+        return Ok(());
+    }
+
+    let remedy = match context.global.no_plaintext_temp {
+        true => "and remove --no-plaintext-temp",
+        false => "or pass --allow-plaintext-temp to use TMPDIR",
+    };
+    ensure!(
+        options.allows_plaintext,
+        "bench must write a decrypted copy of the backup to a disk. Set --dir to a trusted directory, {remedy}"
+    );
+    ensure!(
+        !has_plain_destination,
+        "the input is encrypted, but the snapshots at the destination would not be: add --encrypt or --passphrase"
+    );
+    Ok(())
+}
+
+fn measure(context: &Context, subject: &Subject<'_>, options: &Options) -> Result<exit::Answer> {
+    // The snapshot at the destination must also be removed if the terminal is closed.
+    #[cfg(feature = "serve")]
+    context.ui.catch_hangup()?;
     if cfg!(debug_assertions) {
         context.warn(
             "warning: this build is not optimised, so it is much slower than a release build. For realistic timings, build etcdsnap with `cargo install --locked --path cli`",
         );
     }
-    let report = Report::measure(&subject, &options, &context.ui, &|note| context.warn(note))?;
+    let report = Report::measure(subject, options, &context.ui, &|note| context.warn(note))?;
     report.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
     report.answer.ended.iter().for_each(say_error);
     let exit = report.answer.ended.as_ref().map_or(Exit::Success, fail_code);
@@ -120,7 +211,12 @@ fn make(
 
 fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -> Result<String> {
     let render = |block| match block {
-        Block::Line(line) => output::for_terminal(line.as_bytes()) + "\n",
+        Block::Line(line) if line.is_empty() || output::is_verbose() => {
+            output::for_terminal(line.as_bytes()) + "\n"
+        }
+        Block::Line(line) => {
+            output::within("", &output::for_terminal(line.as_bytes()), Some(BRIEF_COLUMNS))
+        }
         Block::Table { headers, rows } => {
             let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)))
                 .with_essential_columns(&ESSENTIAL_COLUMNS);

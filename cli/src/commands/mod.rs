@@ -59,3 +59,7 @@ mod written;
 pub use run::run;
 
 use crate::context::{Context, say_findings};
+
+#[cfg(not(feature = "live"))]
+const OFFLINE: &str =
+    "this build of etcdsnap cannot connect to servers: rebuild with the `live` feature";

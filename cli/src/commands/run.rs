@@ -17,10 +17,6 @@ use crate::{
     ui::Ui,
 };
 
-#[cfg(not(feature = "live"))]
-const OFFLINE: &str =
-    "this build of etcdsnap cannot connect to servers: rebuild with the `live` feature";
-
 /// Runs the command. The exit code is 1 if the answer comes from a damaged WAL or archive.
 pub fn run(arguments: Arguments) -> Result<Answer> {
     let ui = Ui::new(arguments.global.progress, arguments.global.quiet);
@@ -74,7 +70,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
             node::apply(context, connection, Source::Restore(&args))
         }
         #[cfg(not(feature = "live"))]
-        _ if command.is_on_node() => anyhow::bail!(OFFLINE),
+        _ if command.is_on_node() => anyhow::bail!(super::OFFLINE),
         // Without an endpoint, only etcdctl's spelling asks a server: `save backup.db` may have lost its second path.
         Command::Save(args) => {
             save::run(context, &args, connection.is_given().then_some(connection))
@@ -88,7 +84,9 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
             super::put_back::run(context, &args, &crate::live::Session::new(context, connection)?)
         }
         #[cfg(not(feature = "live"))]
-        Command::Archive(_) | Command::PutBack(_) | Command::Node(_) => anyhow::bail!(OFFLINE),
+        Command::Archive(_) | Command::PutBack(_) | Command::Node(_) => {
+            anyhow::bail!(super::OFFLINE)
+        }
         Command::List(args) => shelf::list(context, &args),
         Command::Prune(args) => shelf::prune(context, &args),
         Command::Status(args) | Command::Snapshot(Snapshot::Status(args)) => {
@@ -129,7 +127,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         #[cfg(feature = "serve")]
         Command::Serve(args) => super::serve::run(context, &args),
         Command::Kube(question) => kube::run(context, &question),
-        Command::Bench(args) => bench::run(context, &args),
+        Command::Bench(args) => bench::run(context, &args, connection),
         Command::Explain(args) => explain::run(context, &args),
         Command::Demo { keep } => demo::run(context, keep.as_deref()),
         Command::Version => Ok(Answer::success(version(context.global.format)?)),

@@ -2,6 +2,7 @@
 //!
 //! Start at [`save`](fn@save) or [`Session`]. `settings` reads the flags, `endpoint` the addresses, and `srv` finds addresses in the DNS.
 //! `client` talks to one member, and `peers` compares it with the others. `trust` decides about certificates, and `explain` says what is wrong with them.
+//! `probe` reads from the member that `bench` measures.
 //! `peer_port` recognises an endpoint that is not meant for clients. `monitor` answers those who watch the archiver, and `remote` asks the servers of this node.
 
 mod certificate;
@@ -12,6 +13,7 @@ mod kubeconfig;
 mod monitor;
 mod peer_port;
 mod peers;
+mod probe;
 mod rehearse;
 mod remote;
 mod save;
@@ -27,6 +29,7 @@ pub use certificate::outdated_file;
 pub use client::Denial;
 pub use kubeconfig::Credential;
 pub use monitor::listen;
+pub use probe::ProbedMember;
 pub use rehearse::{Server, TestRestoreOutcome};
 pub use remote::{CallError, Dialer, ProbeError, Remote, Whose};
 pub use save::save;

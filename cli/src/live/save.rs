@@ -44,18 +44,9 @@ pub fn save(
     answer: impl FnOnce(&Received, Vec<(&'static str, String)>) -> Result<Answer>,
 ) -> Result<Answer> {
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
-    let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
-    let endpoints = settings.parsed_endpoints()?;
-    ensure!(
-        endpoints.len() == 1 || args.any,
-        "a snapshot is taken from one member, but several endpoints were specified ({}): pass only one, or add --any to use the healthiest member",
-        settings.endpoints.join(", ")
-    );
-    // Like etcdctl, refuse unusable files even if no endpoint needs them.
-    settings.prefers_tls.then(|| Trust::new(&settings)).transpose()?;
-    let cluster = Cluster { context, settings, endpoints };
+    let cluster = Cluster::new(context, connection, args.any)?;
     if options.dry_run {
-        let expected = receiver.expect(cluster.run(cluster.choose(&[]))?.1)?;
+        let expected = receiver.expect(cluster.healthiest()?)?;
         context.warn_if_file_replaced(&expected.output);
         if let Some(root) = &options.node_files {
             let files = NodeFiles::collect(root)?;
@@ -91,13 +82,32 @@ fn source_facts(sender: &Sender, name: Option<&str>) -> Vec<(&'static str, Strin
 }
 
 /// The members that the user named.
-struct Cluster<'c> {
+pub(super) struct Cluster<'c> {
     context: &'c Context,
-    settings: Arc<Settings>,
+    pub settings: Arc<Settings>,
     endpoints: Vec<Endpoint>,
 }
 
-impl Cluster<'_> {
+impl<'c> Cluster<'c> {
+    /// Reads the flags. Only with `any` may they name several members.
+    pub fn new(context: &'c Context, connection: &Connection, any: bool) -> Result<Self> {
+        let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
+        let endpoints = settings.parsed_endpoints()?;
+        ensure!(
+            endpoints.len() == 1 || any,
+            "a snapshot is taken from one member, but several endpoints were specified ({}): pass only one, or add --any to use the healthiest member",
+            settings.endpoints.join(", ")
+        );
+        // Like etcdctl, refuse unusable files even if no endpoint needs them.
+        settings.prefers_tls.then(|| Trust::new(&settings)).transpose()?;
+        Ok(Self { context, settings, endpoints })
+    }
+
+    /// Returns the member that a save would ask first.
+    pub fn healthiest(&self) -> Result<Sender> {
+        Ok(self.run(self.choose(&[]))?.1)
+    }
+
     /// Does `work` until the command timeout or Ctrl-C ends it.
     fn run<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         // The other thread reads the connection and answers pings while this one hashes and writes.

@@ -50,7 +50,10 @@ impl<'s> Session<'s> {
     /// Reads the flags. Unlike etcdctl, it assumes no endpoint.
     pub fn new(context: &'s Context, connection: &Connection) -> Result<Self> {
         ensure!(connection.has_endpoint(), "pass the server with --endpoints URL");
-        let settings = Settings::new(connection, |line| context.warn(line))?;
+        Self::with_settings(context, Settings::new(connection, |line| context.warn(line))?)
+    }
+
+    pub(super) fn with_settings(context: &'s Context, settings: Settings) -> Result<Self> {
         let endpoints = settings.parsed_endpoints()?;
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

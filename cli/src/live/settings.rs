@@ -104,6 +104,11 @@ impl Settings {
     }
 }
 
+/// The name of the variable that stands for `flag`, without `ETCDCTL_`.
+pub fn variable_name(flag: &str) -> String {
+    flag.trim_start_matches('-').replace('-', "_").to_uppercase()
+}
+
 /// The flags, and the variables that were not read yet, without their prefix.
 struct Given<'c> {
     connection: &'c Connection,
@@ -112,7 +117,7 @@ struct Given<'c> {
 
 impl Given<'_> {
     fn text(&mut self, flag: &str) -> Result<Option<String>> {
-        let name = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
+        let name = variable_name(flag);
         let given = self.connection.given.iter().find(|(id, _)| *id == flag);
         match (given, self.variables.remove(&name)) {
             (Some(_), Some(_)) => {

@@ -162,8 +162,10 @@ fn server_as_input(line: &Line<'_>) -> Option<Advice> {
     let &(at, url) = line.operands().first().filter(|(_, first)| is_url(first))?;
     line.command.get_positionals().next().filter(|it| is_path(it))?;
     let advice = match line.verb().as_str() {
-        "save" | "doctor" => Advice::new("pass the address of a running member with --endpoints")
-            .corrected(line.replaced(at..at + 1, &["--endpoints", url])),
+        "save" | "doctor" | "bench" => {
+            Advice::new("pass the address of a running member with --endpoints")
+                .corrected(line.replaced(at..at + 1, &["--endpoints", url]))
+        }
         _ => Advice::new(format!(
             "this command does not connect to servers: {}",
             Connection::SAVE_FIRST

@@ -1,21 +1,27 @@
 //! Runs `bench` with the real programs of every release line. No test depends on how long something takes.
 //!
-//! Guards against commands that a release does not have, times of commands that failed, and cold runs that were warm.
+//! Guards against commands that a release does not have, times of commands that failed, cold runs that were warm, and a
+//! benchmark that changes the cluster or the backups that it measures.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
+use etcdsnap_benches::compare::names;
 use etcdsnap_engine::source::{Access, FaultGuard, Source};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::backup::live_flags::{CERTIFICATES, Server};
 use crate::support::{
     declared,
     gateway::{list, text},
     machine::Ability,
+    meddler,
     peers::{Line, Needs, bbolt, programs},
+    store_servers::{Store, s3_servers},
     suite::Suite,
     workdir::Desk,
 };
@@ -29,6 +35,12 @@ pub fn trials(suite: &mut Suite) {
     let counted = Needs::default().and_abilities(&[Ability::CountingReads]);
     suite.add("benched::a_cold_run_reads_from_the_disk_or_fails", counted, |_| cold());
     suite.add("benched::threads_go_up_to_the_number_of_cores", Needs::default(), scaling);
+    for (server, needs) in s3_servers() {
+        let needs = needs.and_lines(&[Line::V36]).and_tools(&["age-keygen"]);
+        let name =
+            format!("benched::a_live_backup_changes_neither_cluster_nor_backups_in_{server}");
+        suite.add(name, needs, move |dir| nightly_backup(server, dir));
+    }
 }
 
 fn jobs(answer: &Value) -> &[Value] {
@@ -58,7 +70,10 @@ fn releases(dir: &Path) -> Result<()> {
         }
     }
     let digest = desk.ok("etcdsnap bench --make in.db --size 256KiB >&2; sha256sum in.db")?;
-    let answer = desk.json("bench in.db --rounds 1 --etcd 34,35,36,37")?;
+    let is_measured =
+        |job: &&str| !["kube-get", "kube-export", "info", "doctor", "recover"].contains(job);
+    let all = Vec::from_iter(names().into_iter().filter(is_measured)).join(",");
+    let answer = desk.json(&format!("bench in.db --rounds 1 --etcd 34,35,36,37 --job {all}"))?;
     ensure!(desk.ok("sha256sum in.db")? == digest, "a program changed the input");
     ensure!(!dir.join("real-wal").exists(), "a server used the WAL dir of the environment");
     let file = &answer["files"][0];
@@ -169,4 +184,92 @@ fn scaling(dir: &Path) -> Result<()> {
     ensure!(scaling.iter().map(|one| &one["threads"]).eq(wanted), "{answer}");
     ensure!(scaling[0]["speedup"] == 1.0, "{answer}");
     desk.expect(&format!("etcdsnap {bench}"), 0, &["1 THREAD", "(1.0)"]).map(drop)
+}
+
+fn nightly_backup(server: &str, dir: &Path) -> Result<()> {
+    let (store, desk) = Store::s3(server, dir, false)?;
+    desk.ok(CERTIFICATES)?;
+    let tls =
+        "--cert-file good.crt --key-file good.key --client-cert-auth --trusted-ca-file ca.crt";
+    let etcd = Server::start(Line::V36, &desk, "m", tls)?;
+    symlink(&programs(Line::V36)?.etcdctl, dir.join("etcdctl"))?;
+    let connection = format!(
+        "--endpoints https://{} --cacert ca.crt --cert good.crt --key good.key",
+        etcd.secure
+    );
+    desk.ok(&format!(
+        "mkdir work backups; age-keygen -o key; age-keygen -y key > public
+        for out in backups/ s3://bucket/nightly/ s3://bucket/nightly/last.age; do
+          etcdsnap save {connection} --encrypt public $out
+        done"
+    ))?;
+    let state = || -> Result<_> {
+        let status = etcd.member.gateway().call("maintenance/status", &json!({}))?;
+        let files = desk.ok("find work backups -mindepth 1 -printf '%p %i %s %T@\n' | sort")?;
+        let objects = desk.ok(&store.curl("bucket?list-type=2"))?;
+        let objects = objects.split("<Contents>").skip(1).map(|it| it.split("</Contents>").take(1));
+        let objects = String::from_iter(objects.flatten());
+        ensure!(
+            objects.contains("last.age") && !status["raftIndex"].is_null(),
+            "{objects} {status}"
+        );
+        Ok((status["header"]["revision"].clone(), status["raftIndex"].clone(), files, objects))
+    };
+    let before = state()?;
+
+    let bench = format!("bench {connection} --encrypt public --etcd . --dir work");
+    for out in ["backups/", "s3://bucket/nightly/", "s3://bucket/nightly/last.age"] {
+        let answer = desk.json(&format!("{bench} --rounds 1 --destination {out}"))?;
+        let [job] = jobs(&answer) else { anyhow::bail!("{answer}") };
+        let stages = Vec::from_iter(list(&job["stages"]).iter().map(|stage| text(&stage["name"])));
+        for name in ["receive", "write", &text(&job["limitingStage"])] {
+            ensure!(stages.iter().any(|stage| stage == name), "{job}");
+        }
+        ensure!(
+            job["savedBytes"].as_u64() > Some(0) && job["peers"][0]["who"] == "etcdctl",
+            "{answer}"
+        );
+        for reads in [&job["reads"], &job["peers"][0]["reads"]] {
+            for period in [&reads["before"], &reads["during"]] {
+                ensure!(period["count"].as_u64() > Some(0) && period["failed"] == 0, "{job}");
+            }
+        }
+        ensure!(state()? == before, "{out}: {:?}", state()?);
+    }
+
+    // The signal arrives when the store has the object, and the command still waits for the answer.
+    let (uploads, stored) = (Arc::new(Mutex::new(Vec::new())), dir.join("stored"));
+    let seen = Arc::clone(&uploads);
+    let slow_store = meddler::start(&store.url, move |request| {
+        let answer = request.pass();
+        if request.line.starts_with("PUT") {
+            seen.lock().unwrap().push(request.body.clone());
+            fs::write(&stored, "")?;
+            loop {
+                std::thread::park();
+            }
+        }
+        answer
+    })?;
+    let interrupted = format!(
+        "AWS_ENDPOINT_URL={slow_store} $PROGRAM {bench} --destination s3://bucket/nightly/ &
+        until test -e stored; do kill -0 $!; sleep 0.1; done; kill $!; wait $!"
+    );
+    desk.expect(&interrupted, 2, &["interrupted"])?;
+    ensure!(uploads.lock().unwrap().iter().all(|body| body.starts_with(b"age-encryption.org")));
+    ensure!(state()? == before, "after a signal: {:?}", state()?);
+
+    let untrusted = format!("etcdsnap bench {connection} --encrypt public --etcd . --rounds 1");
+    let table = desk.expect(&untrusted, 0, &["during etcdsnap", "no result for etcdctl"])?;
+    ensure!(table.lines().all(|line| line.chars().count() <= 80), "{table}");
+    desk.expect(&format!("{untrusted} --dir backups --destination backups/"), 2, &["unencrypted"])?;
+
+    let from_bucket =
+        "bench s3://bucket/nightly/last.age --identity key --rounds 1 --job verify,save";
+    desk.expect(&format!("etcdsnap {from_bucket} --scale 2"), 2, &["decrypted copy"])?;
+    let to_bucket = format!("etcdsnap {from_bucket} --dir work --destination s3://bucket/nightly/");
+    desk.expect(&to_bucket, 2, &["add --encrypt"])?;
+    desk.expect(&format!("{to_bucket} --encrypt public"), 0, &["verify", "save is limited by"])?;
+    ensure!(state()? == before, "{:?}", state()?);
+    Ok(())
 }

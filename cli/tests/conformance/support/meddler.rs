@@ -12,7 +12,7 @@ pub struct Request {
     /// Such as `PUT /bucket/key?partNumber=1`.
     pub line: String,
     headers: Vec<String>,
-    body: Vec<u8>,
+    pub body: Vec<u8>,
     server: String,
 }
 

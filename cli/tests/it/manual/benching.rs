@@ -3,7 +3,8 @@
 use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _},
-    os::unix::process::CommandExt as _,
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
+    path::Path,
     process::Stdio,
 };
 
@@ -11,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
 use crate::{
-    inspect::facts::{etcdsnap, json, state, text},
+    inspect::facts::{etcdsnap, json, state, text, unpack},
     support::program::etcdsnap_command,
 };
 
@@ -26,7 +27,8 @@ fn bench_measures_a_synthetic_file() {
     let before = state(&made);
     let work = dir.path().join("work");
     fs::create_dir(&work).unwrap();
-    let args = ["bench", text(&made), "--rounds", "2", "--dir", text(&work), "-w", "json"];
+    let all = "status,status-skip-hash,hashkv,hashkv-skip-hash,check,verify,top,carve,diff,save,restore,restore-all,compact,compress";
+    let args = ["bench", text(&made), "--rounds=2", "--job", all, "--dir", text(&work), "-w=json"];
     // The conformance tests measure the other programs.
     let ran = etcdsnap_command().args(args).env("PATH", "").output().unwrap();
     assert!(ran.status.success(), "{ran:?}");
@@ -35,23 +37,7 @@ fn bench_measures_a_synthetic_file() {
     assert_eq!(warns, cfg!(debug_assertions), "{ran:?}");
     let jobs = said["files"][0]["jobs"].as_array().unwrap();
     let names: Vec<&str> = jobs.iter().map(|job| job["name"].as_str().unwrap()).collect();
-    let all = [
-        "status",
-        "status-skip-hash",
-        "hashkv",
-        "hashkv-skip-hash",
-        "check",
-        "verify",
-        "top",
-        "carve",
-        "diff",
-        "save",
-        "restore",
-        "restore-all",
-        "compact",
-        "compress",
-    ];
-    assert_eq!(names, all);
+    assert_eq!(names.join(","), all);
     for job in jobs {
         assert_eq!(job["seconds"].as_array().unwrap().len(), 2, "{job}");
         assert!(job["medianSeconds"].as_f64().unwrap() > 0.0, "{job}");
@@ -88,7 +74,7 @@ fn an_interrupted_bench_prints_the_finished_rounds() {
         .spawn()
         .unwrap();
     let mut said = BufReader::new(bench.stderr.take().unwrap()).lines().map(Result::unwrap);
-    said.find(|line| line.contains("round 3: status by etcdsnap")).unwrap();
+    said.find(|line| line.contains("round 3: verify by etcdsnap")).unwrap();
     // A terminal also sends the signal to the command that is being measured.
     kill_process_group(Pid::from_child(&bench), Signal::INT).unwrap();
     let said: Vec<String> = said.collect();
@@ -102,6 +88,113 @@ fn an_interrupted_bench_prints_the_finished_rounds() {
     let rounds = jobs[0]["seconds"].as_array().unwrap().len();
     assert!((2..200).contains(&rounds), "{answer}");
     assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "something is left behind");
+}
+
+/// Runs one round of `bench` in `dir`, which is also the only place with other programs. Returns the exit code and both outputs.
+fn bench_in(dir: &Path, words: &str) -> (Option<i32>, String, String) {
+    let mut bench = etcdsnap_command();
+    bench.args(["bench", "--rounds=1"]).args(words.split(' ')).current_dir(dir);
+    let ran = bench.env("PATH", dir).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (ran.status.code(), text(ran.stdout), text(ran.stderr))
+}
+
+fn measured_in(dir: &Path, words: &str) -> Value {
+    let (code, answer, said) = bench_in(dir, &format!("{words} -w json"));
+    assert_eq!(code, Some(0), "{said}");
+    serde_json::from_str(&answer).unwrap()
+}
+
+/// Installs an etcdutl of this version that notes its arguments in `calls`, and copies its input to `seen.db`.
+fn spying_etcdutl(dir: &Path, version: &str) {
+    let script = format!(
+        "#!/bin/sh\n[ $1 = version ] && echo etcdutl version: {version} && exit\necho \"$@\" >> calls\nPATH=/usr/bin:/bin cp $3 seen.db\n"
+    );
+    fs::write(dir.join("etcdutl"), script).unwrap();
+    fs::set_permissions(dir.join("etcdutl"), fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[test]
+fn the_default_output_fits_80_columns_and_has_the_jobs_of_an_operator() {
+    let dir = unpack("clean-36");
+    spying_etcdutl(dir.path(), "3.6.16");
+    let (code, table, said) = bench_in(dir.path(), "snapshot.db");
+    assert_eq!(code, Some(0), "{said}");
+    assert!(table.lines().all(|line| line.chars().count() <= 80), "{table}");
+    assert!(table.contains("save is limited by the stage "), "{table}");
+
+    let answer = measured_in(dir.path(), "snapshot.db");
+    let jobs = answer["files"][0]["jobs"].as_array().unwrap();
+    assert!(jobs.iter().map(|job| &job["name"]).eq(["verify", "save", "restore"]), "{answer}");
+}
+
+#[test]
+fn etcdutl_gets_the_bump_if_it_has_that_flag() {
+    for (version, has_flag) in [("3.5.10", true), ("3.5.9", false)] {
+        let dir = unpack("clean-36");
+        spying_etcdutl(dir.path(), version);
+        measured_in(dir.path(), "snapshot.db --job restore,restore-all,recover");
+        let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
+        let bumps = calls.matches("--bump-revision 1000000000 --mark-compacted").count();
+        assert_eq!(bumps, if has_flag { 5 } else { 0 }, "{calls}");
+    }
+}
+
+#[test]
+fn a_scaled_snapshot_is_intact_and_has_the_shape_of_its_input() {
+    for (member, factor) in [("kube-36", 4), ("clean-34", 3), ("clean-36", 1)] {
+        let dir = unpack(member);
+        spying_etcdutl(dir.path(), "3.6.16");
+        let answer = measured_in(dir.path(), &format!("snapshot.db --job status --scale {factor}"));
+        assert_eq!(answer["files"][0]["scale"], factor);
+
+        let (input, scaled) = (dir.path().join("snapshot.db"), dir.path().join("seen.db"));
+        assert_eq!(json(&["verify", text(&scaled), "-w", "json"])["sound"], true, "{member}");
+        let [one, many] = [&input, &scaled].map(|file| json(&["status", text(file), "-w", "json"]));
+        for field in ["totalKey", "totalSize"] {
+            let growth = many[field].as_f64().unwrap() / one[field].as_f64().unwrap();
+            assert!((growth / f64::from(factor) - 1.0).abs() < 0.05, "{member}: {one} {many}");
+        }
+    }
+}
+
+#[test]
+fn a_save_uses_the_options_and_leaves_the_destination_as_it_was() {
+    let dir = unpack("clean-36");
+    let (backups, input) = (dir.path().join("backups"), dir.path().join("snapshot.db"));
+    fs::create_dir(&backups).unwrap();
+    fs::write(backups.join("last.db"), "a backup").unwrap();
+
+    for (flags, is_compressed) in [
+        ("--destination backups/", true),
+        ("--destination backups/last.db", false),
+        ("--compress=3", true),
+    ] {
+        let answer = measured_in(dir.path(), &format!("snapshot.db --job save {flags}"));
+        let job = &answer["files"][0]["jobs"][0];
+        let saved_bytes = job["savedBytes"].as_u64().unwrap();
+        assert_eq!(saved_bytes < fs::metadata(&input).unwrap().len(), is_compressed, "{job}");
+
+        let stages = job["stages"].as_array().unwrap();
+        let seconds = |stage: &Value| stage["seconds"].as_f64().unwrap();
+        let limiting = stages.iter().find(|stage| stage["name"] == job["limitingStage"]).unwrap();
+        assert!(
+            stages.len() > 1 && stages.iter().all(|it| seconds(it) <= seconds(limiting)),
+            "{job}"
+        );
+        assert_eq!(fs::read_dir(&backups).unwrap().count(), 1, "something is left behind");
+        assert_eq!(fs::read(backups.join("last.db")).unwrap(), b"a backup");
+    }
+
+    for (words, why) in [
+        ("snapshot.db --job verify --compress", "only the jobs save and save-live"),
+        ("snapshot.db --destination missing/", "missing/"),
+        ("snapshot.db --scale 2 --job kube-get", "no Kubernetes objects"),
+        ("snapshot.db --endpoints 127.0.0.1:1", "either a running member or a file"),
+    ] {
+        let (code, _, said) = bench_in(dir.path(), words);
+        assert!(code == Some(2) && said.contains(why), "{words}: {said}");
+    }
 }
 
 /// Five rounds with little noise.
