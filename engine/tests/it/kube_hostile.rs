@@ -16,6 +16,7 @@ use etcdsnap_engine::{
     jobs::{
         kube::{self, GetOptions, export, get},
         kube_certs::certs,
+        kube_deleted,
     },
     kube::{Error, Object},
     pb::mvccpb::KeyValue,
@@ -28,13 +29,13 @@ use serde_json::{Value, json};
 
 use crate::cpu_time::within_cpu_time;
 
-/// Writes a database with these keys and values.
+/// Writes a database with these keys and values. An empty value stands for a deletion.
 fn store(path: &Path, records: impl IntoIterator<Item = (String, String)>) {
     let mut writer = Writer::new(File::create(path).unwrap(), Options::default()).unwrap();
     let mut bucket = writer.bucket(bucket::KEY.as_bytes(), BucketOptions::default()).unwrap();
     let default = ("/registry/namespaces/default".to_owned(), object("v1", "Namespace", "default"));
     for (main, (key, value)) in (2..).zip([default].into_iter().chain(records)) {
-        let at = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
+        let at = RecordKey { revision: Revision { main, sub: 0 }, tombstone: value.is_empty() };
         let record = KeyValue {
             key: key.into_bytes(),
             create_revision: main,
@@ -169,6 +170,25 @@ fn certificates_in_fields_with_long_names_take_neither_time_nor_memory() {
         let bytes: usize = found.unreadable.iter().map(String::len).sum();
         assert!(bytes < 60_000_000, "{bytes} bytes");
     });
+}
+
+#[test]
+fn a_name_that_was_used_very_often_takes_no_time() {
+    const LIVES: usize = 40_000;
+    let dir = tempfile::tempdir().unwrap();
+    let input = dir.path().join("input.db");
+    let life = |uid: usize| {
+        let metadata = json!({ "name": "c", "uid": uid.to_string() });
+        let value = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata });
+        [value.to_string(), String::new()]
+            .map(|value| ("/registry/configmaps/shop/c".to_owned(), value))
+    };
+    store(&input, (0..LIVES).flat_map(life));
+    let options = kube_deleted::Options::default();
+    let found = within_cpu_time(Duration::from_millis(1500), || {
+        kube_deleted::deleted(&input, &options, &Silent, |one| one.uid, |_| Vec::new()).unwrap()
+    });
+    assert!(found.answer.sink.into_iter().eq((0..LIVES).map(|uid| Some(uid.to_string()))));
 }
 
 #[test]

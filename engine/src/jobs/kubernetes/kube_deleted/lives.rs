@@ -1,6 +1,9 @@
 //! Collects the lives of keys. A life begins when a key is created, and ends when it is deleted.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap, hash_map::Entry},
+};
 
 use serde::Serialize;
 
@@ -59,6 +62,8 @@ pub(super) struct Found<'a> {
     pub(super) lives: Vec<Life<'a>>,
     /// Revisions of the deletions.
     pub(super) deletions: Vec<i64>,
+    /// Positions in `lives`, by the revision that created the key.
+    pub(super) by_creation: HashMap<i64, usize>,
 }
 
 /// All lives that have ended, by key.
@@ -81,13 +86,16 @@ impl<'a> Lives<'a> {
         if self.dropped_to.is_some_and(|to| revision <= to) {
             return;
         }
-        let lives = &mut self.keys.entry(key).or_default().lives;
-        match lives.iter_mut().find(|life| life.created == Some(created)) {
-            Some(life) if life.revision < Some(revision) => {
-                (life.revision, life.value) = (Some(revision), Some(value));
+        let Found { lives, by_creation, .. } = self.keys.entry(key).or_default();
+        match by_creation.entry(created) {
+            Entry::Occupied(position) => {
+                let life = &mut lives[*position.get()];
+                if life.revision < Some(revision) {
+                    (life.revision, life.value) = (Some(revision), Some(value));
+                }
             }
-            Some(_) => {}
-            None => {
+            Entry::Vacant(position) => {
+                position.insert(lives.len());
                 let (created, revision) = (Some(created), Some(revision));
                 lives.push(Life { created, revision, value: Some(value), ..Life::default() });
                 self.grow();
@@ -129,6 +137,8 @@ impl<'a> Lives<'a> {
         self.keys.retain(|_, found| {
             found.lives.retain(|life| revision(life) > to);
             found.deletions.retain(|revision| *revision > to);
+            let lives = found.lives.iter().enumerate();
+            found.by_creation = lives.filter_map(|(at, life)| Some((life.created?, at))).collect();
             !found.lives.is_empty() || !found.deletions.is_empty()
         });
         self.dropped_to = self.dropped_to.max(Some(to));

@@ -1,6 +1,9 @@
 //! Determines which lives of a key are deleted objects, and merges findings about the same object from several places.
 
-use std::{cmp::Ordering, collections::HashSet};
+use std::{
+    cmp::Ordering,
+    collections::{HashMap, HashSet},
+};
 
 use super::lives::{Found, Life};
 use crate::base::collections::StableSort;
@@ -24,9 +27,36 @@ impl Identity {
     }
 }
 
+/// The position of the first object with each uid, revision and content. A name can have been used
+/// many thousand times, so comparing all pairs would take too long.
+#[derive(Default)]
+struct Positions {
+    by_uid: HashMap<String, usize>,
+    by_revision: HashMap<i64, usize>,
+    by_content: HashMap<u64, usize>,
+}
+
+impl Positions {
+    /// Returns the position of the first object that [is the same](Identity::is_same).
+    fn find(&self, identity: &Identity) -> Option<usize> {
+        let positions = [
+            identity.uid.as_ref().and_then(|uid| self.by_uid.get(uid)),
+            identity.revision.and_then(|revision| self.by_revision.get(&revision)),
+            identity.content.and_then(|content| self.by_content.get(&content)),
+        ];
+        positions.into_iter().flatten().min().copied()
+    }
+
+    fn insert(&mut self, identity: Identity, position: usize) {
+        self.by_uid.extend(identity.uid.map(|uid| (uid, position)));
+        self.by_revision.extend(identity.revision.map(|revision| (revision, position)));
+        self.by_content.extend(identity.content.map(|content| (content, position)));
+    }
+}
+
 /// An object that was stored under the key.
 struct Object<'a> {
-    identity: Identity,
+    has_uid: bool,
     life: Life<'a>,
     /// Whether the key still has this object.
     exists: bool,
@@ -38,20 +68,30 @@ pub(super) fn settle<'a>(
     existing: Option<&Identity>,
     identify: impl Fn(&Life<'a>) -> Identity,
 ) -> Vec<Life<'a>> {
-    let Found { lives, mut deletions } = found;
+    let Found { lives, mut deletions, .. } = found;
     // Decoding the uid takes time, and most names are used only once.
     let is_alone = lives.len() == 1 && existing.is_none();
     let mut objects: Vec<Object<'a>> = Vec::with_capacity(lives.len());
+    let mut positions = Positions::default();
     for life in lives {
         let identity = if is_alone { Identity::default() } else { identify(&life) };
         let exists = existing.is_some_and(|existing| existing.is_same(&identity));
-        match objects.iter_mut().find(|known| known.identity.is_same(&identity)) {
-            Some(same) => {
+        let has_uid = identity.uid.is_some();
+        match positions.find(&identity) {
+            Some(position) => {
+                let same = &mut objects[position];
                 same.life = join(same.life, life);
                 same.exists |= exists;
-                same.identity.uid = same.identity.uid.take().or(identity.uid);
+                if !same.has_uid {
+                    same.has_uid = has_uid;
+                    positions
+                        .insert(Identity { uid: identity.uid, ..Identity::default() }, position);
+                }
             }
-            None => objects.push(Object { identity, life, exists }),
+            None => {
+                positions.insert(identity, objects.len());
+                objects.push(Object { has_uid, life, exists });
+            }
         }
     }
     objects.stable_sort_by_key(|one| {
@@ -93,14 +133,15 @@ fn join<'a>(a: Life<'a>, b: Life<'a>) -> Life<'a> {
 }
 
 /// Merges each object whose newest version was not found with the one before it, unless a deletion separates them.
+/// `deletions` must be sorted.
 fn with_older_values<'a>(objects: Vec<Object<'a>>, deletions: &[i64]) -> Vec<Object<'a>> {
     let mut joined: Vec<Object<'a>> = Vec::with_capacity(objects.len());
     for mut object in objects {
         let is_same = |before: &mut Object<'a>| {
             let (before, life) = (before.life, object.life);
             let (Some(from), Some(to)) = (before.revision, life.revision) else { return false };
-            let is_between = |deletion: &i64| from < *deletion && *deletion < to;
-            let ended = before.deleted_by.is_some() || deletions.iter().any(is_between);
+            let next_deletion = deletions.get(deletions.partition_point(|at| *at <= from));
+            let ended = before.deleted_by.is_some() || next_deletion.is_some_and(|at| *at < to);
             life.value.is_none() && !ended
         };
         if let Some(before) = joined.pop_if(is_same) {
@@ -127,7 +168,7 @@ fn add_deletions(objects: &mut Vec<Object<'_>>, deletions: Vec<i64>) {
         }
     }
     let lost = lost.into_iter();
-    objects.extend(lost.map(|life| Object { identity: Identity::default(), life, exists: false }));
+    objects.extend(lost.map(|life| Object { has_uid: false, life, exists: false }));
     objects.stable_sort_by_key(|one| one.life.revision.or(one.life.deleted).unwrap_or(i64::MAX));
 }
 
@@ -170,7 +211,8 @@ mod tests {
     ) -> Vec<Life<'static>> {
         let existing =
             existing.map(|uid| Identity { uid: Some(uid.to_owned()), ..Identity::default() });
-        let found = Found { lives: lives.to_vec(), deletions: deletions.to_vec() };
+        let found =
+            Found { lives: lives.to_vec(), deletions: deletions.to_vec(), ..Found::default() };
         settle(found, existing.as_ref(), identify)
     }
 
