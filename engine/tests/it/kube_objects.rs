@@ -23,10 +23,10 @@ const CLUSTERS: [(&str, &[&str]); 2] =
 const MINOR: u32 = 36;
 
 /// A key, the revision at which it was written, and its value.
-type Stored = (Vec<u8>, i64, Vec<u8>);
+pub type Stored = (Vec<u8>, i64, Vec<u8>);
 
 /// Returns the stored objects of a cluster, and what kubectl showed.
-fn cluster(name: &str) -> (Vec<Stored>, Value) {
+pub fn cluster(name: &str) -> (Vec<Stored>, Value) {
     let dir = unpack(name);
     let options = member::Options::default();
     let input = Input::open(&dir.path().join("data"), &options, &Silent).unwrap();

@@ -18,7 +18,7 @@ use etcdsnap_engine::{
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{kubectl::options, members::unpack, sweep::sample_or};
+use crate::{kube_objects::cluster, kubectl::options, members::unpack, sweep::sample_or};
 
 const PRINTED: &str = include_str!("../../../testdata/kube/kubectl.txt");
 const TEMPLATES: &str = include_str!("../../../testdata/kube/templates.json");
@@ -95,6 +95,83 @@ fn templates_print_the_same_as_in_kubectl() {
         let ours = print(&format!("custom-columns={columns}"), objects, false);
         assert_eq!(ours.as_deref(), answer.as_str(), "{columns}");
     }
+}
+
+#[test]
+fn paths_find_the_same_in_their_fields_as_in_the_whole_object() {
+    let (stored, _) = cluster("kube-36");
+    let is_wanted = |key: &[u8]| {
+        ["pods", "deployments", "apiextensions"]
+            .iter()
+            .any(|it| key.starts_with(format!("/registry/{it}").as_bytes()))
+    };
+    let values =
+        Vec::from_iter(stored.iter().filter(|it| is_wanted(&it.0)).map(|it| &it.2).step_by(3));
+    assert!(values.len() > 10);
+    let now = Time::from_seconds(0);
+    let table = TableOptions { wide: false, kind: false, labels: false, headers: true, now };
+    let resources = Resources::default();
+    let print = |output: &str, value: &[u8], is_part: bool| {
+        let format = Format::parse(output, table).unwrap();
+        let form = format.form(resources.of("", "pods").unwrap());
+        let object = match form.fields().filter(|_| is_part) {
+            Some(fields) => Object::decode_fields(value, &fields),
+            None => Object::decode(value),
+        };
+        let mut printer = Printer::new(Vec::new(), &format, false);
+        printer.print(form.piece(object.unwrap().into_json())?)?;
+        printer.finish().map(|(text, _)| String::from_utf8(text).unwrap())
+    };
+    for path in [
+        ".metadata.name",
+        ".metadata.labels.app",
+        ".metadata.absent.name",
+        ".metadata[0].name",
+        ".metadata.managedFields[-1].fieldsV1.f:metadata",
+        ".spec.containers[*].image",
+        ".spec.containers.image",
+        ".spec.containers[3].image",
+        ".spec.containers[*][*].image",
+        ".spec.containers[0].resources.requests.cpu",
+        ".spec['initContainers','containers'][*].name",
+        ".spec.template..image",
+        ".spec.*.name",
+        ".spec.versions[*].name",
+        ".spec.versions[0].schema.openAPIV3Schema.type",
+        ".status.conditions[?(@.type==\"Ready\")].status",
+        ".status.conditions[?(@.reason)].type",
+        ".status[?(@.phase)].podIP",
+    ] {
+        let mut outputs = vec![
+            format!("jsonpath={{.items[*]{path}}}"),
+            format!("jsonpath={{range .items[*]}}{{range {path}}}x{{end}}{{.kind}}{{end}}"),
+        ];
+        outputs.extend((!path.contains(',')).then(|| format!("custom-columns=A:{path}")));
+        for output in &outputs {
+            for value in &values {
+                let [part, whole] = [true, false].map(|is_part| {
+                    print(output, value, is_part).map_err(|error| error.to_string())
+                });
+                assert_eq!(part, whole, "{output}");
+            }
+        }
+    }
+
+    let template =
+        "jsonpath={range .items[?(@.kind)]}{.metadata.name}{\" \"}{.spec.containers[0].name}{end}";
+    let format = Format::parse(template, table).unwrap();
+    let fields = format.form(resources.of("", "pods").unwrap()).fields().unwrap();
+    let (.., pod) = stored.iter().find(|(key, ..)| key.starts_with(b"/registry/pods/")).unwrap();
+    let whole = Object::decode(pod).unwrap().into_json();
+    let containers = whole["spec"]["containers"].as_array().unwrap().iter();
+    let names = Vec::from_iter(containers.map(|container| json!({"name": container["name"]})));
+    assert_eq!(
+        Object::decode_fields(pod, &fields).unwrap().into_json(),
+        json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": whole["metadata"]["name"]}, "spec": {"containers": names},
+        })
+    );
 }
 
 #[test]

@@ -8,9 +8,12 @@ use crate::formats::protobuf::{Reader, Stored};
 /// Maximum nesting of messages. Deeper ones are shown as bytes, because each level parses the bytes again.
 const MAX_DEPTH: usize = 16;
 
+/// The beginning of the names of unknown fields.
+pub(super) const UNKNOWN_FIELD: &str = "protobufField";
+
 /// Returns the name for a field with an unknown name.
 pub(super) fn field_name(number: u32) -> String {
-    format!("protobufField{number}")
+    format!("{UNKNOWN_FIELD}{number}")
 }
 
 /// Adds a value with a name. Several values with the same name become a list.

@@ -10,6 +10,8 @@ pub struct Fields {
     named: Vec<(String, Fields)>,
     /// Whether fields that are not listed here are included.
     others: bool,
+    /// What is selected of each item, if only a list is expected here. Any other value is then included whole.
+    items: Option<Box<Fields>>,
 }
 
 impl Fields {
@@ -24,21 +26,57 @@ impl Fields {
     }
 
     fn of<'p>(paths: impl IntoIterator<Item = &'p str>, others: bool) -> Self {
-        let mut all = Self { named: Vec::new(), others };
+        let mut all = Self::all_or_none(others);
         for path in paths {
-            let mut at = &mut all;
-            for name in path.split('.') {
-                let known = at.named.iter().position(|(known, _)| known == name);
-                let place = known.unwrap_or(at.named.len());
-                if known.is_none() {
-                    at.named.push((name.to_owned(), Self { named: Vec::new(), others }));
-                }
-                let Some((_, next)) = at.named.get_mut(place) else { return all };
-                at = next;
-            }
-            *at = Self { named: Vec::new(), others: !others };
+            *path.split('.').fold(&mut all, Self::field_mut) = Self::all_or_none(!others);
         }
         all
+    }
+
+    fn all_or_none(is_all: bool) -> Self {
+        Self { others: is_all, ..Self::default() }
+    }
+
+    /// Adds the field at `path`, with everything in it.
+    pub(super) fn include(&mut self, path: &str) {
+        path.split('.').fold(self, Self::field_mut).include_all();
+    }
+
+    pub(super) fn include_all(&mut self) {
+        *self = Self::all_or_none(true);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.others && self.named.is_empty() && self.items.is_none()
+    }
+
+    /// Returns the selection within a field, so that it can be changed.
+    pub(super) fn field_mut(&mut self, name: &str) -> &mut Self {
+        let known = self.named.iter().position(|(known, _)| known == name);
+        let position = known.unwrap_or(self.named.len());
+        if known.is_none() {
+            self.named.push((name.to_owned(), Self::all_or_none(self.others)));
+        }
+        &mut self.named[position].1
+    }
+
+    /// Returns the selection within each item of a list, so that it can be extended.
+    pub(super) fn items_mut(&mut self) -> &mut Self {
+        // What was selected so far applies to the items. Any other value is included whole anyway.
+        let Self { named, others, items } = self;
+        items.get_or_insert_with(|| {
+            Box::new(Self { named: std::mem::take(named), others: *others, items: None })
+        })
+    }
+
+    /// Returns the selection within the items of the list `name`, or `None` for all of it.
+    pub(super) fn of_items(&self, name: &str) -> Option<Self> {
+        Part::some(self).of(name).map_or(Some(Self::default()), |list| list.items().0.cloned())
+    }
+
+    /// Removes everything from an object that is not selected.
+    pub(crate) fn cut(&self, object: &mut Value) {
+        Part::some(self).cut(object);
     }
 }
 
@@ -66,9 +104,9 @@ impl<'f> Part<'f> {
     fn keeps(self, name: &str, value: &mut Value) -> bool {
         let Some(part) = self.of(name) else { return false };
         if part.0.is_some() {
-            let items = match value {
-                Value::Array(items) => items.as_mut_slice(),
-                one => std::slice::from_mut(one),
+            let (part, items) = match value {
+                Value::Array(items) => (part.items(), items.as_mut_slice()),
+                one => (part, std::slice::from_mut(one)),
             };
             for fields in items.iter_mut().filter_map(Value::as_object_mut) {
                 fields.retain(|name, value| part.keeps(name, value));
@@ -79,13 +117,25 @@ impl<'f> Part<'f> {
 
     /// Returns the selected part of a field, or `None` if it is not selected.
     pub(super) fn of(self, name: &str) -> Option<Self> {
-        let Some(fields) = self.0 else { return Some(self) };
+        let Some(fields) = self.0.filter(|it| it.items.is_none()) else { return Some(Self::ALL) };
         match fields.named.iter().find(|(named, _)| named == name) {
-            Some((_, inner)) => {
-                (inner.others || !inner.named.is_empty()).then_some(Self(Some(inner)))
-            }
+            Some((_, inner)) => (!inner.is_empty()).then_some(Self(Some(inner))),
             None => fields.others.then_some(Self::ALL),
         }
+    }
+
+    /// Returns the selected part of each item of a list.
+    pub(super) fn items(self) -> Self {
+        Self(self.0.map(|fields| fields.items.as_deref().unwrap_or(fields)))
+    }
+
+    pub(super) fn is_all(self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns whether anything at `path` is selected.
+    pub(super) fn has(self, path: &str) -> bool {
+        path.split('.').try_fold(self, Self::of).is_some()
     }
 }
 
@@ -94,7 +144,7 @@ mod tests {
     use super::*;
 
     fn wants(fields: &Fields, path: &str) -> bool {
-        path.split('.').try_fold(Part::some(fields), |part, name| part.of(name)).is_some()
+        Part::some(fields).has(path)
     }
 
     #[test]

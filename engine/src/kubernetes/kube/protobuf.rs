@@ -231,7 +231,7 @@ impl<'t> Decoder<'t> {
                     Some(Node::List(known)) => known,
                     _ => &mut items,
                 };
-                let fits = self.items(field.kind, stored, part, place, all)?;
+                let fits = self.items(field.kind, stored, part.items(), place, all)?;
                 if !items.is_empty() {
                     into.push(name, Node::List(items));
                 }
@@ -239,7 +239,7 @@ impl<'t> Decoder<'t> {
             }
             (Count::Map, known) => {
                 let Stored::Bytes(entry) = stored else { return Ok(false) };
-                let Some((key, value)) = self.entry(field.kind, entry, part, place)? else {
+                let Some((key, value)) = self.entry(field.kind, entry, place)? else {
                     return Ok(false);
                 };
                 match known {
@@ -275,11 +275,11 @@ impl<'t> Decoder<'t> {
     }
 
     /// Decodes an entry of a map, which is a message with the name in field 1 and the value in field 2.
+    /// A map is always decoded whole.
     fn entry<'a>(
         &mut self,
         kind: Kind,
         mut entry: Reader<'a>,
-        part: Part<'_>,
         place: Place<'_>,
     ) -> Result<Option<(Cow<'a, str>, Node<'a>)>, Error> {
         let (mut key, mut value) = (None, None);
@@ -287,7 +287,7 @@ impl<'t> Decoder<'t> {
             match (field.number, field.stored) {
                 (1, Stored::Bytes(text)) if key.is_none() => key = Some(self.text(text, place)),
                 (2, stored) if value.is_none() => {
-                    value = self.value(kind, stored, part, place)?;
+                    value = self.value(kind, stored, Part::ALL, place)?;
                     if value.is_none() {
                         return Ok(None);
                     }
@@ -297,7 +297,7 @@ impl<'t> Decoder<'t> {
         }
         let value = match value {
             Some(value) => value,
-            None => self.zero(kind, part, place)?,
+            None => self.zero(kind, Part::ALL, place)?,
         };
         Ok(Some((key.unwrap_or_default(), value)))
     }

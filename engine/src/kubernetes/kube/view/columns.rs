@@ -8,6 +8,7 @@ use super::{
     Error,
     jsonpath::{Budget, Path, shown},
 };
+use crate::kubernetes::kube::Fields;
 
 /// Columns that are defined by JSONPaths.
 #[derive(Clone, Debug)]
@@ -36,6 +37,13 @@ impl Columns {
     /// Returns the header line.
     pub(super) fn header(&self) -> Option<String> {
         self.header.clone()
+    }
+
+    /// Returns the fields that the columns look at.
+    pub(super) fn fields(&self) -> Fields {
+        let mut fields = Fields::default();
+        self.paths.iter().for_each(|path| path.add_needs(&mut fields));
+        fields
     }
 
     /// Formats the row of an object.

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Error, events, lookup::Lookup, resources::Resource};
+use crate::kubernetes::kube::Fields;
 
 /// The fields by which API servers can select, besides name and namespace.
 const KNOWN: [(&str, &[&str]); 12] = [
@@ -104,6 +105,18 @@ impl FieldSelector {
         })
     }
 
+    /// Adds the fields that [`FieldSelector::matches`] looks at.
+    pub(crate) fn add_needs(&self, fields: &mut Fields) {
+        for term in &self.terms {
+            fields.include(&term.field);
+            match term.field.as_str() {
+                "source" => fields.include("reportingComponent"),
+                "status.successful" => fields.include("status.succeeded"),
+                _ => {}
+            }
+        }
+    }
+
     /// Returns whether an object matches.
     pub fn matches(&self, object: &Value) -> bool {
         self.terms.iter().all(|term| (value(object, &term.field) == term.value) == term.is_equal)
@@ -116,9 +129,8 @@ fn fields(resource: &Resource) -> Vec<&str> {
     if resource.namespaced {
         fields.push("metadata.namespace");
     }
-    if let Some(definition) = &resource.definition {
-        let versions = definition.items("spec.versions").iter();
-        let paths = versions.flat_map(|version| version.items("selectableFields"));
+    if let Some(versions) = &resource.defined_versions {
+        let paths = versions.iter().flat_map(|version| version.items("selectableFields"));
         fields.extend(paths.map(|field| field.text("jsonPath").trim_start_matches('.')));
     } else if resource.group == events::GROUP {
         fields.extend(events::SELECTABLE);

@@ -1,7 +1,7 @@
 //! Selects, sorts and prints objects like `kubectl get`.
 //!
 //! [`Resources`] knows the names of resources, and [`Asked`] parses arguments. [`LabelSelector`] and
-//! [`FieldSelector`] select objects, and [`sort_by`] sorts them. [`Format`] is the output format, and [`Printer`]
+//! [`FieldSelector`] select objects, and `Order` sorts them. [`Format`] is the output format, and [`Printer`]
 //! writes the objects. All functions work on JSON, wherever it comes from. The output equals that of kubectl 1.36,
 //! except for the few differences in `docs/kubernetes.md`.
 
@@ -31,7 +31,7 @@ pub use printer::{Form, Format, Piece, Printer};
 pub(crate) use resources::is_version;
 pub use resources::{Named, Resource, Resources};
 pub use selector::LabelSelector;
-pub use sort::sort_by;
+pub(crate) use sort::{Order, SortKey};
 pub(crate) use table::Scout;
 pub use table::{Layout, Options as TableOptions};
 pub use yaml::yaml_document;

@@ -134,13 +134,21 @@ impl Form<'_> {
         self
     }
 
-    /// Returns the fields that the format needs, including labels, or `None` for all.
+    /// Returns the fields that the format needs, or `None` for all.
     pub fn fields(&self) -> Option<Fields> {
         match (self.format, &self.rows) {
             (Format::Name, _) => Some(Fields::only(["metadata.name", "metadata.labels"])),
+            (Format::Columns(columns), _) => Some(columns.fields()),
+            (Format::JsonPath(template), _) if self.is_single => Some(template.fields()),
+            (Format::JsonPath(template), _) => template.fields().of_items("items"),
             _ if self.hides_managed_fields() => Some(Fields::without(["metadata.managedFields"])),
             (_, rows) => rows.as_ref().map(Rows::fields),
         }
+    }
+
+    /// Returns whether the format is defined by JSONPaths, which can look at any field.
+    pub(crate) fn has_paths(&self) -> bool {
+        matches!(self.format, Format::Columns(_) | Format::JsonPath(_))
     }
 
     /// Estimates how much more memory than a row the piece of an object with this many `stored_bytes` needs.
@@ -320,10 +328,7 @@ impl<'f, W: Write> Printer<'f, W> {
                 let items = std::mem::take(&mut self.kept);
                 let object = match self.is_single {
                     true => items.into_iter().next(),
-                    false => Some(json!({
-                        "apiVersion": "v1", "items": items, "kind": "List",
-                        "metadata": {"resourceVersion": ""},
-                    })),
+                    false => Some(list_of(items)),
                 };
                 object.iter().try_for_each(|object| template.write(object, &mut self.out))?;
             }
@@ -348,6 +353,13 @@ impl<'f, W: Write> Printer<'f, W> {
 
 const LIST_BEGIN: &str = "{\n    \"apiVersion\": \"v1\",\n    \"items\": [";
 const LIST_END: &str = "],\n    \"kind\": \"List\",\n    \"metadata\": {\n        \"resourceVersion\": \"\"\n    }\n}\n";
+
+fn list_of(items: Vec<Value>) -> Value {
+    let mut list = json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}});
+    // `json!` would copy the items.
+    list["items"] = Value::Array(items);
+    list
+}
 
 fn drop_managed_fields(object: &mut Value) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {

@@ -31,8 +31,8 @@ pub struct Resource {
     pub short_names: Vec<Cow<'static, str>>,
     /// Whether objects belong to namespaces.
     pub namespaced: bool,
-    /// The definition, for a custom resource.
-    pub(super) definition: Option<Value>,
+    /// The versions in the definition of a custom resource.
+    pub(super) defined_versions: Option<Vec<Value>>,
 }
 
 impl Resource {
@@ -45,7 +45,7 @@ impl Resource {
             singular: kind.to_lowercase().into(),
             short_names: Vec::new(),
             namespaced,
-            definition: None,
+            defined_versions: None,
         }
     }
 
@@ -64,7 +64,7 @@ impl Resource {
         resource.singular =
             singular.map_or(resource.singular, |singular| singular.to_owned().into());
         resource.short_names = short_names.map(|name| name.to_owned().into()).collect();
-        resource.definition = Some(definition.clone());
+        resource.defined_versions = Some(definition.items("spec.versions").to_vec());
         Some(resource)
     }
 
@@ -79,7 +79,7 @@ impl Resource {
             singular: kind.to_lowercase().into(),
             short_names: fields.map(Cow::Borrowed).collect(),
             namespaced: scope == "namespaced",
-            definition: None,
+            defined_versions: None,
         })
     }
 
@@ -96,14 +96,13 @@ impl Resource {
     /// Returns the version of a custom resource that API servers prefer: the newest stable one that is served, then
     /// beta, then alpha.
     pub(super) fn preferred_version(&self) -> Option<&Value> {
-        let versions = self.definition.as_ref()?.items("spec.versions").iter();
+        let versions = self.defined_versions.as_ref()?.iter();
         versions.max_by_key(|version| (version.is_true("served"), rank(version.text("name"))))
     }
 
     /// Iterates over the versions in the definition of a custom resource.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &str> {
-        let versions = self.definition.iter().flat_map(|it| it.items("spec.versions"));
-        versions.map(|version| version.text("name"))
+        self.defined_versions.iter().flatten().map(|version| version.text("name"))
     }
 
     /// Whether the resource belongs to a group that begins with `group`.

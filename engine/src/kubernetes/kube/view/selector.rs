@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Error, lookup::Lookup};
+use crate::kubernetes::kube::Fields;
 
 /// Selects objects by their labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +38,13 @@ impl LabelSelector {
             requirements.push(rest.requirement()?);
         }
         Ok(Self { requirements })
+    }
+
+    /// Adds the fields that [`LabelSelector::matches`] looks at.
+    pub(crate) fn add_needs(&self, fields: &mut Fields) {
+        if !self.requirements.is_empty() {
+            fields.include("metadata.labels");
+        }
     }
 
     /// Returns whether the labels of an object match.

@@ -8,43 +8,59 @@ use super::{
     Error,
     jsonpath::{Budget, Path},
 };
+use crate::kubernetes::kube::Fields;
 
-/// Sorts objects by the first value that a JSONPath selects. Objects without one come first, and equal ones keep
-/// their order.
-///
-/// If all values are quantities, such as `500m` or `2Gi`, compares their sizes.
-///
-/// # Errors
-/// If the text is not a valid JSONPath, or no object has the field.
-pub fn sort_by<T>(
-    path: &str,
-    objects: Vec<T>,
-    json: impl Fn(&T) -> &Value,
-) -> Result<Vec<T>, Error> {
-    let parsed = Path::relaxed(path)?;
-    let mut keyed = Vec::with_capacity(objects.len());
-    for object in objects {
-        let key = parsed
-            .find(json(&object), &mut Budget::default())?
-            .first()
-            .map(|value| (*value).clone());
-        keyed.push((key, object));
+/// The order of objects by the first value that a JSONPath selects.
+#[derive(Debug)]
+pub(crate) struct Order<'t> {
+    text: &'t str,
+    /// `None` if the text is invalid, which is only an error once there are objects to sort.
+    path: Option<Path>,
+}
+
+/// The value by which an object is sorted, if it has one, or why the path cannot be applied to it.
+pub(crate) type SortKey = Result<Option<Value>, Error>;
+
+impl<'t> Order<'t> {
+    pub(crate) fn new(text: &'t str) -> Self {
+        Self { text, path: Path::relaxed(text).ok() }
     }
-    let mut found = keyed.iter().filter_map(|(key, _)| key.as_ref()).peekable();
-    if found.peek().is_none() && !keyed.is_empty() {
-        return Err(Error::SortBy(path.to_owned()));
+
+    /// Adds the fields that [`Order::key`] looks at.
+    pub(crate) fn add_needs(&self, fields: &mut Fields) {
+        self.path.iter().for_each(|path| path.add_needs(fields));
     }
-    if found.all(|value| value.as_str().is_some_and(|text| quantity(text).is_some())) {
-        let size = |key: &Option<Value>| key.as_ref().and_then(Value::as_str).and_then(quantity);
-        keyed.sort_by(|(a, _), (b, _)| {
-            size(a)
-                .zip(size(b))
-                .map_or_else(|| a.is_some().cmp(&b.is_some()), |(a, b)| a.total_cmp(&b))
-        });
-    } else {
-        keyed.sort_by(|(a, _), (b, _)| order(a.as_ref(), b.as_ref()));
+
+    pub(crate) fn key(&self, object: &Value) -> SortKey {
+        let Some(path) = &self.path else { return Path::relaxed(self.text).map(|_| None) };
+        Ok(path.find(object, &mut Budget::default())?.first().map(|value| (*value).clone()))
     }
-    Ok(keyed.into_iter().map(|(_, object)| object).collect())
+
+    /// Sorts items by their keys. Those without a value come first, and equal ones keep their order.
+    /// If all values are quantities, such as `500m` or `2Gi`, compares their sizes.
+    ///
+    /// # Errors
+    /// The first one among the keys, or if no object has the field.
+    pub(crate) fn sort<T>(&self, items: Vec<(SortKey, T)>) -> Result<Vec<T>, Error> {
+        let keyed = items.into_iter().map(|(key, item)| Ok((key?, item)));
+        let mut keyed = keyed.collect::<Result<Vec<_>, Error>>()?;
+        let mut found = keyed.iter().filter_map(|(key, _)| key.as_ref()).peekable();
+        if found.peek().is_none() && !keyed.is_empty() {
+            return Err(Error::SortBy(self.text.to_owned()));
+        }
+        if found.all(|value| value.as_str().is_some_and(|text| quantity(text).is_some())) {
+            let size =
+                |key: &Option<Value>| key.as_ref().and_then(Value::as_str).and_then(quantity);
+            keyed.sort_by(|(a, _), (b, _)| {
+                size(a)
+                    .zip(size(b))
+                    .map_or_else(|| a.is_some().cmp(&b.is_some()), |(a, b)| a.total_cmp(&b))
+            });
+        } else {
+            keyed.sort_by(|(a, _), (b, _)| order(a.as_ref(), b.as_ref()));
+        }
+        Ok(keyed.into_iter().map(|(_, item)| item).collect())
+    }
 }
 
 /// Compares two values. Values of different types are ordered by type.
@@ -102,12 +118,17 @@ mod tests {
 
     use super::*;
 
+    fn sort_by(path: &str, objects: Vec<Value>) -> Result<Vec<Value>, Error> {
+        let order = Order::new(path);
+        order.sort(objects.into_iter().map(|object| (order.key(&object), object)).collect())
+    }
+
     fn sorted(values: Value) -> Vec<Value> {
         let objects = values.as_array().unwrap().iter().map(|value| match value {
             Value::Null => json!({}),
             value => json!({"a": {"b": value}}),
         });
-        let sorted = sort_by("{.a.b}", objects.collect(), |object| object).unwrap();
+        let sorted = sort_by("{.a.b}", objects.collect()).unwrap();
         sorted
             .into_iter()
             .map(|object| object.pointer("/a/b").cloned().unwrap_or_default())
@@ -129,9 +150,6 @@ mod tests {
 
     #[test]
     fn a_field_that_no_object_has_is_refused() {
-        assert!(matches!(
-            sort_by(".a.c", vec![json!({"a": {"b": 1}})], |object| object),
-            Err(Error::SortBy(_))
-        ));
+        assert!(matches!(sort_by(".a.c", vec![json!({"a": {"b": 1}})]), Err(Error::SortBy(_))));
     }
 }

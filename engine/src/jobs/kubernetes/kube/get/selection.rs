@@ -1,7 +1,6 @@
 //! Selects and formats the objects of one resource, in parallel.
 
 use rayon::prelude::*;
-use serde_json::Value;
 
 use super::{Layout, Question, Run, Stored, ahead, refused};
 use crate::{
@@ -15,7 +14,7 @@ use crate::{
     kubernetes::kube::{
         self, Fields, ObjectKey,
         encryption::Refused,
-        view::{Asked, Form, Piece, Resource, events, sort_by},
+        view::{self, Asked, Form, Order, Piece, Resource, SortKey, events},
     },
 };
 
@@ -39,10 +38,14 @@ pub(super) struct Selection<'a> {
     question: &'a Question<'a>,
     asked: &'a Asked,
     form: Form<'a>,
-    /// JSONPath of the field to sort by.
-    order: Option<&'a str>,
-    /// Fields to decode; `None` for all.
-    decoded: Option<Fields>,
+    order: Option<Order<'a>>,
+    /// Fields that the selectors and the order look at.
+    compared: Fields,
+    /// These, and the fields that the format needs; `None` for all.
+    needed: Option<Fields>,
+    /// Whether the options can name any field. An object with a flaw is then decoded whole, so that
+    /// it does not depend on these fields whether the object counts as damaged.
+    is_any_field: bool,
     /// Whether all objects are shown, in key order and unchanged.
     is_plain: bool,
     /// The resource with which objects are compared; `None` if its definition may be that of another cluster.
@@ -63,10 +66,18 @@ impl<'a> Selection<'a> {
         runs: &[Run<'_>],
         is_filtered: bool,
     ) -> Self {
-        let is_any_field =
-            !question.options.field_selector.is_empty() || question.options.sort_by.is_some();
-        let order = question.options.sort_by.as_deref().or(form.order());
-        let decoded = if is_any_field || question.options.clean { None } else { form.fields() };
+        let is_any_field = !question.options.field_selector.is_empty()
+            || question.options.sort_by.is_some()
+            || form.has_paths();
+        let order = question.options.sort_by.as_deref().or(form.order()).map(Order::new);
+        let with_compared = |mut fields: Fields| {
+            question.labels.add_needs(&mut fields);
+            question.fields.add_needs(&mut fields);
+            order.iter().for_each(|order| order.add_needs(&mut fields));
+            fields
+        };
+        let (compared, needed) =
+            (with_compared(Fields::default()), form.fields().map(with_compared));
         let is_plain = !is_any_field
             && order.is_none()
             && !asked.is_second_view
@@ -77,7 +88,19 @@ impl<'a> Selection<'a> {
         let objects = runs.iter().copied().flat_map(Run::objects);
         let mut objects = objects.filter(|(_, key)| question.is_in(asked, key));
         let skims = is_plain && form.wants_scout() && objects.nth(MOST_CHECKED).is_some();
-        Self { question, asked, form, order, decoded, is_plain, defined, skims, is_filtered }
+        Self {
+            question,
+            asked,
+            form,
+            order,
+            compared,
+            needed,
+            is_any_field,
+            is_plain,
+            defined,
+            skims,
+            is_filtered,
+        }
     }
 
     /// Prints the objects that match the selectors.
@@ -92,7 +115,7 @@ impl<'a> Selection<'a> {
             flawed.into_iter().for_each(|one| flaws.add(*one));
             match chosen {
                 Some(Chosen::Shown(shown)) => print(shown)?,
-                Some(Chosen::Object(object)) => kept.push(object),
+                Some(Chosen::Unsorted(unsorted)) => kept.push(*unsorted),
                 None => {}
             }
             Ok(())
@@ -104,9 +127,9 @@ impl<'a> Selection<'a> {
             Objects::Stored { view, runs, .. } => self.each(view, runs, &mut take)?,
             Objects::Past(objects) => objects.iter().try_for_each(|one| take(self.check(one)?))?,
         }
-        if let Some(order) = self.order.filter(|_| !kept.is_empty()) {
-            for object in sort_by(order, kept, |object| object).map_err(refused)? {
-                print(Shown::Piece(self.form.piece(object).map_err(refused)?))?;
+        if let Some(order) = &self.order {
+            for piece in order.sort(kept).map_err(refused)? {
+                print(Shown::Piece(piece.map_err(refused)?))?;
             }
         }
         Ok(())
@@ -221,19 +244,22 @@ impl<'a> Selection<'a> {
 
     fn check(&self, stored: &kube_read::Stored<'_>) -> Result<Checked, Error> {
         let ObjectKey { namespace, name, .. } = stored.key;
-        let mut chosen = self.choose(stored)?;
-        if self.hides(&stored.key) {
-            return Ok(Checked { chosen, flawed: None });
-        }
+        let find_flaw = || {
+            // An API server fails before it looks at labels.
+            if self.hides(&stored.key) || !self.question.fields.may_match(namespace, name) {
+                return None;
+            }
+            // `choose` reports an object that stays encrypted.
+            let flawed = Flawed::find(stored, self.defined, self.question.configuration.as_ref());
+            flawed.ok().flatten().map(Box::new)
+        };
+        let mut flawed = if self.skims { None } else { find_flaw() };
+        let mut chosen = self.choose(stored, flawed.as_deref())?;
         let is_shown =
             !matches!(chosen, None | Some(Chosen::Shown(Shown::Not { .. } | Shown::Omitted(_))));
-        // An API server fails before it looks at labels.
-        if (self.skims && is_shown) || !self.question.fields.may_match(namespace, name) {
-            return Ok(Checked { chosen, flawed: None });
+        if self.skims && !is_shown {
+            flawed = find_flaw();
         }
-        // `choose` has reported an object that stays encrypted.
-        let flawed = Flawed::find(stored, self.defined, self.question.configuration.as_ref());
-        let flawed = flawed.ok().flatten().map(Box::new);
         if is_shown
             && flawed.as_ref().is_some_and(|one| one.is_fatal && one.missing_version.is_none())
             && let Some(row) = self.form.unreadable(namespace, name, "<damaged>")
@@ -248,7 +274,11 @@ impl<'a> Selection<'a> {
         Request::of(self.asked).hides(key, &options.objects, options.clean)
     }
 
-    fn choose(&self, stored: &kube_read::Stored<'_>) -> Result<Option<Chosen>, Error> {
+    fn choose(
+        &self,
+        stored: &kube_read::Stored<'_>,
+        flawed: Option<&Flawed>,
+    ) -> Result<Option<Chosen>, Error> {
         let Question { fields, options, configuration, .. } = self.question;
         let ObjectKey { namespace, name, .. } = stored.key;
         if self.hides(&stored.key) {
@@ -262,21 +292,28 @@ impl<'a> Selection<'a> {
         {
             return Ok(Some(Chosen::Shown(Shown::Piece(piece))));
         }
-        let mut object = match decode(stored, configuration.as_ref(), self.decoded.as_ref()) {
-            Ok(object) => object,
-            Err(_) if !fields.may_match(namespace, name) => return Ok(None),
-            Err(error) => {
-                let is_encrypted = match error {
-                    kube::Error::Refused(Refused::Changed { .. }) => false,
-                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => true,
-                    _ => false,
-                };
-                let word = if is_encrypted { "<encrypted>" } else { "<damaged>" };
-                let piece = self.form.unreadable(namespace, name, word);
-                let why = error.to_string();
-                return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted, piece })));
-            }
-        };
+
+        // The second view has other names for some fields.
+        let needs_whole =
+            options.clean || (self.is_any_field && (flawed.is_some() || self.asked.is_second_view));
+        let formatted = if needs_whole { None } else { self.piece_to_sort(stored) };
+        let decoded = if formatted.is_some() { Some(&self.compared) } else { self.needed.as_ref() };
+        let mut object =
+            match decode(stored, configuration.as_ref(), decoded.filter(|_| !needs_whole)) {
+                Ok(object) => object,
+                Err(_) if !fields.may_match(namespace, name) => return Ok(None),
+                Err(error) => {
+                    let is_encrypted = match error {
+                        kube::Error::Refused(Refused::Changed { .. }) => false,
+                        kube::Error::Encrypted { .. } | kube::Error::Refused(_) => true,
+                        _ => false,
+                    };
+                    let word = if is_encrypted { "<encrypted>" } else { "<damaged>" };
+                    let piece = self.form.unreadable(namespace, name, word);
+                    let why = error.to_string();
+                    return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted, piece })));
+                }
+            };
         let version = object.api_version().rsplit('/').next();
         let is_other = self.asked.version.as_deref().is_some_and(|asked| Some(asked) != version);
         let other_version = is_other.then(|| object.api_version().to_owned());
@@ -301,11 +338,26 @@ impl<'a> Selection<'a> {
             }
             object.clean();
         }
-        let json = object.into_json();
-        Ok(Some(match self.order {
-            Some(_) => Chosen::Object(json),
-            None => Chosen::Shown(Shown::Piece(self.form.piece(json).map_err(refused)?)),
+
+        let mut json = object.into_json();
+        // The printer keeps all objects for a template.
+        if needs_whole && self.form.has_paths() {
+            self.needed.iter().for_each(|needed| needed.cut(&mut json));
+        }
+        let key = self.order.as_ref().map(|order| order.key(&json));
+        let piece = formatted.map_or_else(|| self.form.piece(json), Ok);
+        Ok(Some(match key {
+            Some(key) => Chosen::Unsorted(Box::new((key, piece))),
+            None => Chosen::Shown(Shown::Piece(piece.map_err(refused)?)),
         }))
+    }
+
+    /// Formats an object that will be sorted as it is stored. This only pays for protobuf, whose
+    /// sort key can be decoded without the rest.
+    fn piece_to_sort(&self, stored: &kube_read::Stored<'_>) -> Option<Piece> {
+        let is_protobuf = matches!(kube::Stored::of(stored.value), kube::Stored::Protobuf(_));
+        let is_possible = self.order.is_some() && is_protobuf && stored.revision > 0;
+        is_possible.then(|| self.form.stored_piece(stored.value, stored.revision))?
     }
 }
 
@@ -318,8 +370,8 @@ struct Checked {
 /// An object that matches the selectors.
 enum Chosen {
     Shown(Shown),
-    /// An object that must be sorted before it is printed.
-    Object(Value),
+    /// An object that must be sorted before it is printed. Errors are reported in the sorted order.
+    Unsorted(Box<(SortKey, Result<Piece, view::Error>)>),
 }
 
 pub(super) enum Shown {

@@ -5,6 +5,7 @@
 //! [`Template`].
 
 mod eval;
+mod needs;
 mod parse;
 mod quoted;
 mod template;

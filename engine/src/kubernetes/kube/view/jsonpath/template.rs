@@ -7,9 +7,11 @@ use serde_json::Value;
 use super::{
     super::{Error, json, number},
     eval::Budget,
+    needs::Needs,
     parse::{Path, syntax},
     quoted::unquoted,
 };
+use crate::kubernetes::kube::Fields;
 
 /// Maximum nesting of ranges.
 const DEEPEST: usize = 32;
@@ -77,6 +79,29 @@ impl Template {
     /// If the template cannot be applied to the object, or `out` cannot be written.
     pub fn write(&self, object: &Value, out: &mut dyn Write) -> Result<(), Error> {
         write(&self.parts, object, &mut Budget::default(), out)
+    }
+
+    /// Returns the fields that the template looks at or prints.
+    pub(in crate::kubernetes::kube::view) fn fields(&self) -> Fields {
+        let mut fields = Fields::default();
+        add_needs(&self.parts, &Needs::default(), &mut fields);
+        fields
+    }
+}
+
+fn add_needs(parts: &[Part], needs: &Needs, fields: &mut Fields) {
+    for part in parts {
+        match part {
+            Part::Text(_) => {}
+            Part::Values(path) => needs.follow(&path.steps, fields, &Fields::include_all),
+            Part::Each(path, inner) => needs.follow(&path.steps, fields, &|found| {
+                add_needs(inner, needs, found);
+                // The range repeats its text for each value, so the values must exist.
+                if found.is_empty() {
+                    found.include_all();
+                }
+            }),
+        }
     }
 }
 

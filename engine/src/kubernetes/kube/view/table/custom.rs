@@ -13,6 +13,7 @@ use super::{
     },
     name,
 };
+use crate::kubernetes::kube::Fields;
 
 /// Maximum number of columns for a custom resource. A hostile definition could have thousands, for thousands of
 /// objects.
@@ -63,6 +64,11 @@ impl Columns {
     pub(super) fn names(&self) -> Vec<(String, bool)> {
         let own = self.0.iter().map(|column| (column.name.clone(), column.is_wide));
         std::iter::once(("Name".to_owned(), false)).chain(own).collect()
+    }
+
+    /// Adds the fields that the columns look at.
+    pub(super) fn add_needs(&self, fields: &mut Fields) {
+        self.0.iter().flat_map(|column| &column.path).for_each(|path| path.add_needs(fields));
     }
 
     pub(super) fn cells(&self, object: &Value, now: Now) -> Vec<String> {

@@ -80,14 +80,18 @@ impl Rows {
 
     /// Returns the fields that the rows need, including labels.
     pub fn fields(&self) -> Fields {
-        match self.kind.as_str() {
+        let mut fields = match self.kind.as_str() {
             "Pod" => Fields::only(pods::FIELDS),
             // The pod template contains the containers, which only wide tables show.
             "Deployment" | "Job" | "ReplicaSet" | "StatefulSet" if !self.options.wide => {
                 Fields::without(["metadata.managedFields", "spec.template"])
             }
             _ => Fields::without(["metadata.managedFields"]),
+        };
+        if let Cells::Custom(columns) = &self.cells {
+            columns.add_needs(&mut fields);
         }
+        fields
     }
 
     /// Formats the row of an object.
