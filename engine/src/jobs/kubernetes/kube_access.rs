@@ -5,7 +5,7 @@ use std::{io, path::Path};
 use serde::Serialize;
 
 use super::{
-    kube::Options,
+    kube::{Options, decode},
     kube_read::{ClosedObjects, Stored, each, finish},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     jobs::{Answered, Closed, Sink},
     kubernetes::kube::{
-        self, Object, ObjectKey,
+        self, DEFINED_RESOURCE, Object, ObjectKey,
         encryption::Configuration,
         rbac::{Action, Grant, Policy, Request, Rule, User, list},
         view::{Resource, Resources},
@@ -159,7 +159,8 @@ fn is_wanted(key: &ObjectKey<'_>) -> bool {
 type Piece = Result<Object, (String, kube::Error)>;
 
 fn open(stored: &Stored<'_>, configuration: Option<&Configuration>) -> Option<Piece> {
-    let object = stored.plain(configuration).and_then(|plain| Object::decode(&plain));
+    let fields = stored.key.is_definition().then_some(&*DEFINED_RESOURCE);
+    let object = decode(stored, configuration, fields);
     Some(object.map_err(|reason| (stored.resource(), reason)))
 }
 

@@ -1,9 +1,23 @@
 //! Converts definitions of custom resources. API servers up to 1.36 at least store them as `v1beta1` but return them
 //! as `v1`.
 
+use std::sync::LazyLock;
+
 use serde_json::{Map, Value, json};
 
+use super::{Fields, part::Part};
+
 const GROUP: &str = "apiextensions.k8s.io";
+
+/// The paths of the schemas in both versions.
+const SCHEMAS: [&str; 2] = ["spec.validation", "spec.versions.schema"];
+
+/// A definition without its schemas, which are almost all of its bytes.
+pub(super) static WITHOUT_SCHEMAS: LazyLock<Fields> = LazyLock::new(|| Fields::without(SCHEMAS));
+
+/// The part of a definition that has the names, versions and columns of its resource.
+pub(crate) static DEFINED_RESOURCE: LazyLock<Fields> =
+    LazyLock::new(|| Fields::without(["metadata", "status"].into_iter().chain(SCHEMAS)));
 
 /// Fields that `v1beta1` has once for all versions and `v1` has for each version, with their names in both.
 const MOVED: [(&str, &str); 4] = [
@@ -16,6 +30,17 @@ const MOVED: [(&str, &str); 4] = [
 /// Maximum number of values that a conversion may copy to the versions. A hostile definition could have a large schema
 /// and a hundred thousand versions. It remains as it is stored.
 const MOST: usize = 1_000_000;
+
+/// Returns the fields of a stored object from which [`to_v1`] makes the `wanted` ones. It moves
+/// fields within `spec`, so only the schemas can be left out there.
+pub(super) fn stored_fields(wanted: &Fields) -> Fields {
+    let mut stored = wanted.clone();
+    ["apiVersion", "kind", "spec"].into_iter().for_each(|name| stored.include(name));
+    if !SCHEMAS.iter().any(|path| Part::some(wanted).has(path)) {
+        SCHEMAS.into_iter().for_each(|path| stored.exclude(path));
+    }
+    stored
+}
 
 /// Converts a `v1beta1` definition to `v1`, including defaults, like `pkg/apis/apiextensions` of
 /// k8s.io/apiextensions-apiserver.

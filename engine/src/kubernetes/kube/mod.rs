@@ -35,6 +35,7 @@ mod system;
 mod types;
 pub mod view;
 
+pub(crate) use crd::DEFINED_RESOURCE;
 #[cfg(feature = "testkit")]
 pub use encode::Version;
 pub use envelope::{Encrypted, Stored};

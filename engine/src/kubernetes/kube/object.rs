@@ -46,7 +46,12 @@ impl Object {
             Stored::Protobuf(message) => {
                 decoder.object(value, value.len() - message.len(), part)?.into()
             }
-            Stored::Json(text) => json::parse(text)?,
+            Stored::Json(text) => match (part.fields(), str::from_utf8(text)) {
+                (Some(wanted), Ok(text)) => {
+                    json::parse_part(text, Part::some(&crd::stored_fields(wanted)))?
+                }
+                _ => json::parse(text)?,
+            },
             Stored::Cbor(item) => cbor::parse(item)?,
             Stored::Encrypted(encrypted) => return Err(encrypted.into()),
             Stored::Other(_) if super::envelope::is_compressed(value) => {
@@ -55,7 +60,7 @@ impl Object {
             Stored::Other(_) => return Err(Error::NotObject),
         };
         crd::to_v1(&mut json);
-        // Only protobuf can be decoded in part, so remove the other fields here.
+        // Only protobuf is decoded with exactly these fields.
         if !value.starts_with(b"k8s\0") {
             part.cut(&mut json);
         }

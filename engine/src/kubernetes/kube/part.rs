@@ -42,6 +42,10 @@ impl Fields {
         path.split('.').fold(self, Self::field_mut).include_all();
     }
 
+    pub(super) fn exclude(&mut self, path: &str) {
+        *path.split('.').fold(self, Self::field_mut) = Self::all_or_none(false);
+    }
+
     pub(super) fn include_all(&mut self) {
         *self = Self::all_or_none(true);
     }
@@ -129,8 +133,9 @@ impl<'f> Part<'f> {
         Self(self.0.map(|fields| fields.items.as_deref().unwrap_or(fields)))
     }
 
-    pub(super) fn is_all(self) -> bool {
-        self.0.is_none()
+    /// Returns the selected fields, or `None` for all.
+    pub(super) fn fields(self) -> Option<&'f Fields> {
+        self.0
     }
 
     /// Returns whether anything at `path` is selected.

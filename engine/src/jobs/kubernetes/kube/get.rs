@@ -32,7 +32,7 @@ use crate::{
         reading::sink::sink_error,
     },
     kubernetes::kube::{
-        Fields, Object, ObjectKey,
+        DEFINED_RESOURCE, Fields, Object, ObjectKey,
         encryption::Configuration,
         view::{self, Asked, FieldSelector, Format, LabelSelector, Printer, Resource, Resources},
     },
@@ -398,7 +398,7 @@ pub(in crate::jobs) fn resources<'v>(
     let mut custom = Vec::new();
     let definitions = places.get(&("apiextensions.k8s.io", "customresourcedefinitions"));
     for stored in definitions.into_iter().flatten() {
-        let definition = read(stored, Some(&Fields::without(["metadata"])))?;
+        let definition = read(stored, Some(&DEFINED_RESOURCE))?;
         custom.extend(definition.and_then(|definition| Resource::custom(definition.json())));
     }
     let mut resources = Resources::of_cluster(custom, places.keys().map(|(group, _)| *group));

@@ -7,14 +7,19 @@ mod quantity;
 mod typed;
 mod wire;
 
+use std::borrow::Cow;
+
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{
-    Error, ObjectKey, Stored, cbor, json,
+    Error, ObjectKey, Stored, cbor,
+    crd::WITHOUT_SCHEMAS,
+    json,
     key::plural,
     object::not_too_long,
     openshift,
+    part::Part,
     types::{Message, Types},
     view::{Resource, is_version},
 };
@@ -98,7 +103,11 @@ impl Place<'_> {
             (Stored::Cbor(item), _) => self.document(&cbor::parse(item).map_err(Flaw::fatal)?),
             // Go replaces bytes that are not UTF-8, and follows more levels.
             (Stored::Json(text), _) => {
-                match json::parse(String::from_utf8_lossy(text).as_bytes()) {
+                let valid =
+                    str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::from);
+                let is_definition = self.key.is_definition();
+                let checked = if is_definition { Part::some(&WITHOUT_SCHEMAS) } else { Part::ALL };
+                match json::parse_part(&valid, checked) {
                     Ok(object) => self.document(&object),
                     Err(limit) if is_json(text) => Ok(Flaw::doubt(format!("not checked: {limit}"))),
                     Err(error) => Err(Flaw::fatal(error)),
