@@ -9,6 +9,7 @@ use crate::{
         self, Fields,
         changes::{self, authors},
         encryption::Configuration,
+        have_same_managed_fields,
     },
 };
 
@@ -29,6 +30,9 @@ static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
         "metadata.managedFields.time",
     ])
 });
+
+static WITHOUT_FIELD_SETS: LazyLock<Fields> =
+    LazyLock::new(|| Fields::without(["metadata.managedFields.fieldsV1"]));
 
 /// Returns the manager that made a change, or in parentheses why it has no name. A deletion has none. The change was
 /// made at `not_before` or later.
@@ -52,7 +56,7 @@ pub(crate) fn writer(
     })
 }
 
-/// Returns the manager that `fields` show. It is empty for an object without managers.
+/// Returns the manager that `fields` show. It is empty for an update of an object without managers.
 fn manager(
     change: &Change<'_>,
     not_before: Option<Time>,
@@ -60,10 +64,16 @@ fn manager(
     fields: Option<&Fields>,
 ) -> Result<Option<String>, kube::Error> {
     let after = decode(&change.stored(&change.record), keys, fields)?;
-    if authors(None, after.json()).is_empty() {
+    if change.before.is_some() && authors(None, after.json()).is_empty() {
         return Ok(Some(String::new()));
     }
-    let before = change.before.map(|it| decode(&change.stored(&it), keys, fields)).transpose()?;
+    let before = change.before.map(|before| {
+        // A second copy of the same sets of fields shows nothing new.
+        let are_known = || have_same_managed_fields(before.kv.value, change.record.kv.value);
+        let fields = fields.or_else(|| are_known().then_some(&*WITHOUT_FIELD_SETS));
+        decode(&change.stored(&before), keys, fields)
+    });
+    let before = before.transpose()?;
     let author = changes::writer(change.earlier(before.as_ref()), after.json(), not_before);
     Ok(author.map(|author| author.manager))
 }

@@ -16,12 +16,7 @@ const MANAGED: u32 = 17;
 /// Returns the size of `managedFields` in a stored value in bytes, or `None` if the value cannot be read.
 pub(crate) fn managed_bytes(value: &[u8]) -> Option<u64> {
     match Stored::of(value) {
-        Stored::Protobuf(message) => {
-            let stored = Reader::new(value, value.len() - message.len());
-            let object = messages(stored, OBJECT).next()?;
-            let metadata = messages(object, METADATA).next()?;
-            Some(messages(metadata, MANAGED).map(|field| field.bytes().len() as u64).sum())
-        }
+        Stored::Protobuf(_) => Some(entries(value)?.map(|entry| entry.len() as u64).sum()),
         Stored::Json(text) => {
             let object = json::parse(text).ok()?;
             let managed = object.get("metadata")?.get("managedFields");
@@ -29,6 +24,20 @@ pub(crate) fn managed_bytes(value: &[u8]) -> Option<u64> {
         }
         _ => None,
     }
+}
+
+/// Returns whether two stored values are in protobuf, and have the same `managedFields`.
+pub(crate) fn have_same_managed_fields(one: &[u8], other: &[u8]) -> bool {
+    entries(one).zip(entries(other)).is_some_and(|(one, other)| one.eq(other))
+}
+
+/// Returns the encoded entries of `managedFields`, if the value is in protobuf.
+fn entries(value: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
+    let Stored::Protobuf(message) = Stored::of(value) else { return None };
+    let stored = Reader::new(value, value.len() - message.len());
+    let object = messages(stored, OBJECT).next()?;
+    let metadata = messages(object, METADATA).next()?;
+    Some(messages(metadata, MANAGED).map(|entry| entry.bytes()))
 }
 
 /// Returns the embedded messages with this field number. Stops at the first damaged field.
@@ -54,6 +63,10 @@ mod tests {
         };
         let value = [&b"k8s\0"[..], &wrapped(2, &wrapped(1, &metadata))].concat();
         assert_eq!(managed_bytes(&value), Some(4));
+        let with = |metadata: &[u8]| [&b"k8s\0"[..], &wrapped(2, &wrapped(1, metadata))].concat();
+        assert!(have_same_managed_fields(&value, &with(&metadata[3..])));
+        assert!(!have_same_managed_fields(&value, &with(&metadata[..9])));
+        assert!(!have_same_managed_fields(b"{}", b"{}"));
         assert_eq!(managed_bytes(br#"{"metadata":{"managedFields":[{}]}}"#), Some(4));
         assert_eq!(managed_bytes(br#"{"metadata":{}}"#), Some(0));
         assert_eq!(managed_bytes(b"k8s:enc:aescbc:v1:k:x"), None);

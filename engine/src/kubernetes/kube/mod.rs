@@ -42,7 +42,7 @@ pub use envelope::{Encrypted, Stored};
 pub use error::Error;
 pub use key::ObjectKey;
 pub(crate) use key::{PREFIX, default_prefix, with_group};
-pub(crate) use managed::managed_bytes;
+pub(crate) use managed::{have_same_managed_fields, managed_bytes};
 pub use object::Object;
 pub use part::Fields;
 pub(crate) use prefix::{Held, Prefixes};

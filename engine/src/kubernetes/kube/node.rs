@@ -22,6 +22,8 @@ pub(super) enum Node<'a> {
     Struct(Vec<(Name, Node<'a>)>),
     /// Values by name. The names can be any text.
     Map(BTreeMap<Cow<'a, str>, Node<'a>>),
+    /// An embedded object, such as a set of managed fields, on its way to a [`Value`].
+    Json(Map<String, Value>),
 }
 
 /// A structure while its fields are decoded.
@@ -139,6 +141,7 @@ impl From<Node<'_>> for Value {
             Node::Null => Self::Null,
             Node::Bool(value) => Self::Bool(value),
             Node::Number(number) => Self::Number(number),
+            Node::Json(fields) => Self::Object(fields),
             Node::Text(text) => Self::String(text.into_owned()),
             Node::List(items) => Self::Array(items.into_iter().map(Self::from).collect()),
             Node::Struct(fields) => {

@@ -41,7 +41,7 @@ impl Object {
 
     pub(super) fn decode_as(value: &[u8], part: Part<'_>, types: &Types) -> Result<Self, Error> {
         not_too_long(value)?;
-        let mut decoder = Decoder::new(types);
+        let mut decoder = Decoder::for_json(types);
         let mut json = match Stored::of(value) {
             Stored::Protobuf(message) => {
                 decoder.object(value, value.len() - message.len(), part)?.into()

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::Value;
 
 use super::{
     Error,
@@ -33,6 +34,8 @@ pub(super) struct Decoder<'t> {
     pub(super) unknown: Vec<String>,
     /// Number of all these fields.
     unknown_fields: usize,
+    /// Whether the result will be converted to JSON, so that embedded JSON need not become nodes.
+    is_for_json: bool,
 }
 
 /// A path in an object, for [`Decoder::unknown`].
@@ -54,7 +57,18 @@ struct Envelope<'a> {
 
 impl<'t> Decoder<'t> {
     pub(super) fn new(types: &'t Types) -> Self {
-        Self { types, values: 0, depth: 0, unknown: Vec::new(), unknown_fields: 0 }
+        Self {
+            types,
+            values: 0,
+            depth: 0,
+            unknown: Vec::new(),
+            unknown_fields: 0,
+            is_for_json: false,
+        }
+    }
+
+    pub(super) fn for_json(types: &'t Types) -> Self {
+        Self { is_for_json: true, ..Self::new(types) }
     }
 
     /// Decodes an object with its envelope, which begins at the offset `at` of `value`.
@@ -334,6 +348,10 @@ impl<'t> Decoder<'t> {
                 Some(fields.into_node())
             }
             Kind::Wrapped(at) => self.wrapped(self.types.message(at), inner, part, place)?,
+            Kind::Json => special::embedded(inner)?.map(|json| match json {
+                Value::Object(fields) if self.is_for_json => Node::Json(fields),
+                json => json.into(),
+            }),
             _ => special::show(kind, inner)?,
         })
     }
@@ -485,7 +503,7 @@ fn is_omitted(empty: Empty, value: &Node<'_>) -> bool {
         Node::Number(number) => number.as_i64() == Some(0),
         Node::Text(text) => text.is_empty(),
         Node::Null => empty == Empty::Absent,
-        Node::List(_) | Node::Struct(_) | Node::Map(_) => false,
+        Node::List(_) | Node::Struct(_) | Node::Map(_) | Node::Json(_) => false,
     };
     is_zero && empty != Empty::Shown
 }

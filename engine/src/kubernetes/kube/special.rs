@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, time::Duration};
 
+use serde_json::Value;
+
 use super::{Error, json, node::Node, types::Kind};
 use crate::{
     base::time::Time,
@@ -23,12 +25,13 @@ pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, 
             Some(amount) => std::str::from_utf8(amount).ok().map(Node::from),
             None => Some("0".into()),
         })),
-        Kind::Json => {
-            let embedded = |text| json::embedded(text).map(Node::from);
-            Ok(only(message)?.and_then(|text| text.map_or(Some(Node::Null), embedded)))
-        }
         _ => Ok(None),
     }
+}
+
+/// Like [`show`], for a message that holds JSON or CBOR.
+pub(super) fn embedded(message: Reader<'_>) -> Result<Option<Value>, Error> {
+    Ok(only(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
 }
 
 /// Decodes a time: seconds in field 1, nanoseconds in field 2. A message without fields is the zero time.

@@ -130,6 +130,7 @@ fn node(out: &mut Writer, value: &Node<'_>, indent: usize, is_compact: bool) {
                 node(out, item, indent + 2, true);
             }
         }
+        Node::Json(fields) => node(out, &Value::from(fields.clone()).into(), indent, is_compact),
         other => {
             // A scalar that is the whole document has no space before it.
             if out.column > 0 {
@@ -176,7 +177,7 @@ fn scalar(out: &mut Writer, value: &Node<'_>, indent: usize) {
         Node::Bool(true) => out.text("true"),
         Node::Bool(false) => out.text("false"),
         Node::List(_) => out.text("[]"),
-        Node::Struct(_) | Node::Map(_) => out.text("{}"),
+        Node::Struct(_) | Node::Map(_) | Node::Json(_) => out.text("{}"),
     }
 }
 
