@@ -10,6 +10,7 @@
 //!
 //! Start reading at [`redact_file`].
 
+mod batch;
 mod json;
 mod keys;
 mod message;

@@ -16,48 +16,52 @@ use crate::{
     keyspace::schema,
 };
 
-/// Replaces values and unrecognised bytes.
-const WORDS: &[u8] = b"redacted ";
+/// Replaces values and unrecognised bytes. The word is repeated, because short copies are slow.
+static WORDS: [[u8; 9]; 512] = [*b"redacted "; 512];
 /// Unrecognised data is blanked in units of this size. Units of zeros stay zeros, so that holes remain visible.
 const SECTOR: usize = 512;
 /// Maximum nesting of inline buckets.
 const DEEPEST: usize = 8;
 
-/// Returns the copy of `page`, whose first page has the number `id`.
-pub(super) fn rendered(view: View, id: u64, page: &[u8], keys: &Keys) -> Vec<u8> {
-    let mut out = vec![0; page.len()];
+/// Overwrites `out` with the copy of `page`, which has the same length. Its first page has the number `id`.
+pub(super) fn render(view: View, id: u64, page: &[u8], keys: &Keys, out: &mut [u8]) {
+    out.fill(0);
     match view {
-        View::Meta => meta(page, &mut out),
+        View::Meta => meta(page, out),
         View::Tree(class) => {
-            header(page, &mut out);
+            header(page, out);
             if let Some(page) = Page::claimed(PageId(id), page) {
-                tree(class, &page, keys, &mut out);
+                tree(class, &page, keys, out);
             }
         }
         View::Header => {
-            blank(page, &mut out);
+            blank(page, out);
             if let Some(out) = out.get_mut(..PAGE_HEADER) {
                 out.fill(0);
             }
-            header(page, &mut out);
+            header(page, out);
         }
-        View::Blank => blank(page, &mut out),
+        View::Blank => blank(page, out),
     }
-    out
 }
 
 /// Overwrites unrecognised data.
 pub(super) fn blank(bytes: &[u8], out: &mut [u8]) {
     for (bytes, out) in bytes.chunks(SECTOR).zip(out.chunks_mut(SECTOR)) {
-        if bytes.iter().any(|byte| *byte != 0) {
+        if !is_zero(bytes) {
             words(out);
         }
     }
 }
 
+pub(super) fn is_zero(bytes: &[u8]) -> bool {
+    bytes.chunks(SECTOR).all(|sector| [0; SECTOR].starts_with(sector))
+}
+
 fn words(out: &mut [u8]) {
-    for part in out.chunks_mut(WORDS.len()) {
-        part.copy_from_slice(WORDS.get(..part.len()).unwrap_or_default());
+    let words = WORDS.as_flattened();
+    for part in out.chunks_mut(words.len()) {
+        part.copy_from_slice(words.get(..part.len()).unwrap_or_default());
     }
 }
 

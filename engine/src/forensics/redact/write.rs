@@ -7,9 +7,10 @@ use std::{
 };
 
 use super::{
+    batch::render_batch,
     keys::Keys,
-    page::{blank, rendered},
-    survey::{Segment, Survey, View},
+    page::{blank, is_zero},
+    survey::{Survey, View},
 };
 use crate::{
     base::collections::StableSort,
@@ -17,7 +18,7 @@ use crate::{
     base::large_file::Bulk,
     base::limits::Limits,
     base::parallel,
-    base::progress::{Interrupted, Progress, Step},
+    base::progress::{CancellationOnly, Interrupted, Progress, Step},
     base::sha256::Sha256Hasher,
     base::source::{self, Access, Source},
     base::staging::{self, Filesystem, IoError, Space, SpaceError, Stage, Staged, TargetError},
@@ -25,8 +26,6 @@ use crate::{
     keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
 };
 
-/// Number of bytes that are rendered in parallel.
-const BATCH: usize = 16 << 20;
 /// Maximum number of ranges of blanked pages to report.
 const TOLD: usize = 1000;
 
@@ -101,26 +100,38 @@ pub fn redact_file(
     progress: &dyn Progress,
 ) -> Result<Staged<Redacted>, Error> {
     let survey = Survey::new(image.database(), Limits::default(), progress)?;
-    let (before, mut redacted) = foreseen(image, &survey, progress)?;
+    let size_bytes = length(image);
     let target = staging::Target::find(target)?;
     let path = target.require_file()?;
-    Space::of([(&Filesystem::of(path), redacted.bytes)]).iter().try_for_each(Space::check)?;
+    Space::of([(&Filesystem::of(path), size_bytes)]).iter().try_for_each(Space::check)?;
     progress.step(Step::Create, path);
     let stage = Stage::of(&target)?;
     progress.step(Step::Write, stage.path());
     let mut file =
-        Bulk::new(stage.handle(), redacted.bytes).map_err(IoError::at("open", stage.path()))?;
-    let written = write(image, &survey, keys, before.digest_right, &mut file, progress);
-    redacted.digest = written.map_err(|error| match error {
+        Bulk::new(stage.handle(), size_bytes).map_err(IoError::at("open", stage.path()))?;
+
+    // Each of the two hashes a whole file on one core. Only the trailer depends on the verification.
+    let (written, original) = parallel::join(
+        || write_database(image, &survey, keys, &mut file, progress),
+        || foreseen(image, &survey, &CancellationOnly(progress)),
+    );
+    let (before, mut redacted) = original?;
+    let hasher = written.map_err(|error| match error {
         Stopped::Io(source) => Error::Io(IoError::at("write", stage.path())(source)),
         Stopped::Interrupted(interrupted) => interrupted.into(),
     })?;
+    redacted.digest = write_trailer(image, hasher.digest(), before.digest_right, &mut file)
+        .map_err(IoError::at("write", stage.path()))?;
     file.finish().map_err(IoError::at("write", stage.path()))?;
     progress.step(Step::Sync, stage.path());
     let stage = stage.finish()?;
+
     // A share may still change the times of a file after it was closed.
     let copy = Source::open_file(stage.handle(), stage.path(), access)?.private();
-    let after = judged(&Image::split(copy.bytes()), progress)?;
+    // The checkpoints let all threads hash the copy, and cannot change the result.
+    source::read_in_blocks(copy.bytes(), true);
+    let after =
+        judged(&Image::split(copy.bytes()).with_sha256_checkpoints(hasher.states()), progress)?;
     copy.check()?;
     if after.damaged && !before.damaged {
         let first = after.findings.into_iter().find(|found| found.severity == Severity::Damage);
@@ -246,46 +257,52 @@ impl From<io::Error> for Stopped {
     }
 }
 
-/// Writes all bytes, and returns the digest if the original has a right one.
-fn write(
+/// Writes everything before the trailer. Returns its SHA-256, which is only computed for a snapshot.
+fn write_database(
     image: &Image<'_>,
     survey: &Survey<'_>,
     keys: &Keys,
-    digest_right: bool,
     file: &mut Bulk<'_>,
     progress: &dyn Progress,
-) -> Result<Option<Digest>, Stopped> {
+) -> Result<Sha256Hasher, Stopped> {
     progress.begin("redact", image.database().len() as u64);
     let mut hasher = Sha256Hasher::default();
-    let mut batch: Vec<Segment> = Vec::new();
-    let mut bytes = 0;
-    let mut segments = survey.segments().peekable();
-    while let Some(segment) = segments.next() {
-        bytes += survey.bytes(&segment).len();
-        batch.push(segment);
-        if bytes < BATCH && segments.peek().is_some() {
-            continue;
+    let has_digest = matches!(image.trailer(), Trailer::Present(_));
+    let mut append = |bytes: &[u8]| {
+        if has_digest {
+            hasher.add(bytes);
         }
+        file.write_all(bytes)
+    };
+
+    // One batch is written while the next is rendered.
+    let mut segments = survey.segments();
+    let (mut current, mut next) = (Vec::new(), Vec::new());
+    render_batch(survey, &mut segments, keys, &mut current);
+    while !current.is_empty() {
         progress.go_on()?;
-        let pages: Vec<Vec<u8>> = parallel::map(&batch, |segment| {
-            rendered(segment.view, segment.first, survey.bytes(segment), keys)
-        });
-        for page in &pages {
-            file.write_all(page)?;
-            hasher.add(page);
-        }
-        progress.advance(bytes as u64);
-        batch.clear();
-        bytes = 0;
+        let render_next = || render_batch(survey, &mut segments, keys, &mut next);
+        parallel::join(|| append(&current), render_next).0?;
+        progress.advance(current.len() as u64);
+        std::mem::swap(&mut current, &mut next);
     }
+
     // The rest is less than a page, because the file was truncated.
     let rest = usize::try_from(survey.paged_bytes()).unwrap_or(usize::MAX);
     let rest = image.database().get(rest..).unwrap_or_default();
     let mut blanked = vec![0; rest.len()];
     blank(rest, &mut blanked);
-    file.write_all(&blanked)?;
-    hasher.add(&blanked);
-    let digest = hasher.digest();
+    append(&blanked)?;
+    Ok(hasher)
+}
+
+/// Writes what follows the database. Returns the copy's `digest` if the original has a right one.
+fn write_trailer(
+    image: &Image<'_>,
+    digest: Digest,
+    digest_right: bool,
+    file: &mut Bulk<'_>,
+) -> io::Result<Option<Digest>> {
     let digest = match image.trailer() {
         Trailer::Present(_) if digest_right => {
             file.write_all(&digest.0)?;
@@ -300,10 +317,5 @@ fn write(
     };
     // The content after the digest does not matter.
     io::copy(&mut io::repeat(0).take(image.behind()), file)?;
-    file.flush()?;
     Ok(digest)
-}
-
-fn is_zero(bytes: &[u8]) -> bool {
-    bytes.iter().all(|byte| *byte == 0)
 }
