@@ -10,9 +10,14 @@ use crate::{
     base::sha256::Sha256Hasher,
     base::{progress::Progress, source::Pieces},
     error::Error,
-    input::{archive::is_local, container::ReadAt, datadir::is_there, member::Opened},
+    input::{
+        archive::is_local,
+        container::ReadAt,
+        datadir::is_there,
+        member::{DbOnDisk, Opened},
+    },
     jobs::reading::input::archive_error_at,
-    keyspace::snapshot::Digest,
+    keyspace::snapshot::{Digest, Verification},
 };
 
 /// A file that was read.
@@ -29,9 +34,10 @@ pub struct FileFact {
     pub sha256: Digest,
 }
 
-/// Hashes the files of `input` in parallel.
+/// Hashes the files of `input` in parallel. A plain snapshot is not hashed again if its `verification` has the digest.
 pub(in crate::jobs) fn files(
     input: &Opened,
+    verification: Option<&Verification>,
     progress: &dyn Progress,
 ) -> Result<Vec<FileFact>, Error> {
     let db = if input.is_packed_member() { &input.located().path } else { &input.located().db };
@@ -45,20 +51,35 @@ pub(in crate::jobs) fn files(
     }
     let bytes = |path: &PathBuf| path.metadata().map_or(0, |file| file.len());
     progress.begin("hash", paths.iter().map(bytes).sum());
+    let is_plain_file = input.unpacked().is_none()
+        && input.located().member.is_none()
+        && !input.is_backup_series()
+        && matches!(input.db_on_disk(), DbOnDisk::Unchanged);
+    let verified = verification.and_then(|it| it.file_hasher.as_ref()).filter(|_| is_plain_file);
     let hash = |path: &PathBuf| match input.unpacked().filter(|_| path == db) {
-        Some(unpacked) => hashed(path, unpacked.archive.stored(), progress),
-        None => hashed(path, &Pieces::open(path).map_err(archive_error_at(path))?, progress),
+        Some(unpacked) => hashed(path, unpacked.archive.stored(), None, progress),
+        None => {
+            let file = Pieces::open(path).map_err(archive_error_at(path))?;
+            hashed(path, &file, verified.filter(|_| path == db), progress)
+        }
     };
     parallel::map(&paths, hash).into_iter().collect()
 }
 
-fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<FileFact, Error> {
+/// Describes `file`. `known` has hashed its beginning, or all of it.
+fn hashed(
+    path: &Path,
+    file: &dyn ReadAt,
+    known: Option<&Sha256Hasher>,
+    progress: &dyn Progress,
+) -> Result<FileFact, Error> {
     const STEP: u64 = 4 << 20;
     let metadata =
         is_local(path).then(|| path.metadata()).transpose().map_err(archive_error_at(path))?;
     let modified = metadata.and_then(|file| file.modified().ok());
-    let mut hasher = Sha256Hasher::default();
-    for offset in (0..file.size()).step_by(STEP as usize) {
+    let mut hasher = known.cloned().unwrap_or_default();
+    progress.advance(hasher.len_bytes());
+    for offset in (hasher.len_bytes()..file.size()).step_by(STEP as usize) {
         progress.go_on()?;
         let step = file.read(offset..offset + STEP).map_err(archive_error_at(path))?;
         hasher.add(&step);

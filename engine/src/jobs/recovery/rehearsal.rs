@@ -56,7 +56,7 @@ impl Rehearsal {
         if !is_one_file {
             return Ok(None);
         }
-        Ok(files(input, progress)?.first().map(|file| file.sha256))
+        Ok(files(input, None, progress)?.first().map(|file| file.sha256))
     }
 
     /// What the server must answer. This comes from the backup, so it also checks the restore.

@@ -6,7 +6,11 @@ use super::saved;
 use crate::{
     base::finding::{self, Finding, Place, Severity},
     base::ids::MemberId,
-    base::{limits::Limits, progress::Progress},
+    base::{
+        limits::Limits,
+        parallel,
+        progress::{CancellationOnly, Progress},
+    },
     error::Error,
     forensics::salvage,
     formats::bolt::{self, PageId, map::PageMap, meta::Meta},
@@ -167,7 +171,6 @@ pub(super) fn gather<'a>(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Facts<'a>, Error> {
-    let files = files(input, progress)?;
     let (store, refusal) = match input.file_db() {
         Ok(db) => (Some(Store::new(db)), None),
         Err(error) => (None, Some(error)),
@@ -181,7 +184,21 @@ pub(super) fn gather<'a>(
     // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
     let damaged = of_db.checks.iter().any(|check| !check.sound && check.name != "trailer");
     let verification = run_checks_after_db(input, of_db, reading, progress)?;
-    let db = store.as_ref().map(|store| database(store, sound, progress)).transpose()?;
+
+    // Each of these passes has serial parts, during which the others use the remaining cores.
+    let unreported = &CancellationOnly(progress);
+    let read_db = || store.as_ref().map(|store| database(store, sound, progress)).transpose();
+    #[cfg(feature = "kube")]
+    let read_kube =
+        || sound.then(|| super::KubeFacts::read(input, &clock, keys.0.as_ref(), unreported));
+    #[cfg(not(feature = "kube"))]
+    let read_kube = || ();
+    let (files, read) = parallel::join(
+        || files(input, Some(&verification), unreported),
+        || parallel::join(read_db, read_kube),
+    );
+    let (files, db) = (files?, read.0?);
+
     // The diagnosis of a member includes the findings of its checks.
     let is_member = input.member_files().is_some();
     let all = if is_member { &judged.findings } else { &verification.findings };
@@ -201,8 +218,7 @@ pub(super) fn gather<'a>(
     };
     let verdict = is_member.then_some(judged.verdict);
     #[cfg(feature = "kube")]
-    let kube = match sound.then(|| super::KubeFacts::read(input, &clock, keys.0.as_ref(), progress))
-    {
+    let kube = match read.1 {
         Some(Err(error)) if progress.interrupted() => return Err(error),
         // The findings already describe the damage that causes other errors.
         found => found.and_then(Result::ok).flatten(),
