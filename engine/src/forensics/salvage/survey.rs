@@ -66,6 +66,12 @@ impl<'a> Survey<'a> {
         Ok(Self { pages, base, older, lost_root, leaves, both_metas })
     }
 
+    /// Whether both metas and the tree of the newer one show no damage. Values can still be damaged.
+    pub(crate) fn looks_intact(&self) -> bool {
+        let is_intact = |base: &Followed<'_>| base.root.tree.is_newest() && base.is_whole();
+        self.both_metas && self.base.as_ref().is_some_and(is_intact)
+    }
+
     /// Copies all buckets except `key` from the tree of the newest valid meta. This is enough to check, before
     /// anything is saved, whether a WAL continues from this db. Returns `None` if the bucket `meta` is incomplete,
     /// because it contains the index of the last applied entry.

@@ -1,4 +1,4 @@
-//! Runs a salvage: surveys the damaged db, plans what to save, writes it once, and verifies the result.
+//! Runs a salvage: surveys the damaged db, plans what to save, writes it, and verifies the result.
 
 use std::{
     collections::BTreeSet,
@@ -18,6 +18,7 @@ use crate::{
     base::finding::{Code, Finding, Severity},
     base::large_file::Bulk,
     base::limits::Limits,
+    base::parallel,
     base::progress::Progress,
     base::source::{Access, Source},
     base::staging::IoError,
@@ -28,7 +29,9 @@ use crate::{
     jobs::reading::memory::fail_if_memory_ran_out,
     jobs::{
         Input, Planned,
-        reading::salvage::{MemberWal, PlannedSalvage, SalvageContext, WalRepair},
+        reading::salvage::{
+            ApplicableWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch, WalRepair,
+        },
         recovery::restore::{ClusterStartupAdvisor, KnownInputFacts, separate_wal_dir_warning},
         writing::{Flaw, Replacement, Standing, file_or_object, restore_error},
     },
@@ -110,6 +113,15 @@ struct Salvaging<'s> {
     progress: &'s dyn Progress,
 }
 
+/// What was saved of the db alone, before the WAL is used.
+struct Draft<'s> {
+    file: DbFile,
+    saved: Source,
+    report: Report,
+    plan_options: salvage::Options,
+    wal_alignment: Option<Result<ApplicableWal<'s>, WalMismatch>>,
+}
+
 impl Salvaging<'_> {
     fn run(&self, place: &Place) -> Result<Salvaged, Error> {
         let Self { input, destination, options, progress } = *self;
@@ -128,9 +140,8 @@ impl Salvaging<'_> {
         };
         let (image, limits) = (input.image(), options.limits);
         let steps = SalvageContext { input, image, wal, reading: &reading, limits, progress };
-        let PlannedSalvage { plan, plan_options: wanted, wal_alignment: log } =
-            steps.scan_pages_and_plan(options.include_freed)?;
-        let (file, saved, report) = self.save(&steps, plan, place)?;
+        let (draft, is_checksum_right) = self.save_while_hashing(&steps, place)?;
+        let Draft { file, saved, report, plan_options: wanted, wal_alignment: log } = draft;
         let from_wal = match options.include_freed {
             true => None,
             false => steps.recover_lost_records_from_wal(saved.bytes(), &report, log.as_ref())?,
@@ -143,7 +154,9 @@ impl Salvaging<'_> {
         };
         // If the pages show no damage that explains a wrong checksum, any record may be changed.
         let wrong_checksum = match report.is_whole() {
-            true => input.checksum_damage(progress)?.filter(|it| it.code == Code::Digest),
+            true => input
+                .checksum_damage_given(is_checksum_right, progress)?
+                .filter(|it| it.code == Code::Digest),
             false => None,
         };
         let (file, saved, report) = match &from_wal {
@@ -214,6 +227,34 @@ impl Salvaging<'_> {
             Place::DataDirs(plan, options) => self.restore(plan, options, &saved, planned)?,
         };
         Ok(Salvaged::new(output, judged, log, committed, made))
+    }
+
+    /// Saves the readable records, and tells whether the checksum of a snapshot is right.
+    ///
+    /// The checksum decides whether zeros are data, but takes as long as the rest. So the records
+    /// are saved meanwhile with the outcome that the pages suggest, and again if that was wrong.
+    fn save_while_hashing<'s>(
+        &self,
+        steps: &SalvageContext<'s>,
+        place: &Place,
+    ) -> Result<(Draft<'s>, Option<bool>), Error> {
+        let save = |is_checksum_right: &dyn Fn(&Survey<'_>) -> Option<bool>| -> Result<_, Error> {
+            let PlannedSalvage { plan, plan_options, wal_alignment } =
+                steps.scan_pages_and_plan(self.options.include_freed, is_checksum_right)?;
+            let (file, saved, report) = self.save(steps, plan, place)?;
+            Ok(Draft { file, saved, report, plan_options, wal_alignment })
+        };
+        let predict = |survey: &Survey<'_>| steps.stored_checksum().map(|_| survey.looks_intact());
+
+        let (mut is_checksum_right, mut draft) = (None, None);
+        parallel::beside(&mut || is_checksum_right = steps.is_checksum_right(), &mut || {
+            draft = Some(save(&predict))
+        });
+
+        // A wrong draft is removed first, so that two files never need space at once.
+        let zeros = steps.classify_zeros(is_checksum_right);
+        let draft = draft.transpose()?.filter(|draft| draft.plan_options.zeros == zeros);
+        Ok((draft.map_or_else(|| save(&|_| is_checksum_right), Ok)?, is_checksum_right))
     }
 
     /// Writes what `plan` saves to a new file, and opens that for reading.

@@ -42,8 +42,17 @@ impl Input {
         &self,
         progress: &dyn Progress,
     ) -> Result<Option<&Finding>, Interrupted> {
+        self.checksum_damage_given(None, progress)
+    }
+
+    /// Like [`Input::checksum_damage`], for a caller that may have compared the checksum already.
+    pub(crate) fn checksum_damage_given(
+        &self,
+        is_checksum_right: Option<bool>,
+        progress: &dyn Progress,
+    ) -> Result<Option<&Finding>, Interrupted> {
         if let Some(snapshot) = self.unchecked_snapshot() {
-            let damage = find_damage(&snapshot, progress)?;
+            let damage = find_damage(&snapshot, is_checksum_right, progress)?;
             self.as_originally_opened().read_cache.checksum_damage.get_or_init(|| damage);
         }
         Ok(self.known_checksum_damage())
@@ -105,13 +114,14 @@ impl Input {
 
 fn find_damage(
     snapshot: &Image<'_>,
+    is_checksum_right: Option<bool>,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Interrupted> {
     if snapshot.digest_part().is_some() {
         let message = "the snapshot ends in the middle of its SHA-256 checksum, so its keys and values cannot be verified; use another copy";
         return Ok(Some(Finding::damage(Code::DigestCut, Place::File, message)));
     }
-    if has_right_digest(snapshot, progress)? {
+    if is_checksum_right.map_or_else(|| has_right_digest(snapshot, progress), Ok)? {
         return Ok(None);
     }
 

@@ -132,7 +132,7 @@ fn build_replacement_db_if_needed(
 ) -> Result<Option<RecoveredData>, Error> {
     let include_freed_pages = false;
     let PlannedSalvage { plan, wal_alignment: wal, .. } =
-        salvage.scan_pages_and_plan(include_freed_pages)?;
+        salvage.scan_pages_and_plan(include_freed_pages, |_| salvage.is_checksum_right())?;
 
     let (salvaged_db_file, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,

@@ -9,7 +9,7 @@ use crate::{
     forensics::salvage::{self, LostData, Plan, Report, Survey, Zeros},
     input::{member, replay},
     jobs::Input,
-    keyspace::snapshot::{Image, Trailer},
+    keyspace::snapshot::{Digest, Image, Trailer},
 };
 
 /// A damaged input, and how it is read.
@@ -42,10 +42,12 @@ pub(crate) enum WalRepair {
 }
 
 impl<'s> SalvageContext<'s> {
-    /// Scans the pages of the db and decides what to save of it.
+    /// Scans the pages of the db and decides what to save of it. `is_checksum_right` gets the scan,
+    /// and answers or predicts [`Self::is_checksum_right`].
     pub fn scan_pages_and_plan(
         &self,
         include_freed_pages: bool,
+        is_checksum_right: impl FnOnce(&Survey<'_>) -> Option<bool>,
     ) -> Result<PlannedSalvage<'s>, Error> {
         let page_scan = Survey::read(self.image.database(), self.progress)
             .map_err(|error| self.explain_error(error))?;
@@ -59,7 +61,7 @@ impl<'s> SalvageContext<'s> {
             include_freed: include_freed_pages,
             log_follows: does_wal_continue_from_db,
             entries_after: applicable_wal.map_or(0, ApplicableWal::count_entries_after_db),
-            zeros: self.classify_zeros_as_data_or_damage(),
+            zeros: self.classify_zeros(is_checksum_right(&page_scan)),
             limits: self.limits,
         };
         let plan = Plan::new(page_scan, options, self.progress)
@@ -68,16 +70,26 @@ impl<'s> SalvageContext<'s> {
         Ok(PlannedSalvage { plan, plan_options: options, wal_alignment })
     }
 
-    fn classify_zeros_as_data_or_damage(&self) -> Zeros {
-        let zeros_are_lost_data = Zeros::Holes;
-        if self.input.is_only_partly_unpacked() {
-            return zeros_are_lost_data;
-        }
-
+    /// The checksum of the snapshot, unless a part of the file is known to be lost.
+    pub fn stored_checksum(&self) -> Option<Digest> {
         match self.image.trailer() {
-            Trailer::Present(checksum) if checksum == self.image.digest() => Zeros::Data,
-            Trailer::Present(_mismatching_checksum) => zeros_are_lost_data,
-            Trailer::Absent | Trailer::Odd { .. } => Zeros::Unknown,
+            Trailer::Present(checksum) if !self.input.is_only_partly_unpacked() => Some(checksum),
+            _ => None,
+        }
+    }
+
+    /// Hashes the db, if there is a checksum to compare it with.
+    pub fn is_checksum_right(&self) -> Option<bool> {
+        self.stored_checksum().map(|checksum| checksum == self.image.digest())
+    }
+
+    /// Decides whether a sector of zeros is data or damage.
+    pub fn classify_zeros(&self, is_checksum_right: Option<bool>) -> Zeros {
+        match is_checksum_right {
+            Some(true) => Zeros::Data,
+            Some(false) => Zeros::Holes,
+            None if self.input.is_only_partly_unpacked() => Zeros::Holes,
+            None => Zeros::Unknown,
         }
     }
 
