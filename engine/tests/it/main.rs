@@ -38,6 +38,7 @@ mod mapped;
 mod members;
 mod missing_data;
 mod named;
+mod overlapped;
 mod patch;
 mod paths;
 #[cfg(feature = "kube")]

@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 
 use crate::members::databases;
 
-struct Plain;
+pub struct Plain;
 
 impl Words for Plain {
     fn sentence(&self, error: &Error) -> String {
