@@ -1,9 +1,9 @@
 """Measures the CPU time and memory of a running program. `kv_reads.rs` explains the phases."""
 
-import os
 import select
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,8 +15,8 @@ class PhaseCost(NamedTuple):
 
 
 def cpu_seconds(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """Reads the clock that `clock_getcpuclockid` names. /proc counts only in steps of 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def anonymous_bytes(pid: int) -> int:

@@ -1,27 +1,20 @@
-#!/usr/bin/env python3
-"""Makes the data dir of a killed etcd 3.6 with five full WAL segments of writes like those of Kubernetes.
-
-  benches/five-segments DIR
-
-ETCDSNAP_PEERS says where the peers are, target/peers of the workspace by default.
-"""
+"""Writes to etcd as Kubernetes does: guarded writes of single objects, with leases and compactions."""
 
 import base64
-import http.client
 import json
-import os
 import random
-import socket
-import subprocess
-import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-PODS, NODES, SEGMENTS = 2000, 100, 5
-# A cluster with 33 writes a second compacts after this many.
-WRITES_PER_COMPACTION = 10_000
-WRITES_PER_LEASE, LIVE_LEASES = 2000, 6
+from real_etcd import connect, fill_first_segment
+
+NODES, LIVE_LEASES, CLIENTS = 100, 6, 32
+# These four are multiplied by the scale. At ten times, the writes fill five WAL segments, and the
+# compactions are those of a cluster with 33 writes a second.
+PODS, WRITES, WRITES_PER_COMPACTION, WRITES_PER_LEASE = 200, 12_400, 1000, 200
 
 
 def varint(value: int) -> bytes:
@@ -61,11 +54,11 @@ def text(data: bytes | str) -> str:
 class Writer:
     """Half of its writes are Pods of 4 KB. The others are Leases and Events."""
 
-    def __init__(self, address: str) -> None:
-        self.connection = http.client.HTTPConnection(address, timeout=600)
+    def __init__(self, scale: int) -> None:
+        self.thread, self.scale = threading.local(), scale
         self.rng, self.start = random.Random(1), int(time.time())
         self.revisions: dict[str, int] = {}
-        self.revision = self.writes = self.mark = 0
+        self.revision = self.mark = 0
         self.leases: list[str] = []
         names = [f"SETTING_{n}" for n in range(36)]
         env = (field(7, field(1, it) + field(2, "v" * 36)) for it in names)
@@ -77,8 +70,10 @@ class Writer:
         self.pod_owner = managed("kube-controller-manager", spec, self.start)
 
     def call(self, path: str, **body: Any) -> Any:
-        self.connection.request("POST", f"/v3/{path}", json.dumps(body))
-        response = self.connection.getresponse()
+        if not hasattr(self.thread, "connection"):
+            self.thread.connection = connect()
+        self.thread.connection.request("POST", f"/v3/{path}", json.dumps(body).encode())
+        response = self.thread.connection.getresponse()
         answer = json.load(response)
         if response.status != 200:
             raise ConnectionError(answer)
@@ -102,7 +97,7 @@ class Writer:
     def pod(self, number: int) -> None:
         name, owned = f"web-{number}", {"f:status": {"f:message": dict[str, Any]()}}
         owners = self.pod_owner + managed("kubelet", owned, int(time.time()), "status")
-        status = field(3, field(1, "Running") + field(3, f"probe {self.writes}"))
+        status = field(3, field(1, "Running") + field(3, f"probe {self.revision}"))
         body = metadata("shop", name, self.start, owners) + self.pod_spec + status
         self.put(f"/registry/pods/shop/{name}", stored("v1", "Pod", body))
 
@@ -116,95 +111,46 @@ class Writer:
         key = f"/registry/leases/kube-node-lease/{name}"
         self.put(key, stored("coordination.k8s.io/v1", "Lease", body))
 
-    def event(self) -> None:
-        name = f"web.{self.writes:x}"
+    def event(self, number: int) -> None:
+        name = f"web.{number:x}"
         body = metadata("shop", name, int(time.time())) + field(4, "Probed. " * 50)
         key = f"/registry/events/shop/{name}"
         self.put(key, stored("v1", "Event", body), self.leases[-1])
 
-    def found(self) -> None:
+    def found(self, clients: ThreadPoolExecutor) -> None:
         body = metadata("", "default", self.start)
         self.put("/registry/namespaces/default", stored("v1", "Namespace", body))
-        for number in range(PODS):
-            self.pod(number)
+        list(clients.map(self.pod, range(PODS * self.scale)))
 
-    def write(self) -> None:
-        if self.writes % WRITES_PER_LEASE == 0:
-            self.leases.append(self.call("lease/grant", TTL=86400)["ID"])
-            if len(self.leases) > LIVE_LEASES:
-                self.call("lease/revoke", ID=self.leases.pop(0))
-        if self.writes % WRITES_PER_COMPACTION == 0:
+    def maintain(self, writes: int) -> None:
+        """Replaces the oldest lease, and compacts at the revision of the previous compaction."""
+        self.leases.append(self.call("lease/grant", TTL=86400)["ID"])
+        if len(self.leases) > LIVE_LEASES:
+            self.call("lease/revoke", ID=self.leases.pop(0))
+        if writes % (WRITES_PER_COMPACTION * self.scale) == 0:
             if self.mark:
                 self.call("kv/compaction", revision=self.mark, physical=True)
             self.mark = self.revision
-        self.writes += 1
+
+    def write(self, number: int) -> None:
         draw = self.rng.random()
         if draw < 0.5:
-            self.pod(self.rng.randrange(PODS))
+            self.pod(self.rng.randrange(PODS * self.scale))
         elif draw < 0.9:
             self.node_lease()
         else:
-            self.event()
+            self.event(number)
 
 
-def segments(data_dir: Path) -> list[tuple[int, ...]]:
-    """The sequence number and the first index of each segment."""
-    names = sorted(it.stem for it in data_dir.glob("member/wal/*.wal"))
-    return [tuple(int(part, 16) for part in it.split("-")) for it in names]
-
-
-def fill(writer: Writer, data_dir: Path) -> None:
-    writer.found()
-    # etcd purges the first segment, so large values may fill it.
-    while segments(data_dir)[-1][0] == 0:
-        writer.call("kv/put", key=text("filler"), value=text(bytes(10**6)))
-    writer.call("kv/deleterange", key=text("filler"))
-    while segments(data_dir)[-1][0] < SEGMENTS:
-        for _ in range(100):
-            writer.write()
-    (_, previous), (_, last) = segments(data_dir)[-2:]
-    for _ in range((last - previous) * 96 // 100):
-        writer.write()
-    while len(segments(data_dir)) > SEGMENTS:
+def fill_member(data_dir: Path, scale: int) -> None:
+    """Returns once etcd has purged the first segment of its WAL."""
+    first = min(data_dir.glob("member/wal/*.wal"))
+    writer, step = Writer(scale), WRITES_PER_LEASE * scale
+    with ThreadPoolExecutor(CLIENTS) as clients:
+        writer.found(clients)
+        fill_first_segment()
+        for writes in range(0, WRITES * scale, step):
+            writer.maintain(writes)
+            list(clients.map(writer.write, range(writes, writes + step)))
+    while first.exists():
         time.sleep(1)
-
-
-def free_address() -> str:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
-
-
-def main() -> None:
-    if len(sys.argv) != 2 or Path(sys.argv[1]).exists():
-        sys.exit(f"{__doc__}DIR must not exist.")
-    data_dir, client, peer = Path(sys.argv[1]), free_address(), free_address()
-    default = Path(__file__).resolve().parent.parent / "target/peers"
-    command = [
-        f"{os.environ.get('ETCDSNAP_PEERS', default)}/etcd-3.6/etcd",
-        f"--data-dir={data_dir}",
-        f"--listen-client-urls=http://{client}",
-        f"--advertise-client-urls=http://{client}",
-        f"--listen-peer-urls=http://{peer}",
-        f"--initial-advertise-peer-urls=http://{peer}",
-        f"--initial-cluster=default=http://{peer}",
-        f"--max-wals={SEGMENTS}",
-        "--unsafe-no-fsync",
-        "--log-level=fatal",
-    ]
-    with subprocess.Popen(command) as etcd:
-        try:
-            while etcd.poll() is None:
-                try:
-                    Writer(client).call("kv/range", key=text("/"))
-                    break
-                except OSError:
-                    time.sleep(0.2)
-            fill(writer := Writer(client), data_dir)
-        finally:
-            etcd.kill()
-    print(f"{data_dir}: {writer.writes} writes in {len(segments(data_dir))} segments")
-
-
-if __name__ == "__main__":
-    main()
