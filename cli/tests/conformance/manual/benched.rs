@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use etcdsnap_benches::compare::names;
@@ -238,13 +237,11 @@ fn nightly_backup(server: &str, dir: &Path) -> Result<()> {
     }
 
     // The signal arrives when the store has the object, and the command still waits for the answer.
-    let (uploads, stored) = (Arc::new(Mutex::new(Vec::new())), dir.join("stored"));
-    let seen = Arc::clone(&uploads);
+    let stored = dir.join("stored");
     let slow_store = meddler::start(&store.url, move |request| {
         let answer = request.pass();
         if request.line.starts_with("PUT") {
-            seen.lock().unwrap().push(request.body.clone());
-            fs::write(&stored, "")?;
+            fs::write(&stored, &request.body)?;
             loop {
                 std::thread::park();
             }
@@ -253,10 +250,11 @@ fn nightly_backup(server: &str, dir: &Path) -> Result<()> {
     })?;
     let interrupted = format!(
         "AWS_ENDPOINT_URL={slow_store} $PROGRAM {bench} --destination s3://bucket/nightly/ &
-        until test -e stored; do kill -0 $!; sleep 0.1; done; kill $!; wait $!"
+        until test -s stored; do kill -0 $!; sleep 0.1; done; kill $!; wait $!"
     );
     desk.expect(&interrupted, 2, &["interrupted"])?;
-    ensure!(uploads.lock().unwrap().iter().all(|body| body.starts_with(b"age-encryption.org")));
+    let uploaded = fs::read(dir.join("stored"))?;
+    ensure!(uploaded.starts_with(b"age-encryption.org"), "the upload is not encrypted");
     ensure!(state()? == before, "after a signal: {:?}", state()?);
 
     let untrusted = format!("etcdsnap bench {connection} --encrypt public --etcd . --rounds 1");
