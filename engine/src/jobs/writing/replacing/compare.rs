@@ -17,7 +17,7 @@ use crate::{
     },
     error::Error,
     input::{
-        archive::Recipients,
+        archive::{Recipients, is_encrypted},
         member,
         shelf::{RetentionCandidate, has_cluster_revision_dropped, node_files_path_of},
     },
@@ -84,7 +84,7 @@ pub(crate) struct Replacement<'r> {
     pub bumped_revision: Option<i64>,
     /// Whether the job writes a certificate and configuration bundle beside it.
     pub has_bundle: bool,
-    /// Their passphrase may open the old file.
+    /// Who can decrypt it, or `None` if it is not encrypted. Their passphrase may open the old file.
     pub recipients: Option<&'r Recipients>,
     input: Option<&'r Input>,
     reading: &'r member::Options,
@@ -161,12 +161,18 @@ impl<'r> Replacement<'r> {
     ) -> Result<Option<KeptBackup>, Error> {
         let existing = ExistingFile::read(file)?.filter(|it| it.content == Content::Backup);
         let Some(existing) = existing else { return Ok(None) };
+        let refusal =
+            |why: String| Error::refusal(why).at(file).with_message_prefix("nothing was written");
+        // Whatever copies or shares this file expects it to be unreadable.
+        if is_encrypted(&existing.head) && self.recipients.is_none() {
+            let why = "the existing backup is encrypted, but the new one would not be: encrypt it too, or choose another name";
+            return Err(refusal(why.to_owned()));
+        }
+
         self.look_for_repair(progress);
         let Some(new) = &self.standing else { return Ok(None) };
 
         let old = self.read_old((file, &existing.head), !new.flaws.is_empty(), progress)?;
-        let refusal =
-            |why: String| Error::refusal(why).at(file).with_message_prefix("nothing was written");
         if new.has(Flaw::Redacted) && !old.as_ref().is_some_and(|old| old.has(Flaw::Redacted)) {
             let why = "a redacted copy must not replace a backup or a db: choose another name";
             return Err(refusal(why.to_owned()));
