@@ -115,9 +115,6 @@ extern crate self as etcdsnap_engine;
 #[cfg(test)]
 #[path = "../tests/it/cpu_time.rs"]
 mod cpu_time;
-#[cfg(test)]
-#[path = "../tests/it/sweep.rs"]
-mod sweep;
 
 mod base;
 mod error;
@@ -136,6 +133,9 @@ pub mod internal;
 #[cfg(feature = "testkit")]
 #[doc(hidden)]
 pub mod testkit;
+
+#[cfg(test)]
+use testkit::sweep;
 
 pub use base::os::{FlattenedError, SystemFault};
 pub use base::{finding, ids, limits, progress, time};

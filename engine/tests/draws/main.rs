@@ -14,8 +14,8 @@ mod packed;
 mod replayed_compaction;
 mod restored_twice;
 mod stale_index;
-#[path = "../it/sweep.rs"]
-mod sweep;
+
+use etcdsnap_engine::testkit::sweep;
 
 use etcdsnap_engine::{
     jobs::{PlainWords, recover},

@@ -58,8 +58,9 @@ mod short_of_memory;
 mod source;
 mod stepwise;
 mod streams;
-mod sweep;
 mod wal;
 mod write;
 mod write_bbolt;
 mod writing;
+
+use etcdsnap_engine::testkit::sweep;

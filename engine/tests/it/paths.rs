@@ -42,7 +42,7 @@ pub fn sources() -> Vec<(Vec<String>, PathBuf)> {
                 let mut names: Vec<String> =
                     module.iter().map(|name| name.to_str().unwrap().to_owned()).collect();
                 names.pop_if(|name| *name == "mod");
-                if !["lib", "main", "internal", "testkit"].contains(&names.join("/").as_str()) {
+                if !["lib", "main", "internal", "testkit"].contains(&names[0].as_str()) {
                     found.push((names, path));
                 }
             }

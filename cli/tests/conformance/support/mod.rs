@@ -50,11 +50,11 @@ pub mod steward;
 pub mod store_servers;
 pub mod story;
 pub mod suite;
-#[path = "../../../../engine/tests/it/sweep.rs"]
-pub mod sweep;
 pub mod tracer;
 pub mod workdir;
 pub mod writer;
+
+pub use etcdsnap_engine::testkit::sweep;
 
 use self::suite::Suite;
 

@@ -11,5 +11,5 @@ pub mod html;
 pub mod paths;
 pub mod permissions;
 pub mod program;
-#[path = "../../../../engine/tests/it/sweep.rs"]
-pub mod sweep;
+
+pub use etcdsnap_engine::testkit::sweep;

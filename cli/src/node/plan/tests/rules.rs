@@ -1,8 +1,7 @@
 //! What must hold for every observation. The rules read the fields themselves, and use none of the
 //! planner's conclusions.
 
-#[path = "../../../../../engine/tests/it/sweep.rs"]
-mod sweep;
+use etcdsnap_engine::testkit::sweep;
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
 //! Decides how many cases a sweep tries, and which slow tests run.
-#![allow(dead_code, reason = "several test binaries share this file")]
 
 /// How thorough a run of the tests is. Each level includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

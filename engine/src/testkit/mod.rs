@@ -1,5 +1,7 @@
 //! What only this project's tests and fuzzers need. Any release may change these items.
 
+pub mod sweep;
+
 pub mod crc32c {
     pub use crate::base::crc32c::{crc32c, extend};
 }
