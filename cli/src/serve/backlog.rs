@@ -1,10 +1,17 @@
-//! Limits the memory for answers that clients have not read yet. A request waits until there is room for its answer.
+//! Limits the memory for responses that clients have not read yet.
+//!
+//! A request waits until there is room for its response. If slow clients hold that room, their
+//! connections are closed, which fails all their open calls.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use http_body_util::BodyExt as _;
 use tokio::{
-    sync::{Semaphore, SemaphorePermit, watch},
+    sync::{Semaphore, SemaphorePermit, oneshot, watch},
     time::timeout,
 };
 use tonic::{
@@ -13,97 +20,308 @@ use tonic::{
     codegen::{Bytes, http},
 };
 
-/// Shorter answers do not count, in bytes.
+/// Shorter responses do not count, in bytes.
 const SMALL: usize = 16 << 10;
-/// With this many unread bytes, a connection must wait. No answer counts for more, so one client cannot stop the others.
+/// With this many bytes of unread answers, the requests of a connection must wait.
 const OF_ONE: usize = 4 << 20;
-/// The same for all connections together.
-const OF_ALL: usize = 20 << 20;
+/// With this many unread bytes of all connections, every request must wait.
+const OF_ALL: usize = 48 << 20;
+/// More room for new requests, so that they can pass a queue of slow clients.
+const RESERVE: usize = 32 << 20;
+/// A client is slow if it takes longer than [`SLOW`] to read this many bytes.
+pub const PROGRESS_BYTES: usize = 1 << 20;
+const SLOW: Duration = Duration::from_secs(2);
+/// How often a waiting request looks for slow clients.
+const TICK: Duration = Duration::from_millis(100);
 /// How long a request waits for room before it is refused.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The client of a connection.
 type Peer = Option<super::listener::Peer>;
 
-/// The answers that clients have not read yet.
+/// The responses that clients have not read yet.
 pub struct Backlog {
-    /// Their bytes, for each connection that has some.
-    unread: watch::Sender<HashMap<Peer, usize>>,
-    /// Limits the answers that are being made, whose size is not known yet.
+    state: watch::Sender<State>,
+    /// Limits the responses that are being made, whose size is not known yet.
     workers: Semaphore,
+}
+
+#[derive(Default)]
+struct State {
+    accounts: HashMap<Peer, Account>,
+    /// The unread bytes of all accounts.
+    total: usize,
+    /// How many responses are being made, and how large each of them is likely to be.
+    in_progress: usize,
+    expected_bytes: usize,
+    queue: BTreeSet<Place>,
+    places_given: u64,
+    last_closed: Option<Instant>,
+}
+
+/// What one connection has not read.
+struct Account {
+    unread: usize,
+    /// The part of `unread` that is not events. A stalled watch must not block its client's reads.
+    unread_answers: usize,
+    /// When the client last made progress, or had nothing to read.
+    since: Instant,
+    /// Whether it has ever taken a whole answer.
+    has_read: bool,
+    /// Dropping it closes the connection.
+    open: Option<oneshot::Sender<()>>,
+}
+
+/// The place of a waiting request. The greatest one goes first while slow clients are being closed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    has_read: bool,
+    arrival: u64,
+}
+
+impl State {
+    fn unread(&self, peer: Peer) -> usize {
+        self.accounts.get(&peer).map_or(0, |account| account.unread)
+    }
+
+    fn is_within_own_limit(&self, peer: Peer) -> bool {
+        self.accounts.get(&peer).is_none_or(|account| account.unread_answers < OF_ONE)
+    }
+
+    /// Whether a request may begin. It has a `place` if it has had to wait.
+    fn has_room(&self, peer: Peer, place: Option<Place>) -> bool {
+        let used = self.total + self.in_progress * self.expected_bytes;
+        if self.last_closed.is_none_or(|closed| closed.elapsed() > 2 * SLOW) {
+            return used < OF_ALL;
+        }
+
+        // The queue is likely to hold more slow clients, and each of them takes a while to notice.
+        match place {
+            None => self.unread(peer) == 0 && used < OF_ALL + RESERVE,
+            Some(place) => self.queue.last() == Some(&place) && used < OF_ALL,
+        }
+    }
+
+    /// Closes the connections that have been slow for longest, until the others fit.
+    fn close_slow_connections(&mut self) {
+        let mut open = Vec::from_iter(self.accounts.values_mut().filter(|it| it.open.is_some()));
+        let mut unread: usize = open.iter().map(|account| account.unread).sum();
+        open.retain(|account| account.unread > 0 && account.since.elapsed() > SLOW);
+        open.sort_by_key(|account| account.since);
+
+        for account in open {
+            if unread < OF_ALL {
+                break;
+            }
+            unread -= account.unread;
+            account.open = None;
+            self.last_closed = Some(Instant::now());
+        }
+    }
 }
 
 impl Default for Backlog {
     fn default() -> Self {
         Self {
-            unread: watch::Sender::default(),
+            state: watch::Sender::new(State { expected_bytes: OF_ALL / 2, ..State::default() }),
             workers: Semaphore::new(rayon::current_num_threads().max(4)),
         }
     }
 }
 
 impl Backlog {
-    /// Waits until `peer` may get another answer. Keep the result until [`Backlog::count`] has that answer. The read of a single
-    /// key `is_quick`: it never waits if its client has read all answers.
-    pub async fn turn(
+    /// Changes the state in a way that gives no waiting request its turn.
+    fn update_quietly(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_if_modified(|state| {
+            change(state);
+            false
+        });
+    }
+
+    /// Opens the account of a connection. The result completes when that connection must be closed.
+    pub fn connect(&self, peer: Peer) -> oneshot::Receiver<()> {
+        let (open, closed) = oneshot::channel();
+        self.update_quietly(|state| {
+            state.accounts.retain(|_, account| {
+                account.unread > 0 || account.open.as_ref().is_some_and(|open| !open.is_closed())
+            });
+            // An earlier connection from the same port may still be releasing its responses.
+            let earlier = state.accounts.get(&peer);
+            let (unread, unread_answers) =
+                earlier.map_or((0, 0), |account| (account.unread, account.unread_answers));
+            let (since, open) = (Instant::now(), Some(open));
+            let account = Account { unread, unread_answers, since, has_read: false, open };
+            state.accounts.insert(peer, account);
+        });
+        closed
+    }
+
+    /// Records that `peer` has taken another [`PROGRESS_BYTES`].
+    pub fn record_progress(&self, peer: Peer) {
+        self.update_quietly(|state| {
+            state.accounts.entry(peer).and_modify(|account| account.since = Instant::now());
+        });
+    }
+
+    /// Waits until `peer` may get another answer. The read of a single key `is_quick`, and usually
+    /// needs no turn.
+    pub async fn turn_for_answer(
         &self,
         peer: Peer,
         is_quick: bool,
-    ) -> Result<Option<SemaphorePermit<'_>>, Status> {
-        if is_quick && !self.unread.borrow().contains_key(&peer) {
+    ) -> Result<Option<Turn<'_>>, Status> {
+        let is_free = |state: &State| state.unread(peer) == 0 && state.total < OF_ALL + RESERVE;
+        if is_quick && is_free(&self.state.borrow()) {
             return Ok(None);
         }
-        let has_room = |unread: &HashMap<Peer, usize>| {
-            unread.get(&peer).is_none_or(|own| *own < OF_ONE)
-                && unread.values().sum::<usize>() < OF_ALL
-        };
-        let mut unread = self.unread.subscribe();
-        loop {
-            if timeout(PATIENCE, unread.wait_for(has_room)).await.is_err() {
-                return Err(Status::resource_exhausted(
-                    "clients have not yet read earlier responses",
-                ));
+
+        let mut changes = self.state.subscribe();
+        let turn = async {
+            loop {
+                // This cannot fail, because `self` holds the sender.
+                let _ = changes.wait_for(|state| state.is_within_own_limit(peer)).await;
+                let turn = self.turn(peer).await;
+                if changes.borrow().is_within_own_limit(peer) {
+                    return Some(turn);
+                }
             }
+        };
+        timeout(PATIENCE, turn)
+            .await
+            .map_err(|_| Status::resource_exhausted("clients have not yet read earlier responses"))
+    }
+
+    /// Waits until there is room for another response. Keep the result until that one is counted.
+    pub async fn turn(&self, peer: Peer) -> Turn<'_> {
+        let (mut changes, mut waiting) = (self.state.subscribe(), None::<Waiting<'_>>);
+        loop {
             let worker = self.workers.acquire().await.ok();
-            if has_room(&unread.borrow()) {
-                return Ok(worker);
+            let (place, mut has_room) = (waiting.as_ref().map(|it| it.place), false);
+            self.update_quietly(|state| {
+                has_room = state.has_room(peer, place);
+                state.in_progress += usize::from(has_room);
+            });
+            if has_room {
+                return Turn { backlog: self, _worker: worker };
+            }
+            drop(worker);
+
+            let place = Some(waiting.get_or_insert_with(|| Waiting::new(self, peer)).place);
+            while timeout(TICK, changes.wait_for(|it| it.has_room(peer, place))).await.is_err() {
+                self.update_quietly(State::close_slow_connections);
             }
         }
     }
 
     /// Counts an answer of this many `bytes` for `peer`. Pass the encoded response to [`until_sent`].
-    pub fn count<A>(self: &Arc<Self>, peer: Peer, bytes: usize, answer: A) -> Response<A> {
-        let (mut response, bytes) = (Response::new(answer), bytes.min(OF_ONE));
-        if bytes >= SMALL {
-            self.unread.send_modify(|unread| *unread.entry(peer).or_default() += bytes);
-            response.extensions_mut().insert(Arc::new(Unread {
-                backlog: Arc::clone(self),
-                peer,
-                bytes,
-            }));
+    pub fn count_answer<A>(self: &Arc<Self>, peer: Peer, bytes: usize, answer: A) -> Response<A> {
+        let mut response = Response::new(answer);
+        if let Some(unread) = self.count(peer, bytes, bytes) {
+            response.extensions_mut().insert(unread);
         }
         response
     }
+
+    /// Counts events of this many `bytes` for `peer`, until the result is dropped.
+    pub fn count_events(self: &Arc<Self>, peer: Peer, bytes: usize) -> Option<Arc<Unread>> {
+        self.count(peer, bytes, 0)
+    }
+
+    fn count(self: &Arc<Self>, peer: Peer, bytes: usize, answer: usize) -> Option<Arc<Unread>> {
+        if bytes < SMALL {
+            return None;
+        }
+        self.update_quietly(|state| {
+            // The connection may have ended while its response was made.
+            let account = state.accounts.entry(peer).or_insert_with(|| Account {
+                unread: 0,
+                unread_answers: 0,
+                since: Instant::now(),
+                has_read: false,
+                open: None,
+            });
+            if account.unread == 0 {
+                account.since = Instant::now();
+            }
+            account.unread += bytes;
+            account.unread_answers += answer;
+            state.total += bytes;
+        });
+        Some(Arc::new(Unread { backlog: Arc::clone(self), peer, bytes, answer }))
+    }
 }
 
-/// Counts an answer until it is dropped.
-struct Unread {
-    backlog: Arc<Backlog>,
-    peer: Peer,
-    bytes: usize,
+/// The right to make one response.
+pub struct Turn<'b> {
+    backlog: &'b Backlog,
+    _worker: Option<SemaphorePermit<'b>>,
 }
 
-impl Drop for Unread {
-    fn drop(&mut self) {
-        self.backlog.unread.send_modify(|unread| {
-            let left = unread.remove(&self.peer).map(|own| own - self.bytes);
-            unread.extend(left.filter(|left| *left > 0).map(|left| (self.peer, left)));
+impl Turn<'_> {
+    /// Ends the turn, and expects the next responses to be about as large as these `bytes`.
+    pub fn finish(self, bytes: usize) {
+        self.backlog.update_quietly(|state| {
+            state.expected_bytes = bytes.max(state.expected_bytes / 2);
         });
     }
 }
 
-/// Keeps an answer counted as long as the connection holds any of its bytes.
-pub fn until_sent(mut reply: http::Response<Body>) -> http::Response<Body> {
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.backlog.state.send_modify(|state| state.in_progress -= 1);
+    }
+}
+
+/// Keeps a request in the queue until it is dropped.
+struct Waiting<'b> {
+    backlog: &'b Backlog,
+    place: Place,
+}
+
+impl<'b> Waiting<'b> {
+    fn new(backlog: &'b Backlog, peer: Peer) -> Self {
+        let mut place = Place { has_read: false, arrival: 0 };
+        backlog.update_quietly(|state| {
+            state.places_given += 1;
+            let has_read = state.accounts.get(&peer).is_some_and(|account| account.has_read);
+            place = Place { has_read, arrival: state.places_given };
+            state.queue.insert(place);
+            state.close_slow_connections();
+        });
+        Self { backlog, place }
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.backlog.state.send_if_modified(|state| state.queue.remove(&self.place));
+    }
+}
+
+/// Counts a response until it is dropped.
+pub struct Unread {
+    backlog: Arc<Backlog>,
+    peer: Peer,
+    bytes: usize,
+    /// `bytes` for an answer, and 0 for events.
+    answer: usize,
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        self.backlog.state.send_modify(|state| {
+            state.total -= self.bytes;
+            state.accounts.entry(self.peer).and_modify(|account| {
+                account.unread -= self.bytes;
+                account.unread_answers -= self.answer;
+                account.has_read |= self.answer > 0;
+            });
+        });
+    }
+}
+
+/// Keeps `unread` counted as long as the connection holds any of these `bytes`.
+pub fn counted(bytes: Bytes, unread: Arc<Unread>) -> Bytes {
     struct Counted {
         bytes: Bytes,
         _unread: Arc<Unread>,
@@ -113,7 +331,12 @@ pub fn until_sent(mut reply: http::Response<Body>) -> http::Response<Body> {
             &self.bytes
         }
     }
+    Bytes::from_owner(Counted { bytes, _unread: unread })
+}
+
+/// Keeps an answer counted until the connection has sent all of it.
+pub fn until_sent(mut reply: http::Response<Body>) -> http::Response<Body> {
     let Some(unread) = reply.extensions_mut().remove::<Arc<Unread>>() else { return reply };
-    let counted = move |bytes| Bytes::from_owner(Counted { bytes, _unread: Arc::clone(&unread) });
-    reply.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&counted))))
+    let count = move |bytes| counted(bytes, Arc::clone(&unread));
+    reply.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&count))))
 }

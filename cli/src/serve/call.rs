@@ -1,31 +1,31 @@
 //! A call of a client: reads the request, answers it, and translates errors.
 
-use std::{
-    future::{Future, Ready, ready},
-    pin::Pin,
-    sync::Arc,
-};
+use std::{pin::Pin, sync::Arc};
 
 use etcdsnap_engine::{
     pb::rpcpb::Nothing,
     serve::{Error, Served, access::Check},
 };
+use http_body::Frame;
+use http_body_util::StreamBody;
 use tokio::sync::{
     oneshot,
     watch::{Receiver, Sender},
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{StreamExt as _, once, wrappers::ReceiverStream};
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
-    codegen::http,
-    server::{Grpc, ServerStreamingService, StreamingService, UnaryService},
+    codec::Codec as _,
+    codegen::{Bytes, http},
+    metadata::GRPC_CONTENT_TYPE,
+    server::{Grpc, ServerStreamingService, UnaryService},
 };
 use tonic_prost::ProstCodec;
 
 use super::{
     access_log::{AccessLog, Line, Logged},
-    backlog::Backlog,
+    backlog::{Backlog, counted},
     listener::{Ends, Peer},
     status::{status, too_long},
     tokens::Tokens,
@@ -220,17 +220,34 @@ impl Call {
     }
 
     /// Answers a stream of requests, which `check` permits, with a stream.
-    pub async fn converse<Q, A>(
-        self,
-        check: Check<Q>,
-        answer: fn(Conversation<Q>) -> Answers<A>,
-    ) -> Reply
+    pub fn converse<Q, A>(self, check: Check<Q>, answer: fn(Conversation<Q>) -> Answers<A>) -> Reply
     where
         Q: prost::Message + Default + 'static,
         A: prost::Message + Default + 'static,
     {
-        let method = Converse { client: self.client, check, answer };
-        Grpc::new(ProstCodec::default()).streaming(method, self.request).await
+        let Self { client, request } = self;
+        let (backlog, peer) = (Arc::clone(&client.api.backlog), client.peer);
+        let decoder = ProstCodec::<A, Q>::default().decoder();
+        let requests = Streaming::new_request(decoder, request.into_body(), None, None);
+        let answers = answer(Conversation { client, check, requests });
+
+        // tonic's encoder would keep a buffer of the largest response for as long as the stream lasts.
+        let frames = answers.chain(once(Err(Status::ok("")))).map(move |answer| match answer {
+            Ok(answer) => {
+                let bytes = encode(&answer)?;
+                Ok(Frame::data(match backlog.count_events(peer, bytes.len()) {
+                    Some(unread) => counted(bytes, unread),
+                    None => bytes,
+                }))
+            }
+            Err(status) => {
+                let mut trailers = http::HeaderMap::new();
+                status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
+            }
+        });
+        let mut reply = Reply::new(Body::new(StreamBody::new(frames)));
+        reply.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        reply
     }
 
     /// Refuses a request that would change the store.
@@ -244,6 +261,17 @@ impl Call {
     pub fn unknown(self) -> Reply {
         self.client.refuse(Status::unimplemented(format!("unknown method {}", self.client.path)))
     }
+}
+
+/// Encodes a message for gRPC: a byte that says "not compressed", the length, and the message.
+fn encode(message: &impl prost::Message) -> Result<Bytes, Status> {
+    let too_long = || Status::resource_exhausted("the response is too large for gRPC");
+    let length = u32::try_from(message.encoded_len()).map_err(|_| too_long())?;
+    let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + length as usize);
+    bytes.push(0);
+    bytes.extend(length.to_be_bytes());
+    message.encode(&mut bytes).map_err(|_| too_long())?;
+    Ok(bytes.into())
 }
 
 /// A stream of requests.
@@ -260,6 +288,11 @@ impl<Q: Logged + Send + Sync + 'static> Conversation<Q> {
     /// The state that all calls share.
     pub fn api(&self) -> &Api {
         &self.client.api
+    }
+
+    /// The connection of the client.
+    pub fn peer(&self) -> Option<Peer> {
+        self.client.peer
     }
 
     /// Waits for the next request. Returns `None` if there are no more.
@@ -337,14 +370,20 @@ impl<Q: Logged + Send + Sync + 'static, A: prost::Message + 'static> UnaryServic
         let (api, request) = (client.api.clone(), request.into_inner());
         Box::pin(async move {
             let (peer, is_quick) = (client.peer, request.is_quick());
-            let _turn = api.backlog.turn(peer, is_quick).await?;
+            let turn = api.backlog.turn_for_answer(peer, is_quick).await?;
             let work = move || {
                 client.admit(check, &request)?;
                 answer(&client.api, &request)
             };
             let answer = if is_quick { work() } else { blocking(work).await? };
             api.tell();
-            answer.map(|answer| api.backlog.count(peer, answer.encoded_len(), answer))
+            let answer = answer?;
+            let bytes = answer.encoded_len();
+            let response = api.backlog.count_answer(peer, bytes, answer);
+            if let Some(turn) = turn {
+                turn.finish(bytes);
+            }
+            Ok(response)
         })
     }
 }
@@ -371,28 +410,10 @@ where
         let (api, request) = (client.api.clone(), request.into_inner());
         let (peer, buffered) = (client.peer, self.buffered);
         Box::pin(async move {
-            let _turn = api.backlog.turn(peer, false).await?;
+            let _turn = api.backlog.turn_for_answer(peer, false).await?;
             let request =
                 blocking(move || client.admit(check, &request).map(|()| request)).await??;
-            Ok(api.backlog.count(peer, buffered, answer(api.clone(), request)))
+            Ok(api.backlog.count_answer(peer, buffered, answer(api.clone(), request)))
         })
-    }
-}
-
-/// A method that answers a stream with a stream.
-struct Converse<Q, A> {
-    client: Client,
-    check: Check<Q>,
-    answer: fn(Conversation<Q>) -> Answers<A>,
-}
-
-impl<Q, A: Send + 'static> StreamingService<Q> for Converse<Q, A> {
-    type Response = A;
-    type ResponseStream = Answers<A>;
-    type Future = Ready<Result<Response<Answers<A>>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<Q>>) -> Self::Future {
-        let (client, check, requests) = (self.client.clone(), self.check, request.into_inner());
-        ready(Ok(Response::new((self.answer)(Conversation { client, check, requests }))))
     }
 }

@@ -13,6 +13,7 @@ use tokio::{
     sync::{
         OwnedSemaphorePermit, Semaphore,
         mpsc::{self, Sender},
+        oneshot,
     },
 };
 use tokio_rustls::TlsAcceptor;
@@ -21,6 +22,7 @@ use tonic::transport::server::Connected;
 
 use super::{
     authority::WithAuthority,
+    backlog::{Backlog, PROGRESS_BYTES},
     listener::{Accepted, Bytes, Ends, Listener},
 };
 
@@ -33,6 +35,11 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub struct Connection {
     bytes: WithAuthority<Box<dyn Bytes>>,
     ends: Ends,
+    backlog: Arc<Backlog>,
+    /// Completes when the backlog closes this connection, and is `None` from then on.
+    closed: Option<oneshot::Receiver<()>>,
+    /// The bytes that were sent since the last report to the backlog.
+    sent: usize,
     /// Makes room for another connection when this one ends.
     _place: OwnedSemaphorePermit,
 }
@@ -46,6 +53,7 @@ pub fn scheme(tls: Option<&TlsAcceptor>) -> &'static str {
 pub fn accept(
     mut listener: Listener,
     tls: Option<TlsAcceptor>,
+    backlog: Arc<Backlog>,
 ) -> ReceiverStream<io::Result<Connection>> {
     let (sender, connections) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -59,7 +67,8 @@ pub fn accept(
             match accepted {
                 // A slow handshake must not delay other clients.
                 Ok(accepted) => {
-                    tokio::spawn(agree(accepted, place, tls.clone(), sender.clone()));
+                    let backlog = Arc::clone(&backlog);
+                    tokio::spawn(agree(accepted, place, tls.clone(), backlog, sender.clone()));
                 }
                 // For example, too many files are open. The next attempt may succeed.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -74,6 +83,7 @@ async fn agree(
     accepted: Accepted,
     place: OwnedSemaphorePermit,
     tls: Option<TlsAcceptor>,
+    backlog: Arc<Backlog>,
     sender: Sender<io::Result<Connection>>,
 ) {
     let identified = tokio::time::timeout(PATIENCE, accepted.identify(scheme(tls.as_ref())));
@@ -91,9 +101,30 @@ async fn agree(
     if !matches!(tokio::time::timeout(PATIENCE, bytes.begin()).await, Ok(Ok(()))) {
         return;
     }
-    let connection = Connection { bytes, ends, _place: place };
+    let closed = Some(backlog.connect(Some(ends.peer)));
+    let connection = Connection { bytes, ends, backlog, closed, sent: 0, _place: place };
     // If nobody receives it, the server ends.
     let _ = sender.send(Ok(connection)).await;
+}
+
+impl Connection {
+    /// Fails once the backlog has closed this connection.
+    fn require_open(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        self.closed.take_if(|closed| Pin::new(closed).poll(context).is_ready());
+        match self.closed {
+            Some(_) => Ok(()),
+            None => Err(io::Error::new(io::ErrorKind::TimedOut, "the client reads too slowly")),
+        }
+    }
+
+    fn count_sent(&mut self, bytes: usize) -> usize {
+        self.sent += bytes;
+        if self.sent >= PROGRESS_BYTES {
+            self.sent = 0;
+            self.backlog.record_progress(Some(self.ends.peer));
+        }
+        bytes
+    }
 }
 
 impl Connected for Connection {
@@ -110,6 +141,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.require_open(context)?;
         Pin::new(&mut self.bytes).poll_read(context, out)
     }
 }
@@ -120,7 +152,10 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.bytes.connection).poll_write(context, bytes)
+        self.require_open(context)?;
+        Pin::new(&mut self.bytes.connection)
+            .poll_write(context, bytes)
+            .map_ok(|sent| self.count_sent(sent))
     }
 
     fn poll_write_vectored(
@@ -128,7 +163,10 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.bytes.connection).poll_write_vectored(context, bytes)
+        self.require_open(context)?;
+        Pin::new(&mut self.bytes.connection)
+            .poll_write_vectored(context, bytes)
+            .map_ok(|sent| self.count_sent(sent))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -136,10 +174,12 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.require_open(context)?;
         Pin::new(&mut self.bytes.connection).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.require_open(context)?;
         Pin::new(&mut self.bytes.connection).poll_shutdown(context)
     }
 }

@@ -21,9 +21,7 @@ pub async fn answer(method: &str, call: Call) -> Reply {
         "LeaseLeases" => call.read(access::leases, |served, _: &Nothing| served.leases()).await,
         "LeaseGrant" => call.write(access::user, Served::grant).await,
         "LeaseRevoke" => call.write(access::revoke, Served::revoke).await,
-        "LeaseKeepAlive" if call.is_writable() => {
-            call.converse(access::keep_alive, keep_alive).await
-        }
+        "LeaseKeepAlive" if call.is_writable() => call.converse(access::keep_alive, keep_alive),
         "LeaseKeepAlive" => call.refuse(),
         _ => call.unknown(),
     }

@@ -37,7 +37,7 @@ impl Service<http::Request<Body>> for Api {
             let (service, method) = path.rsplit_once('/').unwrap_or_default();
             Ok(until_sent(match service {
                 "etcdserverpb.KV" => kv::answer(method, call).await,
-                "etcdserverpb.Watch" => watch::answer(method, call).await,
+                "etcdserverpb.Watch" => watch::answer(method, call),
                 "etcdserverpb.Lease" => lease::answer(method, call).await,
                 "etcdserverpb.Cluster" => cluster::answer(method, call).await,
                 "etcdserverpb.Maintenance" => maintenance::answer(method, call).await,

@@ -68,7 +68,7 @@ impl Running {
         let stop = api.end();
         let (url, server) = runtime.block_on(async {
             let (listener, url) = Listener::bind(settings.listen, scheme(tls.as_ref())).await?;
-            let connections = accept(listener, tls);
+            let connections = accept(listener, tls, Arc::clone(&api.backlog));
             let server = Server::builder()
                 .max_concurrent_streams(STREAMS)
                 .http2_keepalive_interval(Some(PING))

@@ -14,10 +14,12 @@ use etcdsnap_engine::{
     pb::rpcpb::{ResponseHeader, WatchAsk, WatchCreateRequest, WatchRequest, WatchResponse},
     serve::{Error, Watched, access},
 };
+use prost::Message as _;
 use tokio::sync::mpsc::{self, Sender};
 use tonic::Status;
 
 use super::{
+    backlog::Unread,
     call::{Answers, Call, Conversation, Reply, blocking},
     fragments::fragments,
     status::{status, stopped},
@@ -32,9 +34,9 @@ const WAITING: usize = 16;
 const NOTIFY: Duration = Duration::from_secs(5);
 
 /// Answers a call of `method`.
-pub async fn answer(method: &str, call: Call) -> Reply {
+pub fn answer(method: &str, call: Call) -> Reply {
     match method {
-        "Watch" => call.converse(access::watch, watch).await,
+        "Watch" => call.converse(access::watch, watch),
         _ => call.unknown(),
     }
 }
@@ -42,8 +44,13 @@ pub async fn answer(method: &str, call: Call) -> Reply {
 fn watch(client: Conversation<WatchRequest>) -> Answers<WatchResponse> {
     let (sender, answers) = mpsc::channel(1);
     tokio::spawn(async move {
-        let stream =
-            Stream { client, watches: BTreeMap::new(), next_id: 0, waiting: VecDeque::new() };
+        let stream = Stream {
+            client,
+            watches: BTreeMap::new(),
+            next_id: 0,
+            waiting: VecDeque::new(),
+            unread: None,
+        };
         if let Err(status) = stream.run(&sender).await {
             // The client may be gone.
             let _ = sender.send(Err(status)).await;
@@ -73,6 +80,8 @@ struct Stream {
     next_id: i64,
     /// Responses that the client has not taken yet.
     waiting: VecDeque<WatchResponse>,
+    /// Counts the events that were last read, until the connection has taken them.
+    unread: Option<Arc<Unread>>,
 }
 
 impl Stream {
@@ -87,7 +96,7 @@ impl Stream {
         let mut last = NO_ID;
         loop {
             let behind = self.behind(last);
-            let can_send = behind.is_some() || !self.waiting.is_empty();
+            let can_send = behind.is_some() || !self.waiting.is_empty() || self.unread.is_some();
             tokio::select! {
                 biased;
                 () = &mut end => return Err(stopped()),
@@ -106,9 +115,16 @@ impl Stream {
                     let Ok(place) = place else { return Ok(()) };
                     if let Some(response) = self.waiting.pop_front() {
                         place.send(Ok(response));
-                    } else if let Some(id) = behind {
+                        continue;
+                    }
+                    self.unread = None;
+                    if let Some(id) = behind {
                         last = id;
-                        self.read(id).await?;
+                        tokio::select! {
+                            read = self.read(id) => read?,
+                            // The read may wait for room for a long time.
+                            () = sender.closed() => return Ok(()),
+                        }
                     }
                 }
                 // This only fails if the server ends.
@@ -248,6 +264,8 @@ impl Stream {
             return Ok(());
         }
         let (watched, from) = (Arc::clone(&watch.watched), watch.next);
+        let (backlog, peer) = (Arc::clone(&self.client.api().backlog), self.client.peer());
+        let turn = backlog.turn(peer).await;
         let batch = blocking(move || served.events(&watched, from)).await?;
         let batch = batch.map_err(|error| status(&error))?;
         watch.next = batch.next;
@@ -262,6 +280,9 @@ impl Stream {
             events: batch.events,
             ..WatchResponse::default()
         };
+        let bytes = response.encoded_len();
+        self.unread = backlog.count_events(peer, bytes);
+        turn.finish(bytes);
         match fragment {
             true => self.waiting.extend(fragments(response)),
             false => self.waiting.push_back(response),

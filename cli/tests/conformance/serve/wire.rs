@@ -1,11 +1,11 @@
 //! Clients of `serve` that speak HTTP/2 by hand. Guards against memory that grows with what a client does not read.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 
 use crate::support::{
@@ -20,10 +20,13 @@ const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 /// A request for all keys.
 const ALL: &[u8] = b"\x0a\x01\0\x12\x01\0";
+/// The flag of the last frame of a call.
+const END_STREAM: u8 = 1;
 
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs::lines(&[Line::V36]);
     suite.add("wire::clients_that_never_read_cost_little_memory", needs(), never_reading);
+    suite.add("wire::stalled_clients_harm_only_themselves", needs(), stalled);
     suite.add("wire::health_and_refusals_are_in_the_access_log", needs(), logged);
 }
 
@@ -52,8 +55,11 @@ fn client(serving: &Serving, path: &str, request: &[u8], calls: u32) -> Result<T
     let message = [&[0, 0, 0, 0, request.len() as u8], request].concat();
     for stream in (0..calls).map(|call| 2 * call + 1) {
         client.write_all(
-            &[frame(HEADERS, 4, stream, &headers.concat()), frame(DATA, 1, stream, &message)]
-                .concat(),
+            &[
+                frame(HEADERS, 4, stream, &headers.concat()),
+                frame(DATA, END_STREAM, stream, &message),
+            ]
+            .concat(),
         )?;
     }
     Ok(client)
@@ -99,6 +105,70 @@ fn never_reading(dir: &Path) -> Result<()> {
     for mut client in silent.into_iter().filter(|_| is_long()) {
         client.read_to_end(&mut Vec::new())?;
     }
+    serving.stop(Signal::TERM)
+}
+
+/// A request to watch all keys from `revision`.
+fn watch_request(revision: u64) -> Vec<u8> {
+    let mut create = [ALL, b"\x18"].concat();
+    prost::encoding::encode_varint(revision, &mut create);
+    [&[0x0a, create.len() as u8], &create[..]].concat()
+}
+
+/// Whether the server has closed this connection without ending its call. Fails if the call has ended.
+fn is_cut_off(client: &mut TcpStream) -> Result<bool> {
+    client.set_nonblocking(true)?;
+    let mut received = Vec::new();
+    let is_open =
+        client.read_to_end(&mut received).is_err_and(|it| it.kind() == ErrorKind::WouldBlock);
+
+    let mut rest = &received[..];
+    while let [high, middle, low, kind, flags, ..] = *rest {
+        let has_ended = [DATA, HEADERS].contains(&kind) && flags & END_STREAM != 0;
+        ensure!(is_open || !has_ended, "a dropped call looks complete");
+        rest = rest.get(9 + u32::from_be_bytes([0, high, middle, low]) as usize..).unwrap_or(&[]);
+    }
+    Ok(!is_open)
+}
+
+fn stalled(dir: &Path) -> Result<()> {
+    use crate::support::ours::{succeed, words};
+
+    let file = dir.join("s.db");
+    succeed(&words(&["bench", "--make"], &file, &["--size", "24MiB"]))?;
+    let serving = Serving::start(&file, &[])?;
+    let list = |flags: &[&str]| {
+        let words = ["get", "", "--prefix", "--command-timeout", "25s"];
+        let ran = ask(Line::V36, &serving.url, &[&words, flags].concat())?;
+        ensure!(ran.code == Some(0), "{ran}");
+        Ok(ran.stdout)
+    };
+    let expected = list(&[])?;
+    let first: serde_json::Value = serde_json::from_slice(&list(&["--limit", "1", "-w", "json"])?)?;
+    // Two fifths of the generated history are not compacted.
+    let from = first["header"]["revision"].as_u64().context("no revision")? * 2 / 3;
+
+    let mut clients = Vec::new();
+    for _ in 0..95 {
+        clients.push(client(&serving, "/etcdserverpb.KV/Range", ALL, 1)?);
+        clients.push(client(&serving, "/etcdserverpb.Watch/Watch", &watch_request(from), 1)?);
+    }
+    let (mut memory, mut slowest) = (0, Duration::ZERO);
+    for _ in 0..4 {
+        let start = Instant::now();
+        ensure!(list(&[])? == expected, "the list differs beside stalled clients");
+        slowest = slowest.max(start.elapsed());
+        std::thread::sleep(Duration::from_secs(1));
+        memory = memory.max(serving.memory());
+    }
+    eprintln!(
+        "conformance: {} MB and {slowest:.1?} for a list beside 190 stalled clients",
+        memory / 1_000_000
+    );
+    ensure!((1..300_000_000).contains(&memory), "{memory} bytes of memory");
+
+    let cut_off = clients.iter_mut().map(is_cut_off).collect::<Result<Vec<_>>>()?;
+    ensure!(cut_off.contains(&true), "no stalled client was dropped");
     serving.stop(Signal::TERM)
 }
 
