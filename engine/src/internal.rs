@@ -72,6 +72,10 @@ pub mod rehearsal {
     pub use crate::jobs::rehearsal::Rehearsal;
 }
 
+pub mod schema {
+    pub use crate::keyspace::schema::compacted;
+}
+
 pub mod shell {
     pub use crate::base::shell::{line, operand, quote};
 }

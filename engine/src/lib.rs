@@ -317,6 +317,7 @@ pub mod salvage {
         Fates, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage, Options, Origin, PageLosses,
         Plan, RecordCounts, Report, Run, SourceFacts, State, Survey, Tier, Tree, Zeros,
     };
+    pub use crate::formats::bolt::salvage::Sizing;
 }
 
 /// The rules for a directory of backups: which of them to keep, and how far each one has been

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use etcdsnap_engine::{schema::servers::Server, shelf::Shard};
+use etcdsnap_engine::{jobs::doctor::Server, shelf::Shard};
 
 use super::{
     Inputs,

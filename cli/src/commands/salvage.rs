@@ -2,12 +2,11 @@
 
 use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
-    bolt::salvage::Sizing,
     finding::{Code, Finding, Place, Severity, counted},
     internal::{archive::has_packed_extension, shell},
     jobs::salvage::{Destination, Options, Salvaged, salvage},
     restore::{self, Target},
-    salvage::{BucketFrom, LostPages, LostRecord},
+    salvage::{BucketFrom, LostPages, LostRecord, Sizing},
 };
 
 use super::{

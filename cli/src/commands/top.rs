@@ -7,13 +7,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
+    internal::schema::compacted,
     jobs::{
         StateRead,
         keys::Which,
         top::{After, Key, Options, Prediction, Records, Sums, Top, top},
     },
     mvcc::stats::{Account, Grouping, MAX_PREFIXES},
-    schema::compacted,
 };
 
 use super::{Context, no_match::NoMatch};

@@ -12,8 +12,8 @@ use etcdsnap_engine::{
     Error, Hint,
     ids::ClusterId,
     internal::node::{self, Data, Node},
+    jobs::doctor::Server,
     member,
-    schema::servers::Server,
 };
 use rustix::fs::{FlockOperation, flock};
 

@@ -10,9 +10,8 @@ use etcdsnap_engine::{
     internal::{node, shell},
     jobs::{
         Words,
-        doctor::{self, Options, Task, doctor_with, release_of},
+        doctor::{self, Options, Server, Task, doctor_with, release_of},
     },
-    schema::servers::Server,
 };
 
 pub use self::render::{render, settle, steps};

@@ -4,7 +4,7 @@ use etcdsnap_engine::{
     finding::counted,
     ids::ClusterId,
     internal::node::{Founding, Voter},
-    schema::servers::Server,
+    jobs::doctor::Server,
     time::Time,
 };
 

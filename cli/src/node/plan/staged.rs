@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use etcdsnap_engine::{internal::node::Relation, schema::servers::Server};
+use etcdsnap_engine::{internal::node::Relation, jobs::doctor::Server};
 
 use super::{
     apply::require_others_stopped_flag,

@@ -15,7 +15,7 @@ use crate::{
     jobs::require_enough_memory,
 };
 
-use crate::keyspace::schema::servers::Server;
+pub use crate::keyspace::schema::servers::Server;
 pub use crate::recovery::diagnose::{
     Verdict, Way,
     cluster::{

@@ -1,7 +1,7 @@
 //! One row for each situation. A row names a file in `testdata/observations`, and may change fields
 //! as `/POINTER=JSON`.
 
-use etcdsnap_engine::{internal::node::Action, schema::servers::Server};
+use etcdsnap_engine::{internal::node::Action, jobs::doctor::Server};
 use serde_json::Value;
 
 use super::parse_request;
