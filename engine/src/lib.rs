@@ -246,6 +246,7 @@ pub mod manifest {
 /// you call [`open`](member::open) yourself, confirm that the files are unchanged before you show a
 /// result. [`with`](member::with) does this for you.
 pub mod member {
+    pub use crate::formats::wal::LogEnd;
     pub use crate::input::member::{
         Base, Commit, Committed, DbState, Error, Lacking, Losses, Moment, NotReplayed, Opened,
         Options, Rebuilt, ReceivedDb, Stray, StrayKind, WalFacts, open, with,

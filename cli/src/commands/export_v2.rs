@@ -4,7 +4,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     finding::counted,
     jobs::export_v2::{V2Entry, export_v2},
-    wal::LogEnd,
+    member::LogEnd,
 };
 
 use super::Context;

@@ -4,8 +4,7 @@ use etcdsnap_engine::{
     Hint,
     finding::counted,
     jobs::StateRead,
-    member::{Base, Commit, Lacking},
-    wal::LogEnd,
+    member::{Base, Commit, Lacking, LogEnd},
 };
 
 use super::{Message, escape, is_verbose};

@@ -316,9 +316,10 @@ impl DataDivergence {
 
     /// The groups of inputs with equal data that may be correct.
     fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
-        self.inputs_grouped_by_data.groups.iter().cloned().filter(|group| {
+        let groups = self.inputs_grouped_by_data.groups.iter().filter(|group| {
             group.iter().any(|&input| !self.inputs_grouped_by_data.is_contradicted_by_wal(input))
-        })
+        });
+        groups.cloned()
     }
 
     /// The indexes of the inputs that hold equal data and come from a majority of the voters, if
