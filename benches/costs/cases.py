@@ -124,13 +124,13 @@ PODS = [
     ),
     Case(
         f"archive scratch/data out/archive {ENDPOINTS}",
-        REVISION,
+        "stored a base snapshot",
         setup=restored_etcd,
         client=wait_for_base,
     ),
     Case(f"serve plain.db --listen {SERVE_ADDRESS}", client=list_with_etcdctl),
     Case(
-        f"kube up plain.db --apiserver {KUBERNETES}/kube-apiserver {DECRYPT}",
+        f"kube up plain.db --scratch --apiserver {KUBERNETES}/kube-apiserver {DECRYPT}",
         client=list_with_kubectl,
     ),
 ]
@@ -162,8 +162,8 @@ CLUSTER = [
     Case("kube who-can plain.db get secrets -A", "system:masters"),
     Case("kube deleted plain.db"),
     Case("kube deleted compressed.db.zst"),
-    Case("kube diff plain.db --from 25"),
-    Case("kube diff compressed.db.zst --from 25"),
+    Case("kube diff plain.db --from 25", exit_code=1),
+    Case("kube diff compressed.db.zst --from 25", exit_code=1),
     Case("kube get compressed.db.zst pods -A"),
     Case("find plain.db app0 -l"),
     Case("report plain.db -o out/report.html", "report.html"),
@@ -178,7 +178,7 @@ CHURN = [
     Case("kube top plain.db", REVISION),
     Case("history plain.db /registry/configmaps/shop/shop-app0-tmp"),
     Case("log plain.db"),
-    Case("diff plain.db --from 2", "configmaps"),
+    Case("diff plain.db --from 2", "configmaps", exit_code=1),
     Case("report plain.db -o out/report.html", "report.html"),
 ]
 

@@ -94,5 +94,5 @@ def list_with_kubectl() -> bytes:
 
 
 def wait_for_base() -> bytes:
-    wait_until(lambda: any(Path("out").rglob("[!.]*.db.zst")))
+    wait_until(lambda: "stored a base snapshot" in OUTPUT.read_text())
     return b""
