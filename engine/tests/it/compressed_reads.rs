@@ -14,7 +14,7 @@ use etcdsnap_engine::{
     KeyValue, Kv, Reader,
     archive::Recipients,
     bolt::{TxId, write::Writer},
-    jobs::{save, serve},
+    jobs::{find, save, serve},
     member::Options,
     pb::{kvpb::RangeRequest, mvccpb, rpcpb::HashKvRequest},
     progress::Silent,
@@ -85,20 +85,32 @@ impl Scattered {
 /// Writes a db with random keys. Some values are empty, many span two chunks, and one spans three.
 fn write_scattered(path: &Path) {
     let mut rng = fastrand::Rng::with_seed(1);
+    let items = (2..2000).map(|main| {
+        let len = if main == 500 { 2 << 20 } else { rng.usize(..60) << 10 };
+        let (key, mut value) = (rng.u64(..).to_string().into_bytes(), vec![0; len]);
+        rng.fill(&mut value);
+        (key, value)
+    });
+    write_db(path, items);
+}
+
+/// Writes a db that has each key and value at a revision of its own.
+fn write_db(path: &Path, mut items: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) {
     let mut writer = Writer::new(File::create(path).unwrap(), Default::default()).unwrap();
     for name in bucket::ALL {
         let mut records = writer.bucket(name.as_bytes(), Default::default()).unwrap();
-        for main in (2..2000).filter(|_| name == bucket::KEY) {
-            let len = if main == 500 { 2 << 20 } else { rng.usize(..60) << 10 };
-            let mut record = mvccpb::KeyValue {
-                key: rng.u64(..).to_string().into_bytes(),
+        if name != bucket::KEY {
+            continue;
+        }
+        for ((key, value), main) in items.by_ref().zip(2..) {
+            let record = mvccpb::KeyValue {
+                key,
                 create_revision: main,
                 mod_revision: main,
                 version: 1,
-                value: vec![0; len],
+                value,
                 lease: 0,
             };
-            rng.fill(&mut record.value);
             let at = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
             records.put(&at.encode(), &record.encode_to_vec()).unwrap();
         }
@@ -277,4 +289,27 @@ fn the_copy_is_dropped_if_other_files_need_its_space() {
 
         assert!(unnamed_files().is_empty());
     });
+}
+
+#[test]
+fn find_reports_all_matches_in_key_order_even_if_they_do_not_fit_into_its_memory() {
+    // With the longer keys, the matches exceed what `find` keeps from its first pass.
+    for key_len in [1, 1 << 20] {
+        let dir = tempfile::tempdir().unwrap();
+        let [plain, packed] = ["plain.db", "packed"].map(|name| dir.path().join(name));
+        let value = |letter: u8| if letter == b'c' { "hay" } else { "needle" };
+        let letters = b'a'..=b't';
+        write_db(&plain, letters.clone().rev().map(|it| (vec![it; key_len], value(it).into())));
+        let mut saving = save::Options::default();
+        saving.packing.level = Some(1);
+        let reader = Reader::open_mapped(&plain).unwrap();
+        reader.save_to(File::create(&packed).unwrap(), &saving).unwrap();
+
+        let mut options = find::Options::default();
+        options.pattern = "needle".to_owned();
+        let letter_of = |found: find::Match| found.key.unwrap().0[0];
+        let found = find::find(&packed, &options, &Silent, letter_of, Vec::new).unwrap();
+
+        assert_eq!(found.answer.sink, Vec::from_iter(letters.filter(|it| *it != b'c')));
+    }
 }

@@ -264,14 +264,14 @@ impl<'f> File<'f> {
         }
         self.finder.each(&gaps, report, |gap| {
             let bytes = self.bytes.get(gap.clone()).filter(|it| !it.is_empty())?;
-            let searched = search_remains(&self.finder.pattern, self.finder.access(), bytes);
+            let searched = search_remains(self.finder.pattern(), self.finder.access(), bytes);
             let location = self.at(Place::OtherBytes, bytes);
             Some(Outcome { key: None, object: None, location, searched })
         })
     }
 
     fn may_match(&self, key: &[u8], value: &[u8]) -> bool {
-        self.finder.wants(key) && self.finder.pattern.may_match(key, value)
+        self.finder.wants(key) && self.finder.pattern().may_match(key, value)
     }
 
     fn offset_of(&self, part: &[u8]) -> Option<usize> {

@@ -1,6 +1,6 @@
 //! Searches the key space: one pass over the stored bytes chooses the few records that are decoded.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use rayon::prelude::*;
 
@@ -24,11 +24,15 @@ use crate::{
 
 /// Number of values whose matches are in memory together.
 pub(super) const BATCH: usize = 256;
+/// How much memory the matches of a compressed snapshot may take until they can be reported in order.
+const KEPT_BYTES: usize = 32 << 20;
 
 /// A search that is ready for any number of inputs.
 pub(in crate::jobs) struct Finder<'f> {
     pub(super) options: &'f Options,
-    pub(super) pattern: Pattern,
+    pattern: Pattern,
+    /// A copy for each thread, because threads that share a pattern take a lock for each search.
+    thread_patterns: Vec<Pattern>,
     pub(super) progress: &'f dyn Progress,
     configuration: Option<Configuration>,
 }
@@ -43,7 +47,14 @@ impl<'f> Finder<'f> {
         let pattern =
             Pattern::new(&options.pattern, options.fixed, options.ignore_case).map_err(invalid)?;
         let configuration = options.encryption_config.as_deref().map(configuration).transpose()?;
-        Ok(Self { options, pattern, progress, configuration })
+        let thread_patterns = vec![pattern.clone(); rayon::current_num_threads()];
+        Ok(Self { options, pattern, thread_patterns, progress, configuration })
+    }
+
+    /// The pattern for the current thread.
+    pub(super) fn pattern(&self) -> &Pattern {
+        let own = rayon::current_thread_index().and_then(|thread| self.thread_patterns.get(thread));
+        own.unwrap_or(&self.pattern)
     }
 
     /// How the input of [`Finder::run`] must be opened.
@@ -100,11 +111,8 @@ impl<'f> Finder<'f> {
         report.existing.retain(|key| !matches!(index.get(&key.0), Ok(None)));
         let has_values = !input.values().are_compressed();
         let lacks_namespace = AtomicBool::new(report.lacks_namespace);
-        // Threads that share a pattern take a lock for each search.
-        let patterns = vec![self.pattern.clone(); rayon::current_num_threads()];
         let read = |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
-            let own = rayon::current_thread_index().and_then(|thread| patterns.get(thread));
-            let (mut found, pattern) = (Vec::new(), own.unwrap_or(&self.pattern));
+            let (mut found, pattern) = (Vec::new(), self.pattern());
             for record in records {
                 let record = record?;
                 let (key, value) = (record.kv.key, record.kv.value);
@@ -134,7 +142,8 @@ impl<'f> Finder<'f> {
         Ok(all)
     }
 
-    /// Each batch of values can cost a pass over the file, so a first pass leaves only those with a result.
+    /// Searches all values in one pass over the file. If the results do not fit into [`KEPT_BYTES`], the values that
+    /// have one are searched again in batches, each of which can cost another pass.
     fn in_compressed(
         &self,
         input: &Input,
@@ -142,11 +151,24 @@ impl<'f> Finder<'f> {
         report: &mut Report<'_>,
     ) -> Result<(), Error> {
         let values = input.values();
-        let has_result = |one: &Candidate<'_>, value: &[u8]| {
-            self.pattern.may_match(one.0.kv.key, value) && self.candidate(one, value).is_some()
+        let result_bytes = AtomicUsize::new(0);
+        let fits = |it: &Outcome| result_bytes.fetch_add(it.len_bytes(), Relaxed) < KEPT_BYTES;
+        let search = |one: &Candidate<'_>, value: &[u8]| {
+            let may_match = self.pattern().may_match(one.0.kv.key, value);
+            let outcome = may_match.then(|| self.candidate(one, value)).flatten();
+            (outcome.is_some(), outcome.filter(fits).map(Box::new))
         };
-        let kept = values.map(&all, |one| one.0.kv.value, self.progress, has_result)?;
-        let kept = all.into_iter().zip(kept).filter(|it| it.1).map(|it| Ok::<_, Error>(it.0));
+        let results = values.map(&all, |one| one.0.kv.value, self.progress, search)?;
+        let (has_result, outcomes): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+        if result_bytes.into_inner() < KEPT_BYTES {
+            return outcomes.into_iter().flatten().try_for_each(|outcome| {
+                self.progress.go_on()?;
+                report.add(*outcome)
+            });
+        }
+        drop(outcomes);
+
+        let kept = all.into_iter().zip(has_result).filter(|it| it.1).map(|it| Ok::<_, Error>(it.0));
         for batch in values.batches(kept, |one| values.len_bytes(one.0.kv.value)) {
             let read = values.map(
                 &batch?,
@@ -206,7 +228,7 @@ impl<'f> Finder<'f> {
             let by_key = || self.names_namespace(key);
             object.map_or_else(by_key, |it| it.belongs_to(namespace)).then_some(())?;
         }
-        let searched = search(&self.pattern, self.access(), (key, value), object);
+        let searched = search(self.pattern(), self.access(), (key, value), object);
         (!searched.hits.is_empty() || searched.unopened.is_some()).then(|| Outcome {
             key: Some(key.into()),
             object: object.as_ref().map(Into::into),

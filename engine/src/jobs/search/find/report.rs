@@ -24,6 +24,17 @@ pub(super) struct Outcome {
     pub searched: Searched,
 }
 
+impl Outcome {
+    /// Estimates its memory. The name of the object repeats a part of the key.
+    pub fn len_bytes(&self) -> usize {
+        let hits = &self.searched.hits;
+        let texts =
+            hits.iter().map(|hit| hit.field.len() + hit.text.as_ref().map_or(0, String::len));
+        let names = 2 * self.key.as_ref().map_or(0, |key| key.0.len());
+        size_of::<Self>() + names + hits.capacity() * size_of::<Hit>() + texts.sum::<usize>()
+    }
+}
+
 pub(in crate::jobs) struct Report<'r> {
     push: &'r mut dyn FnMut(Match) -> io::Result<()>,
     /// The keys with a match, if only the first one counts.
