@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use etcdsnap_benches::Random;
-use etcdsnap_engine::{internal::kube::Version, kube::Object, mvcc::View};
+use etcdsnap_engine::{kube::Object, mvcc::View, testkit::kube::Version};
 use serde_json::{Map, Value, json};
 
 /// Creates pods by number.

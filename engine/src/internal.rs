@@ -26,8 +26,6 @@ pub mod edited {
 
 #[cfg(feature = "kube")]
 pub mod kube {
-    pub use crate::kubernetes::kube::Version;
-
     pub mod changes {
         pub use crate::kubernetes::kube::changes::LEFT_OUT;
     }

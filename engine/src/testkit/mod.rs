@@ -8,7 +8,7 @@ pub mod crc32c {
 
 #[cfg(feature = "kube")]
 pub mod kube {
-    pub use crate::kubernetes::kube::{Encrypted, Stored};
+    pub use crate::kubernetes::kube::{Encrypted, Stored, Version};
 
     pub mod certs {
         pub use crate::kubernetes::kube::certs::{Certificates, may_hold};

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, fs::File, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
-    internal::kube::Version,
     jobs::{Input, kube},
     kube::{Error, Fields, Object, ObjectKey},
     member,
     progress::Silent,
+    testkit::kube::Version,
 };
 use proptest::prelude::*;
 use serde_json::{Deserializer, Value, json};

@@ -6,10 +6,11 @@
 use std::fmt::Write as _;
 
 use etcdsnap_engine::{
-    internal::kube::{Version, view::Resources},
+    internal::kube::view::Resources,
     jobs::kube::get,
     kube::Object,
     progress::Silent,
+    testkit::kube::Version,
     testkit::kube::view::{
         Columns, FieldSelector, Format, LabelSelector, Printer, TableOptions, Template,
     },
