@@ -208,7 +208,7 @@ pub mod diagnose {
 #[cfg(feature = "kube")]
 pub mod kube {
     pub use crate::kubernetes::{
-        kube::{Error, Fields, Object, ObjectKey},
+        kube::{Encrypted, Error, Fields, Object, ObjectKey},
         yaml::Error as YamlError,
     };
 

@@ -3,7 +3,24 @@
 use std::{collections::BTreeMap, fs, io::Read as _, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use etcdsnap_engine::{archive::Recipients, bolt::{Db, write::FreelistKind}, jobs::save, kube::Object, testkit::kube::Stored, pb::{kvpb::RangeRequest, mvccpb::KeyValue, raftpb::{Entry, HardState}, rpcpb::WatchCreateRequest, walpb}, progress::Silent, schema::{RecordKey, Revision}, snapfile, wal::{self, Kind}};
+use etcdsnap_engine::{
+    archive::Recipients,
+    bolt::{Db, write::FreelistKind},
+    jobs::save,
+    kube::Object,
+    pb::{
+        kvpb::RangeRequest,
+        mvccpb::KeyValue,
+        raftpb::{Entry, HardState},
+        rpcpb::WatchCreateRequest,
+        walpb,
+    },
+    progress::Silent,
+    schema::{RecordKey, Revision},
+    snapfile,
+    testkit::kube::Stored,
+    wal::{self, Kind},
+};
 use prost::Message as _;
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ pub mod crc32c {
 
 #[cfg(feature = "kube")]
 pub mod kube {
-    pub use crate::kubernetes::kube::{Encrypted, Stored, Version};
+    pub use crate::kubernetes::kube::{Stored, Version};
 
     pub mod certs {
         pub use crate::kubernetes::kube::certs::{Certificates, may_hold};

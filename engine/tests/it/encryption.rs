@@ -9,15 +9,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
     jobs::Input,
     kube::{
-        Object, ObjectKey,
+        Encrypted, Object, ObjectKey,
         encryption::{Refused, State},
     },
     member,
     progress::Silent,
-    testkit::kube::{
-        Encrypted,
-        encryption::{Configuration, ConfigurationError, audit},
-    },
+    testkit::kube::encryption::{Configuration, ConfigurationError, audit},
 };
 use serde::Deserialize;
 use serde_json::Value;

@@ -8,10 +8,9 @@ use etcdsnap_engine::{
         kube::view::{Resource, Resources},
         yaml,
     },
-    kube::{Fields, Object},
+    kube::{Encrypted, Fields, Object},
     manifest::Manifest,
     testkit::kube::{
-        Encrypted,
         certs::Certificates,
         encryption::Configuration,
         view::{FieldSelector, Format, LabelSelector, Printer, TableOptions, Template},

@@ -106,6 +106,7 @@ impl Opened {
 
     /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes
     /// of the damaged file.
+    #[cfg(feature = "kube")]
     pub(crate) fn carvable_bytes(&self) -> &[u8] {
         self.damaged_db_before_salvage().unwrap_or(&self.db_bytes).bytes()
     }

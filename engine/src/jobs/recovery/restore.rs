@@ -125,6 +125,7 @@ pub struct Restored {
     pub is_suspect: bool,
     /// The token that the member ids were computed from.
     #[serde(skip)]
+    #[cfg(feature = "kube")]
     pub(crate) token: String,
     /// Which state was read. JSON has its findings as `inputFindings`, if there are any.
     #[serde(flatten, serialize_with = "StateRead::serialize_findings")]
@@ -417,6 +418,7 @@ fn describe_restore(
         db_bytes: outcome.db_bytes,
         bump_revision: plan.bump_revision,
         is_suspect: false,
+        #[cfg(feature = "kube")]
         token: plan.token.clone(),
         state: input.how_input_was_read,
     }

@@ -39,10 +39,11 @@ pub(crate) use self::{
 pub use self::{
     execute::Written,
     identity::{Cluster, InitialCluster},
-    json::member_json,
-    plan::{Plan, Restoring},
+    plan::Plan,
     prepare::{Outcome, Prepared},
 };
+#[cfg(feature = "testkit")]
+pub use self::{json::member_json, plan::Restoring};
 pub use crate::base::url::PeerUrl;
 pub use crate::base::url::UrlError;
 pub use error::Error;

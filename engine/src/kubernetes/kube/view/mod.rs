@@ -23,9 +23,11 @@ mod table;
 pub(crate) mod yaml;
 
 pub use arguments::Asked;
+#[cfg(feature = "testkit")]
 pub use columns::Columns;
 pub use error::Error;
 pub use field_selector::FieldSelector;
+#[cfg(feature = "testkit")]
 pub use jsonpath::Template;
 pub use printer::{Form, Format, Piece, Printer};
 pub(crate) use resources::is_version;
