@@ -76,7 +76,7 @@ pub struct Report {
     /// Users whose password was in clear text, as in logs up to 3.4. The password works, but its stored hash differs
     /// from that of the member.
     pub resalted: BTreeSet<Vec<u8>>,
-    /// The bcrypt cost for these passwords: [`password::COST`] like a server's, or less if there are many.
+    /// The bcrypt cost for these passwords: 10 like a server's, or less if there are many.
     pub password_cost: u32,
     /// Index of the entry that removed the member itself. Later entries were not applied.
     pub removed_self: Option<u64>,

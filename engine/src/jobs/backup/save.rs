@@ -44,7 +44,7 @@ pub struct Options {
     pub read_back: bool,
     /// Whether to verify the input without writing anything.
     pub dry_run: bool,
-    /// The root of a kubeadm node, usually `/`, whose [files](node_files) go into a tar beside the
+    /// The root of a kubeadm node, usually `/`, whose files go into a tar beside the
     /// snapshot. This needs encryption.
     #[cfg(feature = "kube")]
     pub node_files: Option<std::path::PathBuf>,
