@@ -12,7 +12,7 @@ use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
 
 use crate::{
     hint,
-    output::{self, Guarded, Spool, error_line, for_terminal},
+    output::{self, Guarded, Spool, error_line, visible},
     secret,
 };
 
@@ -104,7 +104,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
         next.is_some() && (hint::is_about_damaged_db(*hint) || *hint == Hint::Verify)
     });
     let text = with_hint(format!("error: {error:#}"), SystemFault::of(error.as_ref()), hint);
-    say(&for_terminal(text.as_bytes()));
+    say(&visible(text.as_bytes()));
 
     offer_explanation(quiet);
     next.into_iter().for_each(|command| say_command("next: ", command));
@@ -127,7 +127,7 @@ pub fn offer_explanation(quiet: bool) {
 
 /// Prints the error and what to do next.
 pub fn say_error(error: &anyhow::Error) {
-    say(&for_terminal(format!("error: {}", sentence(error)).as_bytes()));
+    say(&visible(format!("error: {}", sentence(error)).as_bytes()));
 }
 
 /// Describes the error and what to do next in one sentence.
@@ -179,7 +179,7 @@ pub fn say_whole(line: &str) {
 
 /// Prints a command after `first`, such as `next: `, on standard error.
 pub fn say_command(first: &str, command: &str) {
-    let line = output::error_command_line(first, &for_terminal(command.as_bytes()));
+    let line = output::error_command_line(first, &visible(command.as_bytes()));
     let _ = io::stderr().write_all(line.as_bytes());
 }
 
@@ -218,7 +218,7 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
                 "error: internal error (a bug in etcdsnap); please report it, and include the command that you ran: {info}"
             ),
         };
-        say(&for_terminal(line.as_bytes()));
+        say(&visible(line.as_bytes()));
     }));
     panic::catch_unwind(work).unwrap_or_else(|_| Exit::Failure.into())
 }

@@ -152,7 +152,7 @@ impl Ui {
         if self.quiet.load(Ordering::Relaxed) {
             return;
         }
-        let lines = output::error_line(&output::for_terminal(sentence.as_bytes()));
+        let lines = output::error_line(&output::visible(sentence.as_bytes()));
         let say = || {
             let _ = io::stderr().lock().write_all(lines.as_bytes());
         };

@@ -212,10 +212,10 @@ fn make(
 fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -> Result<String> {
     let render = |block| match block {
         Block::Line(line) if line.is_empty() || output::is_verbose() => {
-            output::for_terminal(line.as_bytes()) + "\n"
+            output::visible(line.as_bytes()) + "\n"
         }
         Block::Line(line) => {
-            output::within("", &output::for_terminal(line.as_bytes()), Some(BRIEF_COLUMNS))
+            output::within("", &output::visible(line.as_bytes()), Some(BRIEF_COLUMNS))
         }
         Block::Table { headers, rows } => {
             let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)))

@@ -8,7 +8,7 @@ use crate::{
     args::{self, Format, Reading},
     exit::{Answer, Exit},
     input,
-    output::{self, Listing, LongText, Piece, for_terminal},
+    output::{self, Listing, LongText, Piece, visible},
 };
 
 /// Prints one record per line, in file order.
@@ -45,7 +45,7 @@ fn line(record: &Carved) -> String {
     let Carved { revision, sub, page, offset, source, confidence, state, tier, .. } = record;
     let content = content(record);
     let whole = if record.complete { "complete" } else { "truncated" };
-    let key = for_terminal(&record.key.0);
+    let key = visible(&record.key.0);
     format!(
         "{revision}/{sub}  {key}  {content}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}  state {state} ({tier})\n"
     )
@@ -67,8 +67,7 @@ fn terminal_row(listing: Listing, record: &Carved) -> String {
     ]);
 
     let truncated = if record.complete { "" } else { " (truncated)" };
-    let mut text =
-        listing.row(&cells, &format!("{}{truncated} ({tier})", for_terminal(&record.key.0)));
+    let mut text = listing.row(&cells, &format!("{}{truncated} ({tier})", visible(&record.key.0)));
     if output::is_verbose() {
         text += &listing.continued(&format!("{source}, offset {offset:#x}"));
     }

@@ -25,7 +25,7 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::{
     exit::say_whole,
-    output::{NO_COMMAND, for_terminal, interval, is_argument, is_operand, shown_key},
+    output::{NO_COMMAND, interval, is_argument, is_operand, shown_key, visible},
 };
 
 /// Keys that an input may have lost. The search only adds advice, so its errors are ignored.
@@ -146,7 +146,7 @@ impl Lost<'_> {
             _ => self.for_keys(&before.which, moment),
         };
         match line {
-            Some(line) => say_whole(&format!("undo: {}", for_terminal(line.as_bytes()))),
+            Some(line) => say_whole(&format!("undo: {}", visible(line.as_bytes()))),
             None => self.context.warn(&format!("note: {NO_COMMAND}")),
         }
     }

@@ -12,7 +12,7 @@ use crate::{
     args::Input,
     exit::{Answer, Exit, say},
     input,
-    output::{self, LongText, Piece, for_terminal},
+    output::{self, LongText, Piece, visible},
 };
 
 /// Prints all keys and directories. The output is always JSON: one object, with one key per line.
@@ -39,7 +39,7 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
             // If a WAL was applied, its state was already reported.
             if answered.state.report.is_none() {
                 let line = format!("damage: {at}: {damage}; later changes are missing");
-                say(&for_terminal(line.as_bytes()));
+                say(&visible(line.as_bytes()));
             }
             Exit::Damage
         }

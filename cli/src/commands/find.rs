@@ -18,7 +18,7 @@ use crate::{
     args::{Find, Format},
     exit::{Answer, Exit, fail_code, say, sentence},
     input,
-    output::{self, LongText, Piece, Table, for_terminal},
+    output::{self, LongText, Piece, Table, visible},
 };
 
 const HEADERS: [&str; 4] = ["KEY", "PLACE", "FIELD", "TEXT"];
@@ -132,10 +132,10 @@ fn on_shelf(context: &Context, args: &Find, shelf: &Shelf, options: &Options) ->
 /// Also with `--quiet`, because it changes what the answer means.
 fn say_unopened(input: &str, Unopened { reason, values, first, file, .. }: &Unopened) {
     let values = file.clone().unwrap_or_else(|| counted(*values, "value", "values"));
-    let first = first.as_ref().map(|key| format!("; the first is {}", for_terminal(&key.0)));
+    let first = first.as_ref().map(|key| format!("; the first is {}", visible(&key.0)));
     let line =
         format!("warning: {input}{values} not searched: {reason}{}", first.unwrap_or_default());
-    say(&for_terminal(line.as_bytes()));
+    say(&visible(line.as_bytes()));
 }
 
 /// Also with `--quiet`, because a misspelt namespace has no match either.
@@ -161,7 +161,7 @@ fn say_flags<'u>(
 }
 
 fn key(one: &Match) -> String {
-    one.key.as_ref().map(|key| for_terminal(&key.0)).unwrap_or_default()
+    one.key.as_ref().map(|key| visible(&key.0)).unwrap_or_default()
 }
 
 fn text(one: &Match) -> &str {
@@ -182,7 +182,7 @@ fn line(key: &str, one: &Match) -> String {
 }
 
 fn place(at: &Location) -> String {
-    let file = for_terminal(at.file.as_deref().unwrap_or_default().as_bytes());
+    let file = visible(at.file.as_deref().unwrap_or_default().as_bytes());
     let revision = output::or_dash(at.revision);
     match at.place {
         Place::Current => "current".to_owned(),

@@ -5,7 +5,7 @@ use std::io;
 use etcdsnap_engine::jobs::{FromWal, HistoryCoverage, Sink, StateRead, WalPeriod};
 
 use super::Context;
-use crate::output::{LongText, Piece, Spool, for_terminal};
+use crate::output::{LongText, Piece, Spool, visible};
 
 /// Says that the history is compacted, unless the coverage of `state` has, and how to get older
 /// changes. `past` is the flag of that name.
@@ -65,7 +65,7 @@ pub fn outcome_marks(from_wal: Option<&FromWal>) -> String {
 }
 
 pub fn user_mark(user: Option<&str>) -> String {
-    user.map(|user| format!(" (etcd user {})", for_terminal(user.as_bytes()))).unwrap_or_default()
+    user.map(|user| format!(" (etcd user {})", visible(user.as_bytes()))).unwrap_or_default()
 }
 
 /// Formats a revision or a version, which is 0 if it is not proven.

@@ -33,7 +33,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit, engine_sentence, say},
     input,
-    output::{self, Table, for_terminal},
+    output::{self, Table, visible},
     request::Request,
     task,
 };
@@ -115,7 +115,7 @@ impl Words for Spoken {
             true => format!("error: {sentence}"),
             false => format!("error: {}: {sentence}", path.display()),
         };
-        say(&for_terminal(line.as_bytes()));
+        say(&visible(line.as_bytes()));
     }
 }
 

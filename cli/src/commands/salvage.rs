@@ -18,7 +18,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
     input,
-    output::{self, Table, Tone, escape, finding_line, for_terminal, wrapped},
+    output::{self, Table, Tone, escape, finding_line, visible, wrapped},
 };
 
 /// Maximum number of items of each kind to print. JSON has all of them.
@@ -183,9 +183,9 @@ fn simple(answer: &Salvaged) -> String {
     let doubtful = answer
         .doubtful
         .iter()
-        .map(|one| format!("{}  {} ({})", for_terminal(&one.key.0), one.revision, one.doubt));
+        .map(|one| format!("{}  {} ({})", visible(&one.key.0), one.revision, one.doubt));
     text += &list("unverified keys:", doubtful, keys.doubtful);
-    let missing = answer.possibly_missing.iter().map(|key| for_terminal(&key.0));
+    let missing = answer.possibly_missing.iter().map(|key| visible(&key.0));
     let title = "keys that the WAL puts, but that may be missing:";
     text += &list(title, missing, answer.possibly_missing.len() as u64);
     for line in output::findings(&other_findings(answer)) {
@@ -214,7 +214,7 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
         facts.push(("page size", format!("{} ({})", source.page_size, source.sizing.as_str())));
     }
     for bucket in report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree) {
-        let (name, from) = (for_terminal(bucket.name.as_bytes()), bucket.from.as_str());
+        let (name, from) = (visible(bucket.name.as_bytes()), bucket.from.as_str());
         let records = counted(bucket.records, "record", "records");
         facts.push(("bucket", format!("{name} has {records} ({from})")));
     }
@@ -272,7 +272,7 @@ fn lost_pages(lost: &LostPages) -> String {
     };
     let bucket = match lost.bucket.as_str() {
         "" => String::new(),
-        name => format!(" of bucket {}", for_terminal(name.as_bytes())),
+        name => format!(" of bucket {}", visible(name.as_bytes())),
     };
     format!("{pages}{bucket}: {}", lost.why)
 }
@@ -280,7 +280,7 @@ fn lost_pages(lost: &LostPages) -> String {
 fn lost_record(lost: &LostRecord) -> String {
     let unknown = |what: &str| format!("unknown {what}");
     let revision = lost.revision.map(|revision| format!("revision {revision}"));
-    let key = lost.key.as_ref().map(|key| format!("key {}", for_terminal(&key.0)));
+    let key = lost.key.as_ref().map(|key| format!("key {}", visible(&key.0)));
     let (revision, key) =
         (revision.unwrap_or_else(|| unknown("revision")), key.unwrap_or_else(|| unknown("key")));
     format!("page {} element {}: {revision}, {key}", lost.page, lost.index)
@@ -316,7 +316,7 @@ fn next(answer: &Salvaged) -> String {
     if let Some(old) = &answer.old_cluster {
         let flags = shell::line(["--all-members", "--initial-cluster", old]);
         text += "To keep the old members, run salvage with these flags:\n";
-        text += &output::command_line("  ", &for_terminal(flags.as_bytes()));
+        text += &output::command_line("  ", &visible(flags.as_bytes()));
     }
     if answer.output.dry_run {
         text += &output::render_planned_files(&answer.planned);

@@ -21,7 +21,7 @@ use crate::{
     args::{Format, Period, Reading, When},
     exit::{say, with_hint},
     input,
-    output::{self, Table, for_terminal, or_dash},
+    output::{self, Table, or_dash, visible},
 };
 
 /// Lists the backups at `path`, unless it is one input.
@@ -52,7 +52,7 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
     for backup in &traced.backups {
         let name = name(backup);
         if let Some(cause) = &backup.gap_cause {
-            let why = for_terminal(cause.message.as_bytes());
+            let why = visible(cause.message.as_bytes());
             say(&with_hint(format!("warning: gap: {name} was not read: {why}"), cause.fault, None));
         } else if backup.goes_back {
             context.warn(&format!(
@@ -167,15 +167,11 @@ pub fn render<T: Serialize>(
 
 /// The key of `trace`, safe for a terminal.
 pub fn key<T>(trace: &Trace<T>) -> String {
-    if trace.key.0.is_empty() {
-        "(bytes without a key)".to_owned()
-    } else {
-        for_terminal(&trace.key.0)
-    }
+    if trace.key.0.is_empty() { "(bytes without a key)".to_owned() } else { visible(&trace.key.0) }
 }
 
 fn name(backup: &Backup) -> String {
-    for_terminal(backup.path.as_os_str().as_bytes())
+    visible(backup.path.as_os_str().as_bytes())
 }
 
 /// The events of a key in order, with the gaps between them.

@@ -15,7 +15,7 @@ use crate::{
     args::{Format, Wal},
     exit::{Answer, Exit, say},
     input,
-    output::{self, Listing, LongText, Piece, for_terminal, short_interval},
+    output::{self, Listing, LongText, Piece, short_interval, visible},
 };
 
 /// Maximum number of characters to print of a request, or of one of its fields.
@@ -72,13 +72,13 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
         let warning = format!(
             "warning: the WAL was not compared with its db, so the listing may not show the outcome of every entry and may be missing the last entries: {reason}"
         );
-        say(&for_terminal(warning.as_bytes()));
+        say(&visible(warning.as_bytes()));
     }
     if let Some(alone) = &listed.head.alone {
         context.warn(&format!("a WAL without a db: {alone}"));
     }
     if let Some(damage) = &listed.head.damage {
-        say(&for_terminal(format!("damage: {damage}").as_bytes()));
+        say(&visible(format!("damage: {damage}").as_bytes()));
     }
     let exit = if listed.head.damage.is_some() { Exit::Damage } else { Exit::Success };
     Ok(Answer::long(listed.sink.finish("", false)?, exit))
@@ -116,7 +116,7 @@ fn fields(record: &Record) -> String {
         ("Proposer", record.proposer.map(|member| member.to_string()).unwrap_or_default()),
         ("ProposerStart", record.proposer_start.map(|time| time.to_string()).unwrap_or_default()),
         ("Written", record.written.as_ref().map(short_interval).unwrap_or_default()),
-        ("Request", for_terminal(json_text(&readable(&record.request, usize::MAX)).as_bytes())),
+        ("Request", visible(json_text(&readable(&record.request, usize::MAX)).as_bytes())),
     ])
 }
 
@@ -174,7 +174,7 @@ fn terminal_row(listing: Listing, record: &Record) -> String {
 fn summary(record: &Record) -> Vec<String> {
     let field = |(name, value): (String, Value)| {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        format!("{name}={}", cut(&for_terminal(value.as_bytes()), SHOWN))
+        format!("{name}={}", cut(&visible(value.as_bytes()), SHOWN))
     };
     let fields = readable(&record.request, SHOWN).into_iter();
     fields
@@ -188,7 +188,7 @@ fn user(record: &Record) -> Option<String> {
     // The leader revokes an expired lease under root's name.
     let may_be_expiry = user == "root" && record.kind == Some("lease-revoke");
     let expiry = if may_be_expiry { "expiry or " } else { "" };
-    Some(format!("{expiry}user {}", for_terminal(user.as_bytes())))
+    Some(format!("{expiry}user {}", visible(user.as_bytes())))
 }
 
 fn proposer(record: &Record) -> Option<String> {
@@ -199,7 +199,7 @@ fn proposer(record: &Record) -> Option<String> {
 
 /// Formats the beginning of the request as JSON text.
 fn request(record: &Record) -> String {
-    cut(&for_terminal(&changes_first(record)), SHOWN)
+    cut(&visible(&changes_first(record)), SHOWN)
 }
 
 /// Describes a record, beginning with what matters most.
@@ -249,7 +249,7 @@ fn readable(fields: &Map<String, Value>, most_chars: usize) -> Map<String, Value
         let (name, value) = match str::from_utf8(&bytes) {
             Ok(text) if matches!(name, "key" | "rangeEnd") => (name.to_owned(), text.into()),
             Err(_) if matches!(name, "key" | "rangeEnd") => {
-                (name.to_owned(), for_terminal(&bytes).into())
+                (name.to_owned(), visible(&bytes).into())
             }
             Ok(text) if !is_binary(text) => (name.to_owned(), cut(text, most_chars).into()),
             _ => (format!("{name}Bytes"), bytes.len().into()),

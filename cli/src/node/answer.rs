@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::{Journal, PlanExecutor};
 use crate::{
-    output::{command_line, for_terminal, wrapped},
+    output::{command_line, visible, wrapped},
     request::Request,
 };
 
@@ -69,7 +69,7 @@ impl PlanExecutor<'_> {
 
     pub(super) fn answer(&self) -> Result<()> {
         let (host, journal) = (self.host, self.plan.data_dir_swap.as_ref());
-        let name = for_terminal(host.node.name.as_bytes());
+        let name = visible(host.node.name.as_bytes());
         let losses = journal.map_or(&[][..], |it| &it.accepted_data_losses);
         let word = match journal.map(|it| it.goal) {
             Some(Goal::Rejoin) => "REJOINED: ",
@@ -133,7 +133,7 @@ impl PlanExecutor<'_> {
             );
         }
         if !journal.vanishing_nodes.is_empty() {
-            let nodes = for_terminal(journal.vanishing_nodes.join(" ").as_bytes());
+            let nodes = visible(journal.vanishing_nodes.join(" ").as_bytes());
             text += &wrapped(
                 "",
                 &format!(
@@ -149,10 +149,9 @@ impl PlanExecutor<'_> {
             (Some(back), _) => {
                 format!("to roll back to the old data:\n{}", command_line("  ", &back.to_string()))
             }
-            (None, Some(aside)) => format!(
-                "the old data stays in {}\n",
-                for_terminal(aside.as_os_str().as_encoded_bytes())
-            ),
+            (None, Some(aside)) => {
+                format!("the old data stays in {}\n", visible(aside.as_os_str().as_encoded_bytes()))
+            }
             (None, None) => "there is no old data to roll back to\n".to_owned(),
         }
     }

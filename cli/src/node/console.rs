@@ -11,7 +11,7 @@ use super::observation::Alternative;
 use crate::{
     args::Format,
     context::Context,
-    output::{self, command_line, for_terminal, wrapped},
+    output::{self, command_line, visible, wrapped},
 };
 
 /// The user of a command that changes a node.
@@ -35,7 +35,7 @@ impl<'c> Console<'c> {
 
     /// Prints a line. The work goes on if nobody reads it any more.
     pub fn say(&self, lead: &str, text: &str) {
-        self.print(&wrapped(lead, &for_terminal(text.as_bytes())));
+        self.print(&wrapped(lead, &visible(text.as_bytes())));
     }
 
     pub fn show_choices(&self, choices: &[Alternative]) {
@@ -81,7 +81,7 @@ impl<'c> Console<'c> {
 
 impl Alternative {
     pub fn lines(&self) -> String {
-        let [keeps, command] = [&self.keeps, &self.command].map(|it| for_terminal(it.as_bytes()));
+        let [keeps, command] = [&self.keeps, &self.command].map(|it| visible(it.as_bytes()));
         wrapped("to keep ", &format!("{keeps}:")) + &command_line("  ", &command)
     }
 }

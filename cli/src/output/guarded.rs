@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 
-use super::for_terminal;
+use super::visible;
 
 /// Escapes what it is given, line by line. The caller must flush it.
 pub struct Guarded<W> {
@@ -32,7 +32,7 @@ impl<W: Write> Guarded<W> {
                     }
                 }
             }
-            text += &for_terminal(chunk.invalid());
+            text += &visible(chunk.invalid());
         }
         self.pending.clear();
         self.out.write_all(text.as_bytes())
@@ -40,7 +40,7 @@ impl<W: Write> Guarded<W> {
 }
 
 fn is_safe(letter: char) -> bool {
-    letter < '\x7f' || for_terminal(letter.encode_utf8(&mut [0; 4]).as_bytes()).starts_with(letter)
+    letter < '\x7f' || visible(letter.encode_utf8(&mut [0; 4]).as_bytes()).starts_with(letter)
 }
 
 impl<W: Write> Write for Guarded<W> {

@@ -17,7 +17,7 @@ mod wrap;
 
 pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use coverage::{covered_range, unexpected_gaps};
-pub use etcdsnap_engine::internal::text::{size as bytes, visible as for_terminal};
+pub use etcdsnap_engine::internal::text::{size as bytes, visible};
 pub use findings::{
     explanation, finding, finding_message, findings, plain_message, unnamed, with_hints_and_code,
 };
@@ -83,11 +83,7 @@ pub fn fields(pairs: &[(&str, String)]) -> String {
 /// Formats a key or value for use within a line. Escapes control and invisible characters, even in a pipe, where a
 /// line break would split the line. With `hex`, formats all bytes like etcdctl's `--hex`: `\x6b\x31`.
 pub fn shown_key(bytes: &[u8], hex: bool) -> String {
-    if hex {
-        bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect()
-    } else {
-        for_terminal(bytes)
-    }
+    if hex { bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect() } else { visible(bytes) }
 }
 
 /// Formats a value, or a dash if it is not known.

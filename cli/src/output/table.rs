@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{for_terminal, terminal, wrap::within};
+use super::{terminal, visible, wrap::within};
 
 /// These columns contain names, which are aligned to the left in every table.
 const NAMES: [&str; 6] = ["FILE", "PATH", "KEY", "PREFIX", "JOB", "PEER"];
@@ -56,7 +56,7 @@ impl Table {
 
     /// Adds a row with one cell for each header. Escapes the cells, because a line break would destroy the layout.
     pub fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(cells.iter().map(|cell| for_terminal(cell.trim().as_bytes())).collect());
+        self.rows.push(cells.iter().map(|cell| visible(cell.trim().as_bytes())).collect());
     }
 
     /// Formats the table. If the terminal is too narrow, omits the frame, and then the columns that are

@@ -7,12 +7,12 @@ use std::{
 
 use etcdsnap_engine::finding::Severity;
 
-use super::for_terminal;
+use super::visible;
 
 /// Escapes control characters in text for people. It does so in a file or pipe too, because a pager or `grep` passes
 /// them on to the terminal, and because standard error may be a terminal when standard output is not.
 pub fn escape(text: &str) -> String {
-    for_terminal(text.as_bytes())
+    visible(text.as_bytes())
 }
 
 /// Returns the width of standard output in columns, or `None` if it is unlimited, as in a pipe. An exported `COLUMNS`

@@ -17,7 +17,7 @@ use super::Context;
 use crate::{
     args::{Arguments, documented},
     input,
-    output::for_terminal,
+    output::visible,
 };
 
 /// Shells become slow with more words, or with longer ones.
@@ -109,6 +109,6 @@ fn segments(
 fn segment(key: &[u8], typed_bytes: usize) -> Option<String> {
     let slash = key.iter().skip(typed_bytes).position(|byte| *byte == b'/');
     let cut = key.get(..slash.map_or(key.len(), |at| typed_bytes + at + 1))?;
-    let shown = (cut.len() <= MAX_WORD_BYTES).then(|| for_terminal(cut))?;
+    let shown = (cut.len() <= MAX_WORD_BYTES).then(|| visible(cut))?;
     (shown.as_bytes() == cut && !shown.starts_with('-')).then_some(shown)
 }

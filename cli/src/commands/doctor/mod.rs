@@ -20,7 +20,7 @@ use crate::{
     args::{self, Format, Reading},
     exit::{Answer, Exit, engine_sentence},
     input,
-    output::{command_line, for_terminal},
+    output::{command_line, visible},
     request::Request,
     task,
 };
@@ -85,7 +85,7 @@ fn objects_check(context: &Context, judged: &doctor::Answer, options: &Options) 
         options.wal_dirs.get(place).filter(|_| options.wal_dirs.len() == judged.members.len());
     let words = [shell::operand(Path::new(path)).into_owned()].into_iter();
     let words = shell::line(words.chain(opening(context, wal_dir.map(PathBuf::as_path))));
-    let command = format!("etcdsnap kube check {}", for_terminal(words.as_bytes()));
+    let command = format!("etcdsnap kube check {}", visible(words.as_bytes()));
     Some(command_line("If the API server fails, run: ", &command))
 }
 

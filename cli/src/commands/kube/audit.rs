@@ -14,7 +14,7 @@ use crate::{
     args::kube::Audit,
     commands::past,
     exit::{Answer, Exit},
-    output::{LongText, Piece, for_terminal},
+    output::{LongText, Piece, visible},
 };
 
 /// Prints one event per line, in every format.
@@ -31,7 +31,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     let Answered { answer: found, state, .. } = objects::told(context, found);
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
-        let reason = for_terminal(reason.as_bytes());
+        let reason = visible(reason.as_bytes());
         context.warn(&format!(
             "warning: cannot determine the client or the object uid for {events}: {reason}"
         ));

@@ -25,7 +25,7 @@ use crate::{
     },
     commands::deletion::opening,
     exit::{Answer, Exit, say},
-    output::{self, Table, for_terminal},
+    output::{self, Table, visible},
 };
 
 /// Maximum number of objects that another command names for each severity.
@@ -157,16 +157,16 @@ fn delete(key: &OsStr) -> String {
 
 fn name(one: &Flawed) -> String {
     let slash = if one.namespace.is_empty() { "" } else { "/" };
-    for_terminal(format!("{} {}{slash}{}", one.resource, one.namespace, one.name).as_bytes())
+    visible(format!("{} {}{slash}{}", one.resource, one.namespace, one.name).as_bytes())
 }
 
 fn key(one: &Flawed) -> String {
-    for_terminal(&one.key.0)
+    visible(&one.key.0)
 }
 
 fn reason(one: &Flawed) -> String {
     let colon = if one.field.is_empty() { "" } else { ": " };
-    for_terminal(format!("{}{colon}{}", one.field, one.reason).as_bytes())
+    visible(format!("{}{colon}{}", one.field, one.reason).as_bytes())
 }
 
 fn simple(checked: &Checked, repairs: &[Vec<Repair>]) -> String {
@@ -183,11 +183,11 @@ fn simple(checked: &Checked, repairs: &[Vec<Repair>]) -> String {
         }
         for (at, way) in ways.iter().enumerate() {
             let lead = if at == 0 { "repair" } else { "or" };
-            text += &format!("  {lead}: {}\n", for_terminal(way.why.as_bytes()));
+            text += &format!("  {lead}: {}\n", visible(way.why.as_bytes()));
             if way.deletes_object && way.command.is_some() && !output::is_verbose() {
                 text += "    add --verbose to see the command\n";
             } else if let Some(command) = &way.command {
-                text += &output::command_line("    ", &for_terminal(command.as_bytes()));
+                text += &output::command_line("    ", &visible(command.as_bytes()));
             }
         }
     }

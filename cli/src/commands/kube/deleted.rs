@@ -22,7 +22,7 @@ use crate::{
         kube::{self, Form},
     },
     exit::{Answer, Exit},
-    output::{self, LongText, Piece, Spool, escape, for_terminal, interval, short_interval},
+    output::{self, LongText, Piece, Spool, escape, interval, short_interval, visible},
 };
 
 /// Lists deleted objects.
@@ -135,7 +135,7 @@ fn document(deleted: &Deleted) -> String {
     let comment = format!("{kind}/{name}{namespace}: deleted {when}; found in: {}", place(deleted));
     let object = deleted.object.as_ref().map(|object| yaml_document(object.json().clone()));
     // A line feed in a name must not end the comment.
-    let comment = for_terminal(comment.as_bytes());
+    let comment = visible(comment.as_bytes());
     format!("---\n# {comment}\n{}", object.unwrap_or_default())
 }
 
@@ -148,7 +148,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
             context.warn(&warning);
             continue;
         }
-        let name = for_terminal(missing.name.as_bytes());
+        let name = visible(missing.name.as_bytes());
         context.warn(&match missing.exists {
             true if !context.in_readable_part().is_empty() => {
                 format!("warning: no deletion of {name} was found{}", context.in_readable_part())
@@ -159,7 +159,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     for (reason, objects) in &summary.unreadable {
         let (objects, reason) =
-            (counted(*objects, "object", "objects"), for_terminal(reason.as_bytes()));
+            (counted(*objects, "object", "objects"), visible(reason.as_bytes()));
         context.warn(&format!("warning: {objects} cannot be read: {reason}"));
     }
     objects::offer_key(context, &args.input, summary.unreadable.len());
@@ -260,7 +260,7 @@ impl Sink<Option<Piece>> for Text {
     fn push(&mut self, piece: Option<Piece>) -> io::Result<()> {
         match (self, piece) {
             (Self::Table(layout), Some(Piece::Row(cells))) => {
-                let cells = cells.iter().map(|cell| for_terminal(cell.as_bytes()));
+                let cells = cells.iter().map(|cell| visible(cell.as_bytes()));
                 layout.line(&cells.collect::<Vec<_>>().join("\t"));
                 Ok(())
             }

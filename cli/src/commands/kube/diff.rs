@@ -14,7 +14,7 @@ use crate::{
     commands::diff::Signs,
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, Table, for_terminal},
+    output::{self, LongText, Piece, Table, visible},
 };
 
 const HEADERS: [&str; 5] = ["CHANGE", "OBJECT", "REVISION", "CLIENTS", "FIELDS"];
@@ -112,7 +112,7 @@ fn revisions(of: &Difference) -> String {
 fn clients(of: &Difference) -> String {
     let client = |author: &Author| match author.time.as_str() {
         "" => fields::client(author),
-        time => format!("{} at {}", fields::client(author), for_terminal(time.as_bytes())),
+        time => format!("{} at {}", fields::client(author), visible(time.as_bytes())),
     };
     let clients: Vec<String> = of.authors.iter().rev().map(client).collect();
     objects::some(&clients, SHOWN)
@@ -127,7 +127,7 @@ fn simple(of: &Difference, signs: &Signs) -> String {
     let clients = clients(of);
     let mut text = format!(
         "{sign} {}  revision {}{}{}\n",
-        for_terminal(of.object.to_string().as_bytes()),
+        visible(of.object.to_string().as_bytes()),
         revisions(of),
         if clients.is_empty() { clients } else { format!(", by {clients}") },
         if of.uncommitted { " (possibly uncommitted)" } else { "" }
@@ -135,7 +135,7 @@ fn simple(of: &Difference, signs: &Signs) -> String {
     let indent = "    ";
     text += &fields::lines(of.fields.as_deref().unwrap_or_default(), of.more_fields, indent, signs);
     if let Some(reason) = &of.unreadable {
-        text += &format!("{indent}cannot be read: {}\n", for_terminal(reason.as_bytes()));
+        text += &format!("{indent}cannot be read: {}\n", visible(reason.as_bytes()));
     }
     text
 }
@@ -155,7 +155,7 @@ fn cells(of: &Difference) -> Vec<String> {
 fn pairs(of: &Difference) -> String {
     let mut pairs = vec![
         ("Change", change(of).to_owned()),
-        ("Object", for_terminal(of.object.to_string().as_bytes())),
+        ("Object", visible(of.object.to_string().as_bytes())),
         ("Revision", revisions(of)),
         ("Clients", clients(of)),
     ];

@@ -10,7 +10,7 @@ use super::Context;
 use crate::{
     args::kube,
     commands::diff::Signs,
-    output::{self, for_terminal},
+    output::{self, visible},
 };
 
 /// Maximum number of fields per change in text output. JSON has all of them.
@@ -37,10 +37,10 @@ pub fn say_left_out(context: &Context, args: kube::Shown) {
 
 /// Formats the name of a client, with the subresource if it wrote one.
 pub fn client(author: &Author) -> String {
-    let manager = for_terminal(author.manager.as_bytes());
+    let manager = visible(author.manager.as_bytes());
     match author.subresource.as_str() {
         "" => manager,
-        subresource => format!("{manager} ({})", for_terminal(subresource.as_bytes())),
+        subresource => format!("{manager} ({})", visible(subresource.as_bytes())),
     }
 }
 
@@ -48,7 +48,7 @@ pub fn client(author: &Author) -> String {
 pub fn owned(owned: &Owned, indent: &str) -> String {
     let time = match owned.author.time.as_str() {
         "" => "an unknown time".to_owned(),
-        time => for_terminal(time.as_bytes()),
+        time => visible(time.as_bytes()),
     };
     listed(&format!("{} at {time}", client(&owned.author)), &owned.fields, indent)
 }
@@ -113,12 +113,12 @@ fn value(value: &Value) -> String {
         Value::String(text) if !text.is_empty() && !text.contains(char::is_control) => text.clone(),
         other => other.to_string(),
     };
-    cut(&for_terminal(text.as_bytes()))
+    cut(&visible(text.as_bytes()))
 }
 
 /// Formats the path of a field. Shortens a long path in the middle.
 fn path(field: &FieldChange) -> String {
-    let path = for_terminal(field.path.as_bytes());
+    let path = visible(field.path.as_bytes());
     let count = path.chars().count();
     if count <= WIDTH {
         return path;
@@ -149,7 +149,7 @@ fn changed_lines(before: &str, after: &str, indent: &str, signs: &Signs) -> Stri
     for (sign, lines) in [(&signs.removed, old), (&signs.added, new)] {
         let changed = lines.get(..lines.len() - end).unwrap_or_default();
         for line in changed.iter().take(LINES) {
-            text += &format!("{indent}  {sign} {}\n", cut(&for_terminal(line.as_bytes())));
+            text += &format!("{indent}  {sign} {}\n", cut(&visible(line.as_bytes())));
         }
         if changed.len() > LINES {
             text += &format!("{indent}  {sign} and {} more lines\n", changed.len() - LINES);

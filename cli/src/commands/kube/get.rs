@@ -19,7 +19,7 @@ use super::{Context, check, objects, restoring};
 use crate::{
     args::{Format, kube::Get},
     exit::{Answer, Exit},
-    output::{Spool, for_terminal},
+    output::{Spool, visible},
 };
 
 /// Prints objects.
@@ -44,13 +44,13 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let answered = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?);
     let got = answered.answer;
     for name in &got.missing {
-        let (name, part) = (for_terminal(name.as_bytes()), context.in_readable_part());
+        let (name, part) = (visible(name.as_bytes()), context.in_readable_part());
         context.warn(&format!("warning: {name} not found{part}"));
     }
     objects::offer_deleted(context, &args.input, &got.missing, options.namespace.as_deref());
     for (reason, objects) in &got.unreadable {
         let objects = counted(*objects, "object", "objects");
-        let reason = for_terminal(reason.as_bytes());
+        let reason = visible(reason.as_bytes());
         context.warn(&format!("warning: {objects} not shown in full: {reason}"));
     }
     objects::offer_key(context, &args.input, got.encrypted);
@@ -71,7 +71,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     if found_nothing && is_whole {
         context.warn(&match &options.namespace {
             Some(namespace) => {
-                let namespace = for_terminal(namespace.as_bytes());
+                let namespace = visible(namespace.as_bytes());
                 format!(
                     "note: nothing found in namespace {namespace}; use -A to search all namespaces"
                 )
@@ -97,7 +97,7 @@ impl Sink<Vec<u8>> for Text {
         if !self.escapes {
             return self.spool.push(&text);
         }
-        let lines: Vec<_> = text.split(|byte| *byte == b'\n').map(for_terminal).collect();
+        let lines: Vec<_> = text.split(|byte| *byte == b'\n').map(visible).collect();
         self.spool.push(lines.join("\n").as_bytes())
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         traced,
     },
     exit::{Answer, Exit},
-    output::{self, LongText, Piece, Table, for_terminal, short_interval},
+    output::{self, LongText, Piece, Table, short_interval, visible},
 };
 
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
@@ -73,18 +73,18 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let part = context.in_covered_history();
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
-        let name = for_terminal(name.as_bytes());
+        let name = visible(name.as_bytes());
         context.warn(&format!("warning: no version of {name} found{part}{place}"));
     }
     objects::offer_deleted(context, &args.input, &found.missing, options.namespace.as_deref());
     for (reason, versions) in &found.unreadable {
         let versions = counted(*versions, "version", "versions");
-        let reason = for_terminal(reason.as_bytes());
+        let reason = visible(reason.as_bytes());
         context.warn(&format!("warning: {versions} cannot be read: {reason}"));
     }
     objects::offer_key(context, &args.input, found.unreadable.len());
     if found.found == 0 && found.missing.is_empty() {
-        let namespace = for_terminal(args.namespace.as_bytes());
+        let namespace = visible(args.namespace.as_bytes());
         context.warn(&match args.all_namespaces {
             true => format!("note: no changes found{part}"),
             false => {
@@ -133,7 +133,7 @@ fn on_shelf(
     let has_gap = traced::say_backups(context, &found);
     let elsewhere = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
     for name in &missing {
-        let name = for_terminal(name.as_bytes());
+        let name = visible(name.as_bytes());
         context.warn(&format!(
             "warning: none of the backups that were read contains {name}{elsewhere}"
         ));
@@ -160,10 +160,7 @@ fn details(change: &ObjectChange, signs: &Signs) -> Vec<String> {
         fields::lines(change.fields.as_deref().unwrap_or_default(), change.more_fields, "", signs);
     lines.extend(changed.lines().map(str::to_owned));
     lines.extend(
-        change
-            .unreadable
-            .iter()
-            .map(|why| format!("cannot be read: {}", for_terminal(why.as_bytes()))),
+        change.unreadable.iter().map(|why| format!("cannot be read: {}", visible(why.as_bytes()))),
     );
     lines.extend(change.previous_unreadable.as_ref().map(|_| NOT_COMPARED.to_owned()));
     lines
@@ -180,7 +177,7 @@ fn verb(version: &Version) -> &'static str {
 }
 
 fn object(version: &Version) -> String {
-    for_terminal(version.object.to_string().as_bytes())
+    visible(version.object.to_string().as_bytes())
 }
 
 /// Names the WAL entry of a version that has no revision.
@@ -223,7 +220,7 @@ fn simple(version: &Version, signs: &Signs) -> String {
         text += &format!("{indent}only hidden fields changed\n");
     }
     if let Some(reason) = &version.unreadable {
-        text += &format!("{indent}cannot be read: {}\n", for_terminal(reason.as_bytes()));
+        text += &format!("{indent}cannot be read: {}\n", visible(reason.as_bytes()));
     }
     if version.previous_unreadable.is_some() {
         text += &format!("{indent}{NOT_COMPARED}\n");

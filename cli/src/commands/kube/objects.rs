@@ -19,7 +19,7 @@ use crate::{
     commands::{deletion::opening, no_match::NoMatch},
     exit::say_whole,
     input,
-    output::{escape, for_terminal},
+    output::{escape, visible},
 };
 
 /// Maximum number of key prefixes in a message.
@@ -109,7 +109,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
         ));
     }
     if let Some(key) = &seen.first_stray {
-        let (objects, key) = (counted(seen.strays, "object is", "objects are"), for_terminal(key));
+        let (objects, key) = (counted(seen.strays, "object is", "objects are"), visible(key));
         context.warn(&format!(
             "warning: {path}: {objects} omitted because the etcd key is not in the format that the API server uses. The first affected key is {key}; use `etcdsnap get` to print its value"
         ));
@@ -176,7 +176,7 @@ pub fn offer(context: &Context, args: &Input, why: &str, command: &str, words: &
         line.push("--salvage".into());
     }
     if !context.global.quiet {
-        say_whole(&format!("{why}: {}", for_terminal(shell::line(line).as_bytes())));
+        say_whole(&format!("{why}: {}", visible(shell::line(line).as_bytes())));
     }
 }
 

@@ -24,7 +24,7 @@ use crate::{
             NodeState, ServingPeer, advise, run_health_checks,
         },
     },
-    output::{self, Table, Tone, for_terminal, wrapped},
+    output::{self, Table, Tone, visible, wrapped},
 };
 
 /// How long a usual start takes to find a leader.
@@ -120,7 +120,7 @@ impl Report<'_> {
             &format!("{}: ", output::coloured(&advice.state.title(), tone)),
             &short(&advice.cause),
         );
-        let safe = |text: &str| for_terminal(text.as_bytes());
+        let safe = |text: &str| visible(text.as_bytes());
         text += &match (&advice.step, self.silent().join(", ")) {
             (NextStep::Manual(task), _) => wrapped("to do by hand: ", &safe(task)),
             (NextStep::Nothing, silent) if !silent.is_empty() => wrapped(
@@ -217,7 +217,7 @@ impl Report<'_> {
                 CheckResult::Failed => "  FAILED       ",
                 CheckResult::NotChecked => "  not checked  ",
             };
-            wrapped(lead, &for_terminal(describe(check).as_bytes()))
+            wrapped(lead, &visible(describe(check).as_bytes()))
         };
         "checks:\n".to_owned() + &String::from_iter(self.checks.iter().map(line))
     }
@@ -324,7 +324,7 @@ fn describe(check: &CheckReport) -> String {
 /// The first words of a text, for a line of at most 200 characters. The JSON has all of it.
 fn short(text: &str) -> String {
     const LONGEST: usize = 180;
-    let text = for_terminal(text.as_bytes());
+    let text = visible(text.as_bytes());
     match text.char_indices().nth(LONGEST) {
         Some((end, _)) => format!("{}…", &text[..text[..end].rfind(' ').unwrap_or(end)]),
         None => text,

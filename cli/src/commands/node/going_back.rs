@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 
 use crate::{
     node::{Console, Host, Observation, PlanExecutor},
-    output::for_terminal,
+    output::visible,
 };
 
 const NAMED: usize = 5;
@@ -132,7 +132,7 @@ fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String
             newer.revision,
             counted(newer.writes, "newer write", "newer writes"),
             counted(newer.keys_written, "key", "keys"),
-            Vec::from_iter(newer.keys.iter().take(NAMED).map(|key| for_terminal(&key.0))).join(" "),
+            Vec::from_iter(newer.keys.iter().take(NAMED).map(|key| visible(&key.0))).join(" "),
             if newer.keys.len() > NAMED { " …" } else { "" }
         ),
         (None, Some(own)) => format!(

@@ -102,7 +102,7 @@ pub fn print_keys_with_missing_lease(error: &Error) {
 
     let Cause::Restore(RestoreError::Orphans { orphans }) = error.cause() else { return };
     for Orphan { key, lease } in orphans.iter().take(MAX_PRINTED_KEYS) {
-        say_whole(&format!("{}  lease {lease:x}", output::for_terminal(key)));
+        say_whole(&format!("{}  lease {lease:x}", output::visible(key)));
     }
 
     if orphans.len() > MAX_PRINTED_KEYS {
@@ -199,7 +199,7 @@ fn render_hint_to_keep_old_members(restored: &Restored) -> String {
     let single_member_hint = "To restore only one member, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
     format!(
         "To keep the old members, restore with:\n{}{}",
-        command_line("  ", &output::for_terminal(flags.as_bytes())),
+        command_line("  ", &output::visible(flags.as_bytes())),
         wrapped("", single_member_hint)
     )
 }
