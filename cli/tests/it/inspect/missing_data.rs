@@ -18,6 +18,12 @@ fn a_read_reports_an_emptied_leaf_and_a_torn_newest_meta_page() {
         let counted = run("keys FILE --count-only", file);
         assert_eq!(String::from_utf8_lossy(&counted.stdout).trim(), keys);
 
+        let restored = run("restore FILE --data-dir FILE.new --skip-hash-check", file);
+        let said =
+            String::from_utf8_lossy(&[restored.stdout, restored.stderr].concat()).into_owned();
+        assert_eq!(restored.status.code(), Some(code.is_some().into()), "{said}");
+        assert_eq!(said.contains("[torn-meta]"), file == "meta.db", "{said}");
+
         for line in [
             "keys FILE --count-only",
             "keys FILE --rev 3",

@@ -120,7 +120,8 @@ pub struct Restored {
     /// By how much the revision was raised.
     pub bump_revision: u64,
     /// Whether the data may not be what the caller needs: an unused file or an earlier timeline of
-    /// the input has writes that it lacks, or the CORRUPT alarm is active. `findings` says which.
+    /// the input has writes that it lacks, the input's newest meta page is torn, or the CORRUPT alarm
+    /// is active. `findings` says which.
     #[serde(skip)]
     pub is_suspect: bool,
     /// The token that the member ids were computed from.
@@ -201,6 +202,7 @@ pub(super) fn restore_with_adjusted_plan(
 
         // An unpacked input may become the new db, so it is read first.
         let has_corrupt_alarm = has_corrupt_alarm(input);
+        let lost_commit = input.lost_commit();
 
         adjust_plan(input, &mut plan);
         let mut restored =
@@ -208,7 +210,12 @@ pub(super) fn restore_with_adjusted_plan(
 
         add_input_findings(&mut restored, input, options, unused_file_warnings);
         restored.is_suspect = (has_corrupt_alarm && !plan.contents.clear_alarms)
+            || lost_commit.is_some()
             || leaves_writes_behind(&restored, input, &reading);
+        let is_new = |lost: &Finding| restored.findings.iter().all(|it| it.code != lost.code);
+        if let Some(lost) = lost_commit.filter(is_new) {
+            restored.findings.push(Finding::warning(lost.code, lost.place, lost.message));
+        }
         Ok(restored)
     });
     result.map_err(|error| {

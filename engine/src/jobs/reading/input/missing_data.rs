@@ -14,7 +14,9 @@ impl Input {
     /// Why keys may be missing or outdated, as far as the queries so far have looked.
     pub(crate) fn missing_data(&self) -> Vec<Finding> {
         let missing_records = self.read_cache.missing_records.get().cloned().flatten();
-        self.lost_commit().into_iter().chain(missing_records).collect()
+        // Jobs that do not rely on the pages, such as `check`, describe the meta pages themselves.
+        let lost_commit = self.lost_commit().filter(|_| self.read_cache.has_readable_pages());
+        lost_commit.into_iter().chain(missing_records).collect()
     }
 
     /// Looks for a gap in the key space, unless an earlier query has done so. The pages must have
@@ -49,9 +51,8 @@ impl Input {
     }
 
     /// Reports an invalid meta page that may have had newer data, unless a WAL supplies that data.
-    fn lost_commit(&self) -> Option<Finding> {
-        // Jobs that do not rely on the pages, such as `check`, describe the meta pages themselves.
-        if !self.read_cache.has_readable_pages() || self.wal_replay().is_some() {
+    pub(crate) fn lost_commit(&self) -> Option<Finding> {
+        if self.wal_replay().is_some() {
             return None;
         }
 
