@@ -88,7 +88,7 @@ pub enum Hint {
     },
     /// The data dir is in use: choose another one.
     OtherDataDir,
-    /// Say what becomes of keys attached to leases that no longer exist.
+    /// Say what becomes of keys attached to leases that no longer exist, in `restore::Contents::orphans`.
     OrphanLeases,
     /// Give the identity that decrypts the file.
     Identity,

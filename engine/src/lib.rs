@@ -28,9 +28,9 @@
 //! # Save, verify and restore
 //!
 //! [`Reader::save_to`] writes a snapshot to any stream, and [`Reader::from_reader`] opens one.
-//! Reading keys does not check a snapshot's SHA-256 checksum, but these three tasks do. A plain
-//! snapshot that ends just before its checksum looks like a db file: `verify` and `restore` accept
-//! it, and report [`NoTrailer`](finding::Code::NoTrailer) in their findings.
+//! Saving, verifying and restoring check a snapshot's SHA-256 checksum. A plain snapshot that ends just before its
+//! checksum looks like a db file: `verify` reports [`NoTrailer`](finding::Code::NoTrailer), and
+//! `restore` refuses it unless you set `skip_hash_check`.
 //!
 //! ```
 //! # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));

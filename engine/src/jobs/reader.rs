@@ -89,7 +89,8 @@ impl<'p> Reader<'p> {
     ///
     /// If [`Options::moment`] is set, every method describes that moment or returns an error. A
     /// revision in the options of a method comes first. The methods about whole files, such as
-    /// [`Reader::verify`], need a reader without a moment.
+    /// [`Reader::verify`], need a reader without a moment. A db keeps no history of its leases,
+    /// users and members, so a snapshot or a restore of an earlier revision has the newest ones.
     ///
     /// # Errors
     /// As [`Reader::open`], and if the input does not show which revision a time stands for.

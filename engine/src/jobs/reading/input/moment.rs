@@ -24,7 +24,7 @@ impl Input {
 pub(crate) fn refuse_moment(reading: &Options) -> Result<(), Error> {
     match reading.moment {
         Some(_) => Err(Error::refusal(
-            "this job cannot be limited to a revision or a time: run it without `Options::moment`",
+            "this job cannot be limited to a revision or a time: run it, or open its `Reader`, without `member::Options::moment`",
         )),
         None => Ok(()),
     }
