@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::{
-    inspect::unchanged::LOOKING,
+    inspect::unchanged::{LOOKING, db_only},
     support::{
         dataset::copy_to,
         gateway::key,
@@ -38,7 +38,8 @@ fn read_beside_server(line: Line, dir: &Path) -> Result<()> {
     member.wait_until_idle(&member.gateway())?;
     // etcdutl would wait for the server's lock forever.
     for command in LOOKING {
-        Desk::new(dir).ok(&format!("timeout 120 \"$PROGRAM\" {command} live {}", ours::NO_WAL))?;
+        let flags = db_only(command).join(" ");
+        Desk::new(dir).ok(&format!("timeout 120 \"$PROGRAM\" {command} live {flags}"))?;
     }
     let copy = copy_to(&data_dir.join("member/snap/db"), dir, "copy.db")?;
     let (own, peer) = (ours::status(&data_dir, &[ours::NO_WAL])?, peers::status(Line::V37, &copy)?);

@@ -18,6 +18,11 @@ use crate::support::{
 pub const LOOKING: [&str; 10] =
     ["status", "hashkv", "check", "verify", "info", "members", "log", "pages", "buckets", "top"];
 
+/// The flags with which one of these commands reads only the db of a data dir.
+pub fn db_only(command: &str) -> &'static [&'static str] {
+    if ["check", "pages", "buckets"].contains(&command) { &[] } else { &[ours::NO_WAL] }
+}
+
 pub fn trials(suite: &mut Suite) {
     for line in Line::swept(&[Line::V35]) {
         suite.add(
@@ -56,7 +61,8 @@ fn inputs_stay(line: Line, dir: &Path) -> Result<()> {
     let mut number = 0;
     for (input, more) in &inputs {
         for command in LOOKING {
-            let ran = ours::succeed(&ours::words(&[command], input, more))?;
+            let flags = if input.is_dir() { db_only(command) } else { &[] };
+            let ran = ours::succeed(&ours::words(&[command], input, flags))?;
             ensure!(traces(&root)? == before, "changed by: {ran}");
         }
         number += 1;
