@@ -1,6 +1,7 @@
 //! Creates members whose db is far behind their log, by killing them under load.
 
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -77,6 +78,7 @@ struct Shared {
     rounds: AtomicU64,
     killed: AtomicBool,
     revision: AtomicI64,
+    corrupt: Mutex<()>,
 }
 
 impl Shared {
@@ -127,6 +129,7 @@ fn load_and_kill(member: Member, plan: &Plan) -> Result<Counts> {
         rounds: AtomicU64::new(0),
         killed: AtomicBool::new(false),
         revision: AtomicI64::new(1),
+        corrupt: Mutex::new(()),
     };
     let mut rng = Rng::with_seed(plan.seed ^ 0xdead);
     std::thread::scope(|scope| -> Result<Counts> {
@@ -150,7 +153,8 @@ fn load_and_kill(member: Member, plan: &Plan) -> Result<Counts> {
         let revision = &shared.revision;
         let admin = Admin { gateway: member.gateway(), counts: Counts::default(), revision };
         let peer_url = member.spec.peer_url.clone();
-        let mut steward = Steward { admin, line: plan.line, peer_url, rng: rng.fork() };
+        let mut steward =
+            Steward { admin, line: plan.line, peer_url, rng: rng.fork(), corrupt: &shared.corrupt };
         let whole = plan.whole;
         threads.push(scope.spawn(move || {
             let mut tidy = whole;
@@ -177,9 +181,11 @@ fn load_and_kill(member: Member, plan: &Plan) -> Result<Counts> {
         }
         let in_time = enough();
         std::thread::sleep(Duration::from_micros(rng.u64(0..5_000)));
+        let no_alarm = shared.corrupt.lock();
         // Set this first, because a connection may fail before `sigkill` returns.
         shared.killed.store(true, Ordering::Relaxed);
         member.sigkill()?;
+        drop(no_alarm);
         let mut counts = Counts::default();
         for thread in threads {
             counts.merge(thread.join().map_err(|_| anyhow!("a connection panicked"))??);

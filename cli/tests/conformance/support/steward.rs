@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use std::sync::Mutex;
+
 use anyhow::Result;
 use fastrand::Rng;
 use serde_json::{Value, json};
@@ -32,6 +34,8 @@ pub struct Steward<'a> {
     pub line: Line,
     pub peer_url: String,
     pub rng: Rng,
+    /// Held while the CORRUPT alarm is active. `save` rightly fails on a member that dies with it.
+    pub corrupt: &'a Mutex<()>,
 }
 
 impl Steward<'_> {
@@ -71,7 +75,10 @@ impl Steward<'_> {
             Chore::Roles => self.admin.roles_and_users(),
             Chore::Questions => self.questions(),
             Chore::NoSpace => self.alarm("NOSPACE"),
-            Chore::Corrupt => self.alarm("CORRUPT"),
+            Chore::Corrupt => {
+                let _active = self.corrupt.lock();
+                self.alarm("CORRUPT")
+            }
             Chore::Membership => self.admin.membership(&self.peer_url),
             Chore::Compaction => self.compactions(),
             Chore::Downgrade => self.downgrade(),
