@@ -33,7 +33,8 @@ pub fn trials(suite: &mut Suite) {
             Needs::lines(&[line, Line::V37]),
             move |dir| every_kind(line, dir),
         );
-        suite.for_release_if(line != Line::V34).add(
+        // No seed fixes the moment of the kill, so these look for new failures.
+        suite.for_release().add(
             format!("crashed::at_random_moments_{tag}"),
             Needs::lines(&[line, Line::V37]),
             move |dir| at_random_moments(line, dir),
