@@ -1,7 +1,7 @@
 //! Benchmarks of etcdsnap.
 //!
 //! [`compare`] compares the program with etcd's own tools; `etcdsnap bench` is its front end. The functions here
-//! create workloads for the engine's benchmarks: databases from [`etcdsnap_engine::synthetic`] with a fixed seed.
+//! create workloads for the engine's benchmarks: databases from its module `synthetic` with a fixed seed.
 
 use std::{
     fs::File,
