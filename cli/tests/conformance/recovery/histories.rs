@@ -234,7 +234,11 @@ fn snapshot_beside(line: Line, rng: &mut Rng, dir: &Path) -> Result<()> {
         for paths in [[lacks, has], [has, lacks]] {
             let advice = doctor(&paths)?;
             let told = (lacks.clone(), has.clone());
-            ensure!(advice.lacking.contains(&told), "nobody says what is older: {}", advice.ran);
+            // A killed leader can end with a write that the next leader replaced. Its data is then
+            // no earlier state of the snapshot, and only the member's row says that it is behind.
+            let is_told = advice.lacking.contains(&told)
+                || (advice.overruled.contains(lacks) && advice.behind.contains(lacks));
+            ensure!(is_told, "nobody says what is older: {}", advice.ran);
             holds(&advice, &ledger, Floor::HeldBy(&[&view]))?;
         }
     }

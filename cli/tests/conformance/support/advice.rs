@@ -39,6 +39,10 @@ pub struct Advice {
     pub next: Vec<Next>,
     /// The paths that lack something, each with the path that has it.
     pub lacking: Vec<(PathBuf, PathBuf)>,
+    /// The paths whose revision is lower than that of the recovered data.
+    pub behind: Vec<PathBuf>,
+    /// The paths whose WAL ends with entries that a later leader replaced.
+    pub overruled: Vec<PathBuf>,
     /// The files to move away before a server starts, if `doctor` lists any.
     pub in_the_way: Option<Vec<PathBuf>>,
 }
@@ -100,6 +104,16 @@ pub fn doctor(paths: &[impl AsRef<Path>]) -> Result<Advice> {
         lacking: list(&said["lacking"])
             .iter()
             .map(|one| (text(&one["path"]).into(), text(&one["heldBy"]).into()))
+            .collect(),
+        behind: list(&said["members"])
+            .iter()
+            .filter(|one| one["revisionsBehind"].as_u64() > Some(0))
+            .map(|one| text(&one["path"]).into())
+            .collect(),
+        overruled: list(&said["recovery"]["ledger"])
+            .iter()
+            .filter(|part| part["status"] == "overruled")
+            .map(|part| text(&part["input"]).into())
             .collect(),
         in_the_way: in_the_way(&String::from_utf8_lossy(&ran.stdout)),
         ran,

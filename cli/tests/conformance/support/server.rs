@@ -1,7 +1,7 @@
 //! Runs real members on free loopback ports, and kills them when they are dropped.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use serde_json::{Value, json};
+use tokio::net::TcpSocket;
 
 use crate::support::{
     gateway::{Gateway, Reply, int},
@@ -30,8 +31,12 @@ pub fn free_url() -> Result<String> {
     for _ in 0..count {
         let offset = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % count;
         let port = FIRST_PORT + offset;
+        // The probe must not listen. A child that another thread is starting holds a copy of it
+        // until `exec`, and a listening copy would keep the server from binding the port.
+        let probe = TcpSocket::new_v4()?;
+        probe.set_reuseaddr(true)?;
         // A server may listen on all addresses, so the port must be free on all of them.
-        if TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok() {
+        if probe.bind((Ipv4Addr::UNSPECIFIED, port).into()).is_ok() {
             return Ok(format!("http://127.0.0.1:{port}"));
         }
     }
