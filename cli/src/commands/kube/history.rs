@@ -44,6 +44,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     (options.objects, options.since) =
         objects::during_past(context, &args.input, args.period, args.past)?;
     options.past = args.past;
+    options.omit_created_fields = format == Format::Simple;
     let signs = Signs::of(format);
     let render = |version: Version| match format {
         Format::Json => Row::json(&version, version.has_revision()),

@@ -3,6 +3,7 @@
 use std::{
     io,
     path::Path,
+    sync::LazyLock,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -17,7 +18,7 @@ use crate::{
     error::Error,
     jobs::{Answered, Closed, Sink},
     kubernetes::kube::{
-        self, Object,
+        self, Fields, Object,
         certs::{Certificate, Certificates, Signer, Validity, may_hold},
         encryption::Configuration,
     },
@@ -64,6 +65,11 @@ const ALWAYS: [&str; 12] = [
     "statefulsets",
     "validatingwebhookconfigurations",
 ];
+
+/// The metadata is not searched, and these fields are most of it.
+static SEARCHED: LazyLock<Fields> = LazyLock::new(|| {
+    Fields::without(["metadata.managedFields", "metadata.annotations", "metadata.labels"])
+});
 
 /// Collects certificates from objects.
 #[derive(Default)]
@@ -113,7 +119,7 @@ pub fn certs(
 pub(crate) fn open(stored: &Stored<'_>, configuration: Option<&Configuration>) -> Option<Piece> {
     let object = stored.plain(configuration).and_then(|plain| {
         let is_wanted = ALWAYS.contains(&stored.key.resource) || may_hold(&plain);
-        is_wanted.then(|| Object::decode(&plain)).transpose()
+        is_wanted.then(|| Object::decode_fields(&plain, &SEARCHED)).transpose()
     });
     object.map_err(|reason| (stored.resource(), reason)).transpose()
 }

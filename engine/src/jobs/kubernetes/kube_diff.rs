@@ -8,6 +8,7 @@ use super::{
     kube_history::ObjectName,
     kube_read::{Stored, configuration},
     kube_store::Layout,
+    kube_writers::ENTRIES,
 };
 use crate::{
     base::collections::StableSort,
@@ -21,7 +22,7 @@ use crate::{
     },
     keyspace::mvcc,
     kubernetes::kube::{
-        self, Held, Object, ObjectKey, Prefixes,
+        self, Fields, Held, Object, ObjectKey, Prefixes,
         changes::{Author, Changes, FieldChange, Shown, compare, writers_since},
         encryption::Configuration,
     },
@@ -296,8 +297,10 @@ impl<'a> Comparer<'_, 'a> {
         if change == mvcc::Change::Removed {
             return Ok(Found::Object(found));
         }
+        // Of a created object, only its authors are shown.
+        let fields = (change == mvcc::Change::Added).then_some(&*ENTRIES);
         let object = |record: Option<mvcc::Record<'_>>| {
-            record.map(|record| self.decode(key, &record)).transpose()
+            record.map(|record| self.decode(key, &record, fields)).transpose()
         };
         match (object(of.before), object(of.after)) {
             (Ok(before), Ok(Some(after))) => {
@@ -322,8 +325,14 @@ impl<'a> Comparer<'_, 'a> {
         Ok(Found::Object(found))
     }
 
-    fn decode(&self, key: ObjectKey<'_>, record: &mvcc::Record<'_>) -> Result<Object, kube::Error> {
+    fn decode(
+        &self,
+        key: ObjectKey<'_>,
+        record: &mvcc::Record<'_>,
+        fields: Option<&Fields>,
+    ) -> Result<Object, kube::Error> {
         let (etcd_key, value, revision) = (record.kv.key, record.kv.value, record.kv.mod_revision);
-        Object::decode(&Stored { key, etcd_key, value, revision }.plain(self.by)?)
+        let plain = Stored { key, etcd_key, value, revision }.plain(self.by)?;
+        fields.map_or_else(|| Object::decode(&plain), |it| Object::decode_fields(&plain, it))
     }
 }

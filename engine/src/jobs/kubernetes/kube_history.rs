@@ -10,11 +10,12 @@ use std::{
 use serde::Serialize;
 
 use super::{
-    kube::{self as objects, known_resources},
+    kube::{self as objects, decode, known_resources},
     kube_changes::{Background, Change, Scope, Verbs},
     kube_read::configuration,
     kube_store::{Store, ask_past_store},
     kube_wanted::{Wanted, names},
+    kube_writers::ENTRIES,
 };
 use crate::{
     base::{progress::Progress, time::Time},
@@ -33,7 +34,9 @@ use crate::{
     },
     kubernetes::kube::{
         self, Object, ObjectKey,
-        changes::{Author, Changes, FieldChange, Owned, Shown, compare, is_copied, owned, writer},
+        changes::{
+            Author, Changes, Earlier, FieldChange, Owned, Shown, compare, is_copied, owned, writer,
+        },
         encryption::Configuration,
         view::{Asked, Resource, Resources},
     },
@@ -60,6 +63,9 @@ pub struct Options {
     /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
     /// may then be a compacted one, and some versions may [lack a revision](Version::has_revision).
     pub past: bool,
+    /// Whether to leave [`Version::fields`] empty for the creation of an object that was not
+    /// requested by name. Only its metadata is decoded then, which is several times faster.
+    pub omit_created_fields: bool,
 }
 
 /// The range of revisions that was searched.
@@ -249,6 +255,7 @@ pub fn history<T: Send, S: Sink<T>>(
             by: by.as_ref(),
             shown: options.shown,
             is_named: chosen.is_named(),
+            omits_created_fields: options.omit_created_fields && !chosen.is_named(),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
         let listed = since.listed(
@@ -303,6 +310,7 @@ struct Reader<'a> {
     by: Option<&'a Configuration>,
     shown: Shown,
     is_named: bool,
+    omits_created_fields: bool,
 }
 
 impl Reader<'_> {
@@ -330,6 +338,17 @@ impl Reader<'_> {
             raft_index: change.only_logged().map(|logged| logged.index),
             is_named: self.is_named,
         };
+        if self.omits_created_fields && version.verb == Verb::Create && change.is_stored {
+            match decode(&change.stored(&change.record), self.by, Some(&ENTRIES)) {
+                Ok(object) => {
+                    version.author = writer(Earlier::Nothing, object.json(), None);
+                    version.fields = Some(Vec::new());
+                }
+                Err(reason) => version.unreadable = Some(reason.to_string()),
+            }
+            return version;
+        }
+
         let Some(object) = change.object(self.by) else {
             version.fields = Some(Vec::new());
             return version;

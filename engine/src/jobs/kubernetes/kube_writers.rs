@@ -21,7 +21,7 @@ const UNKNOWN: &str = "(unknown)";
 const OTHERS: &str = "(others)";
 
 /// The entries of `managedFields` without their sets of fields, which are most of an object.
-static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
+pub(super) static ENTRIES: LazyLock<Fields> = LazyLock::new(|| {
     Fields::only([
         "metadata.creationTimestamp",
         "metadata.managedFields.manager",

@@ -21,6 +21,8 @@ pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
 const BEGIN: &[u8] = b"-----BEGIN ";
 /// `-----BEGIN ` in base64, without its last two bits.
 const BEGIN_BASE64: &[u8] = b"LS0tLS1CRUdJTi";
+/// No PEM block fits into fewer bytes than its first line, `-----BEGIN PUBLIC KEY-----`.
+const SHORTEST_BLOCK: usize = 26;
 /// Maximum nesting of base64 in base64.
 const MAX_LAYERS: usize = 3;
 
@@ -89,6 +91,10 @@ fn in_bytes(bytes: &[u8], field: &str, layer: usize, found: &mut dyn FnMut(Block
     // Every certificate begins with an ASN.1 sequence that has a length of two bytes.
     if bytes.starts_with(&[0x30, 0x82]) {
         found(Block { label: "", der: bytes, field });
+        return;
+    }
+    // Most texts are short, and preparing a search takes longer than the search.
+    if bytes.len() < SHORTEST_BLOCK {
         return;
     }
     for at in memmem::find_iter(bytes, BEGIN) {
