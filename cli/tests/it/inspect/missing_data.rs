@@ -31,6 +31,9 @@ fn a_read_reports_an_emptied_leaf_and_a_torn_newest_meta_page() {
             "leases FILE",
             "top FILE",
             "hashkv FILE",
+            "status FILE",
+            "save FILE FILE.saved",
+            "compact FILE FILE.compacted",
         ] {
             let output = run(line, file);
             let errors = String::from_utf8_lossy(&output.stderr);

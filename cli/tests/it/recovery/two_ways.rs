@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 use crate::{
     inspect::facts::case,
@@ -60,7 +61,14 @@ fn the_records_of_a_db_show_that_it_lacks_transactions() {
 #[test]
 fn an_emptied_leaf_is_a_doubt_if_no_log_reaches_the_backup() {
     let dir = case(EMPTIED);
-    shown(dir.path(), "save cp1 later.db", 0);
+    // The leaf is older than the last compaction, so it leaves no gap in the history.
+    assert!(shown(dir.path(), "verify cp1", 1).contains("is an emptied leaf"));
+    shown(dir.path(), "save cp1 later.db", 1);
+
+    // etcd itself would save the db as it is.
+    let db = std::fs::read(dir.path().join("cp1/member/snap/db")).unwrap();
+    std::fs::write(dir.path().join("later.db"), [&db, &Sha256::digest(&db)[..]].concat()).unwrap();
+    assert!(shown(dir.path(), "verify later.db", 0).contains("is an emptied leaf"));
     let found = recovery(dir.path(), "later.db last.db", 1);
     assert!(found["ledger"].to_string().contains("/registry/secrets/s037"), "{found}");
 }

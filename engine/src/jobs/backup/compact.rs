@@ -154,7 +154,7 @@ fn compact_input(
         planned,
         committed: input.committed(),
         findings: findings(input, verification),
-        state: StateRead::of(input, &options.reading),
+        state: StateRead::of_copied(input, &options.reading),
     })
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::{
-    base::finding::{Finding, Purpose},
+    base::finding::{Code, Finding, Purpose},
     base::progress::Progress,
     error::Error,
     formats::bolt::{Db, Passes},
@@ -85,18 +85,24 @@ pub fn status(
         let kind = input.kind();
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
-        let (numbers, findings) =
+        let (numbers, mut findings) =
             match input.try_verify_pages_and_scan_in_one_pass(Passes::One, progress, count)? {
-                Some(regular) => (regular.result?, regular.findings),
+                Some(regular) => {
+                    input.note_regular_pages(&regular, Passes::One, progress)?;
+                    (regular.result?, regular.findings)
+                }
                 None => {
                     let db = input.db()?;
                     let findings = input.page_findings(&db, progress)?;
                     if findings.iter().any(|finding| finding.hinders(Purpose::Reading)) {
                         return Ok(Checked { findings, status: None });
                     }
+                    input.read_cache.note_readable_pages();
                     (count(&db)?, findings)
                 }
             };
+        // The state reports a lost commit, and as damage.
+        findings.retain(|finding| finding.code != Code::TornMeta || input.lost_commit().is_none());
         let status = Status {
             hash: numbers.hash,
             revision: numbers.revision,

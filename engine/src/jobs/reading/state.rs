@@ -92,6 +92,14 @@ impl StateRead {
         state
     }
 
+    /// Like [`StateRead::of`], for a job that writes a copy of its verified input. The copy has two
+    /// valid meta pages, so only this state can tell that the last commit may be missing.
+    pub(crate) fn of_copied(input: &Input, reading: &Options) -> Self {
+        let mut state = Self::of(input, reading);
+        state.add_findings(Topic::Data, input.lost_commit());
+        state
+    }
+
     /// Describes an input that was not opened as a db.
     pub(super) fn of_path(path: PathBuf) -> Self {
         Self { path, ..Self::default() }

@@ -6,7 +6,9 @@
 use super::{Image, Verification};
 use crate::{
     base::finding::{self, Code, Finding, Severity},
+    base::progress::{Interrupted, Progress},
     formats::bolt::{Db, check},
+    keyspace::{mvcc, schema::Store},
 };
 
 /// Replaces those `findings` of the page check that a repair explains with warnings. `db` is that of `image`.
@@ -21,6 +23,24 @@ pub(crate) fn accept_repairs(image: &Image<'_>, db: &Db<'_>, findings: &mut Vec<
         }
     }
     finding::sort(findings);
+}
+
+/// Reports an emptied leaf that leaves no gap in the history, because its records are older than
+/// the last compaction. `bbolt surgery clear-page` leaves such a leaf too.
+pub(super) fn records_lost_before_compaction(
+    image: &Image<'_>,
+    db: &Db<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<Finding>, Interrupted> {
+    let lost = match mvcc::find_missing_records(&Store::new(*db), progress) {
+        Ok(lost) => lost,
+        Err(mvcc::Error::Interrupted(interrupted)) => return Err(interrupted),
+        Err(error) => return Ok(Some(Finding::unreadable(error.to_string()))),
+    };
+    Ok(lost.map(|lost| match image.has_right_checksum() {
+        true => Finding::warning(Code::ElementsRemoved, lost.place, lost.message),
+        false => lost,
+    }))
 }
 
 /// Turns the `history` findings about missing records into warnings, if `earlier` findings show a repair.

@@ -263,8 +263,11 @@ fn structure(
         let mut records = Verification::default();
         of_records(&mut records, db, Depth::All, storage, progress).map(|()| records)
     });
-    if let Some(Regular { result, findings, used, .. }) = regular {
+    if let Some(Regular { result, mut findings, used, has_emptied_leaf, .. }) = regular {
         let records = result?;
+        if has_emptied_leaf && records.is_sound() {
+            findings.extend(repairs::records_lost_before_compaction(image, db, progress)?);
+        }
         verification.add("pages", detail, findings);
         (verification.live_keys, verification.used_pages) = (records.live_keys, Some(used));
         verification.append(records);

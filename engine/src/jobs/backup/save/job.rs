@@ -215,7 +215,7 @@ impl<'o> SaveJob<'o> {
             input.check()?;
         }
 
-        let input_description = StateRead::of(input, &self.options.reading);
+        let input_description = StateRead::of_copied(input, &self.options.reading);
         let packing = &self.options.packing;
         let mut saved = Saved {
             output: self.destination.output.clone(),
