@@ -49,6 +49,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("--cluster-token --token", "--initial-cluster-token"),
     ("--peer-url --peer-urls", "--initial-advertise-peer-urls"),
     ("--silent", "--quiet"),
+    ("--jobs", "--job"),
     ("--jobs --parallel --workers -j", "--threads"),
     ("--endpoint --host --url --server --address -e", "--endpoints"),
     ("--ca --ca-file --ca-cert --cacert-file --trusted-ca-file", "--cacert"),

@@ -266,6 +266,20 @@ fn each_kind_of_mistake_gets_its_fix_and_nothing_is_run() {
 }
 
 #[test]
+fn jobs_means_job_in_bench_and_threads_elsewhere() {
+    let dir = unpack("kube-36");
+    for (typed, corrected) in [
+        ("bench snapshot.db --jobs verify", "bench snapshot.db --job verify"),
+        ("bench snapshot.db --jobs=verify,save", "bench snapshot.db --job verify,save"),
+        ("bench snapshot.db -j 4", "bench snapshot.db --threads 4"),
+        ("verify snapshot.db --jobs 4", "verify snapshot.db --threads 4"),
+    ] {
+        let said = refusal(dir.path(), typed);
+        assert!(said.ends_with(&format!("\nnext: etcdsnap {corrected}\n")), "{typed}: {said}");
+    }
+}
+
+#[test]
 fn a_missing_file_in_the_right_place_is_only_reported() {
     let dir = unpack("kube-36");
     for line in ["get missing.db /", "keys data/missing", "convert missing.db snapshot.db"] {
