@@ -124,7 +124,7 @@ Example:
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = false,
-    after_help = "The exit code is 0 on success, 1 if the command found damage or a difference, and 2 if it failed. Most commands check only what they read, so use `verify` to find out whether an input is intact.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
+    after_help = "The exit code is 0 on success, 1 if the command found damage or a difference, and 2 if it failed. Most commands check only what they read, so use `verify` to find out whether an input is intact.\n\nFor the flags that connect to a running etcd, see `etcdsnap help connection`.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
 )]
 pub struct Arguments {
     /// Flags of every command.

@@ -8,8 +8,8 @@ use std::{
 use clap::{Args, ValueEnum};
 use etcdsnap_engine::internal::shell;
 
-/// clap prints flags with a heading after those without, so a command's own flags come first.
-const HEADING: &str = "Global options";
+/// The heading of these flags in the help and the man pages.
+pub(super) const HEADING: &str = "Global options";
 
 /// Flags of every command.
 #[derive(Debug, Args)]

@@ -47,7 +47,7 @@ pub struct Restore {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub skip_hash_check: bool,
-    /// Bump the revision by N, so that clients never see the same revision twice. 0 keeps the revision. [default: 1000000000 for Kubernetes data and with --rev or --before, otherwise 0]
+    /// Bump the revision by N, so that clients never see a revision twice. Requires --mark-compacted. 0 keeps the revision. [default: 1000000000 for Kubernetes data and with --rev or --before, otherwise 0]
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,
     /// Mark the bumped revision as compacted. Required with --bump-revision.

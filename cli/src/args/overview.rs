@@ -6,6 +6,8 @@
 
 use clap::{Command, builder::Resettable};
 
+use super::topics::{CONNECTION, GLOBAL, hide_if_explained};
+
 /// Formats a text after a prefix, as one or more lines that fit the terminal.
 pub type Wrap = fn(&str, &str) -> String;
 
@@ -119,8 +121,9 @@ pub fn grouped(program: Command, wrap: Wrap) -> Command {
     let groups = GROUPS
         .map(|(heading, lines)| (heading, Vec::from_iter(lines.iter().map(|(name, _)| *name))));
     template += &listed(&built, &groups, wrap);
-    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    with_whole_examples(program, template)
+    template += &format!("\n{header}Options:{header:#}\n{{options}}");
+    let global = GLOBAL.section(&program, wrap).unwrap_or_default();
+    with_template(program, template, &global, wrap)
 }
 
 /// Lists the commands in `groups` that `program` has, with an empty line before each heading.
@@ -141,10 +144,15 @@ pub(super) fn listed(program: &Command, groups: &[(&str, Vec<&str>)], wrap: Wrap
     text
 }
 
-/// Gives `command` the help `template`, and keeps clap from wrapping any example. The first line of a wrapped example
-/// would be another command, perhaps one without its `--dry-run`.
-fn with_whole_examples(mut command: Command, mut template: String) -> Command {
-    const USUAL: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}";
+/// Gives `command` a help that begins with `template`. It continues with the names of the connection flags, the section
+/// of the `global` flags, the command's notes and its examples.
+fn with_template(mut command: Command, mut template: String, global: &str, wrap: Wrap) -> Command {
+    const USUAL: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}";
+    template += &CONNECTION.section(&command, wrap).unwrap_or_default();
+    template += global;
+    template += "{after-help}";
+
+    // clap must not wrap an example. Its first line would be another command, perhaps one without its `--dry-run`.
     let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     if let Some((text, examples)) = after.split_once("Example:\n") {
         template += &format!("\n\nExample:\n{examples}");
@@ -155,7 +163,8 @@ fn with_whole_examples(mut command: Command, mut template: String) -> Command {
     }
     command
         .help_template(template)
-        .mut_subcommands(|one| with_whole_examples(one, USUAL.to_owned()))
+        .mut_args(hide_if_explained)
+        .mut_subcommands(|one| with_template(one, USUAL.to_owned(), global, wrap))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::{env, ffi::OsString};
 
 use clap::{
     Command, CommandFactory as _, Error, Parser as _,
+    builder::StyledStr,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
@@ -15,6 +16,7 @@ use super::{
     mistakes::nearest_examples,
     overview::{Wrap, grouped},
     summary::summary,
+    topics::topic_help,
 };
 
 /// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
@@ -63,6 +65,10 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
                 return short_help(&words, wrap, false).unwrap_or(error);
             }
             ErrorKind::InvalidSubcommand => {
+                // A topic is not a command, so clap refuses `help TOPIC`.
+                if let Some(page) = with_line(&words, topic_help) {
+                    return help_error(page, true).unwrap_or(error);
+                }
                 if let Some(commands) = meant(&error) {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
                 }
@@ -146,9 +152,12 @@ fn asks_for_summary(words: &[OsString]) -> bool {
     words.iter().all(|word| word != "--help") && words.iter().any(|word| has_letter(word))
 }
 
-/// Returns the short help as an error of clap, which decides on colours. Unless it `is_asked` for, it is a usage error.
 fn short_help(words: &[OsString], wrap: Wrap, is_asked: bool) -> Option<Error> {
-    let text = with_line(words, |line| summary(line, wrap));
+    help_error(with_line(words, |line| summary(line, wrap)).into(), is_asked)
+}
+
+/// Returns the help `text` as an error of clap, which decides on colours. Unless it `is_asked` for, it is a usage error.
+fn help_error(text: StyledStr, is_asked: bool) -> Option<Error> {
     let stand_in = Command::new("etcdsnap").override_help(text).arg_required_else_help(true);
     stand_in.try_get_matches_from(["etcdsnap"].into_iter().chain(is_asked.then_some("-h"))).err()
 }

@@ -1,6 +1,6 @@
 //! The help for `-h`, which fits on one screen: the main commands, or the examples and main flags of one command.
 //!
-//! Of each flag, it shows the first paragraph of the help. `--help` shows everything.
+//! Of each flag, it shows the first paragraph of the help. `--help` shows all flags.
 
 use std::fmt::Write as _;
 
@@ -14,8 +14,8 @@ use super::{
 /// The headings and commands that `etcdsnap -h` shows. Their descriptions are those of `--help`.
 const MAIN_COMMANDS: [(&str, &[&str]); 3] = [
     ("When etcd is down", &["doctor", "recover", "restore", "node"]),
-    ("Back up", &["save", "verify", "archive"]),
-    ("Look inside", &["info", "get", "history", "kube", "report"]),
+    ("Back up and undo", &["save", "verify", "archive", "put-back"]),
+    ("Inspect and measure", &["info", "get", "history", "kube", "report", "bench"]),
 ];
 
 /// The flags that `-h` shows, for the commands that have too many. The others show all flags that have no heading.
@@ -47,7 +47,7 @@ const MAIN_FLAGS: [(&str, &str); 21] = [
     ("recover", "output data-dir all-members apply manifest name rev before dry-run"),
     (
         "restore",
-        "data-dir apply all-members manifest name initial-cluster initial-advertise-peer-urls rev before dry-run",
+        "data-dir apply all-members manifest name initial-cluster initial-advertise-peer-urls rev before bump-revision dry-run",
     ),
     (
         "salvage",

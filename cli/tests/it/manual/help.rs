@@ -1,6 +1,8 @@
 //! The help as a person reads it. Guards against a list in which the way out of an emergency is hard to find, and against a
 //! `-h` that scrolls its examples off the screen.
 
+use std::{collections::BTreeSet, fs};
+
 use crate::support::program::etcdsnap_command;
 
 fn run(words: &str, columns: &str) -> (Option<i32>, String, String) {
@@ -33,6 +35,21 @@ fn commands() -> Vec<String> {
     commands
 }
 
+/// Returns the long flags that `help` describes. A description is indented further than its flag.
+fn described(help: &str) -> Vec<&str> {
+    let has_short = |line: &str| line.starts_with("  -") && line.get(4..6) == Some(", ");
+    let labels = help.lines().filter(|line| has_short(line) || line.starts_with("      --"));
+    labels.filter_map(|it| it.split([' ', '[']).find(|word| word.starts_with("--"))).collect()
+}
+
+/// Returns the long flags that `help` only names, in the section whose heading begins with `heading`.
+fn named<'h>(help: &'h str, heading: &str) -> Vec<&'h str> {
+    let section = help.split("\n\n").find(|section| section.starts_with(heading));
+    let lines = section.unwrap_or_default().lines().skip(1);
+    let words = lines.flat_map(|line| line.split([' ', ',', '/']));
+    words.filter(|word| word.starts_with("--")).collect()
+}
+
 #[test]
 fn the_short_help_shows_the_main_commands_in_30_lines() {
     let (code, help, stderr) = run("-h", "80");
@@ -42,7 +59,23 @@ fn the_short_help_shows_the_main_commands_in_30_lines() {
         help.contains("\n\nWhen etcd is down:\n  doctor ") && !help.contains("hashkv"),
         "{help}"
     );
+    assert!(help.contains("\n  put-back ") && help.contains("\n  bench "), "{help}");
     assert!(help.ends_with(" commands: etcdsnap --help\n"), "{help}");
+}
+
+#[test]
+fn the_short_help_of_restore_shows_how_to_bump_the_revision() {
+    let help = run("restore -h", "80").1;
+    assert!(help.contains("\n  --bump-revision <N> "), "{help}");
+    assert!(help.contains("--mark-compacted"), "{help}");
+}
+
+#[test]
+fn the_help_of_restore_fits_240_lines() {
+    let (code, help, stderr) = run("restore --help", "80");
+    assert_eq!((code, stderr.as_str()), (Some(0), ""));
+    let rows = help.lines().count();
+    assert!(rows <= 240 && help.lines().all(|it| it.chars().count() <= 80), "{rows}: {help}");
 }
 
 #[test]
@@ -62,11 +95,15 @@ fn the_short_help_of_a_command_begins_with_examples_and_fits_40_lines() {
 #[test]
 fn the_commands_that_connect_list_the_connection_flags() {
     let connecting = "save,archive,put-back,doctor,recover,restore,node stop,node start,node rejoin,snapshot save,snapshot restore";
+    let topic = run("help connection", "100").1;
+    for flag in ["--endpoints <URL>", "--cacert <FILE>", "--cert <FILE>", "--key <FILE>"] {
+        assert!(topic.lines().any(|line| line.trim() == flag), "{flag}: {topic}");
+    }
     for command in connecting.split(',') {
         let help = run(&format!("{command} --help"), "100").1;
-        for flag in ["--endpoints <URL>", "--cacert <FILE>", "--cert <FILE>", "--key <FILE>"] {
-            assert!(help.lines().any(|line| line.trim() == flag), "{command}: {flag}");
-        }
+        assert_eq!(named(&help, "Connection options"), described(&topic), "{command}");
+        assert!(help.contains(" etcdsnap help connection\n"), "{help}");
+        assert!(!described(&help).contains(&"--endpoints"), "{help}");
     }
     assert!(!run("get --help", "100").1.contains("--endpoints"));
 }
@@ -104,14 +141,50 @@ fn own_flags_come_before_the_global_ones() {
         "--entry",
         "--max-unpacked",
     ];
+    assert_eq!(described(&run("help global", "100").1), global);
     for command in commands() {
         let help = run(&format!("{command} --help"), "100").1;
         let (own, rest) = help.split_once("\nGlobal options:\n").expect(&command);
-        // A description is indented further than its flag.
-        let listed = rest.lines().filter(|it| it.starts_with("  -") || it.starts_with("      --"));
-        let flags = listed.filter_map(|it| it.split(' ').find(|word| word.starts_with("--")));
-        assert_eq!(Vec::from_iter(flags), global, "{command}");
-        assert!(own.contains("\nOptions:\n"), "{command}");
+        assert_eq!(named(&help, "Global options"), global, "{command}");
+        assert!(rest.contains(" etcdsnap help global\n"), "{help}");
+        assert!(own.contains("\nOptions:\n") && !described(own).contains(&"--threads"), "{help}");
+    }
+}
+
+/// The man pages come from the definition of the parser, so they have every flag that is not hidden.
+#[test]
+#[ignore = "slow: runs in the gate"]
+fn every_flag_of_a_man_page_is_described_in_the_help_or_in_a_topic() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(etcdsnap_command().arg("man").arg(dir.path()).output().unwrap().status.success());
+    let topics = run("help connection", "100").1 + &run("help global", "100").1;
+    for command in commands() {
+        let path = dir.path().join(format!("etcdsnap-{}.1", command.replace(' ', "-")));
+        let page = fs::read_to_string(path).unwrap().replace("\\-", "-");
+        // The label of a flag is a line such as `\fB-q\fR, \fB--quiet\fR`.
+        let labels = page.lines().filter(|line| line.starts_with("\\fB-"));
+        let words = labels.flat_map(|label| label.split("\\fB"));
+        let flags = words.filter_map(|word| Some(word.split_once("\\fR")?.0));
+        let in_page = BTreeSet::from_iter(flags.filter(|flag| flag.starts_with("--")));
+
+        let help = run(&format!("{command} --help"), "100").1;
+        let shared = [named(&help, "Connection options"), named(&help, "Global options")].concat();
+        let in_topics = described(&topics);
+        assert!(shared.iter().all(|flag| in_topics.contains(flag)), "{command}: {shared:?}");
+        let in_help = BTreeSet::from_iter(described(&help).into_iter().chain(shared));
+        assert_eq!(in_help, in_page, "{command}");
+    }
+}
+
+#[test]
+fn a_topic_explains_its_flags_and_is_not_a_command() {
+    for (topic, description) in [("global", "- json: "), ("connection", "The password of --user")] {
+        let (code, page, stderr) = run(&format!("help {topic}"), "80");
+        assert_eq!((code, stderr.as_str()), (Some(0), ""), "{topic}");
+        assert!(page.contains(description) && page.lines().all(|it| it.len() <= 80), "{page}");
+        assert_eq!(run(&format!("-q help {topic}"), "80").1, page);
+        assert!(run("--help", "80").1.contains(&format!("etcdsnap help {topic}")), "{topic}");
+        assert_eq!(run(topic, "80").0, Some(2), "{topic}");
     }
 }
 
