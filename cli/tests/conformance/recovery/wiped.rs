@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::time::Time;
 use serde_json::json;
 
+use super::ward::{Node, Ward};
 use crate::support::{
     gateway::key,
     peers::{Line, Needs},
@@ -24,6 +25,13 @@ pub fn trials(suite: &mut Suite) {
     suite.add("wiped::a_cluster_with_a_wiped_voter_is_not_healthy", needs(), wiped_voter);
     suite.add("wiped::the_db_of_a_failed_start_is_no_divergence", needs(), failed_start);
     suite.add("wiped::a_sole_member_is_noticed_and_its_backup_is_kept", needs(), wiped_sole_member);
+    for (line, state, is_stopped) in [(Line::V35, "running", false), (Line::V37, "stopped", true)] {
+        suite.add(
+            format!("wiped::a_{state}_member_that_has_split_off_is_saved_and_rejoins"),
+            Needs::lines(&[line]),
+            move |dir| split_member(dir, line, is_stopped),
+        );
+    }
 }
 
 pub fn put_keys(member: &Member, prefix: &str, count: usize) -> Result<()> {
@@ -61,6 +69,28 @@ fn wiped_voter(dir: &Path) -> Result<()> {
         "{answer}"
     );
     Ok(())
+}
+
+/// The settings of the wiped member list no other, as on kubeadm's first node.
+fn split_member(dir: &Path, line: Line, is_stopped: bool) -> Result<()> {
+    let mut ward = Ward::new(dir, line, 3, &[])?;
+    let alone = &mut ward.nodes[0];
+    alone.stop()?;
+    fs::remove_dir_all(&alone.spec.data_dir)?;
+    alone.spec.initial_cluster = format!("{}={}", alone.spec.name, alone.spec.peer_url);
+    alone.start()?;
+    let server = alone.server.as_mut().context("it does not run")?;
+    server.wait_until_healthy()?;
+    put_keys(server, "only-here", 1)?;
+    ward.write("later")?;
+    if is_stopped {
+        ward.nodes.iter_mut().try_for_each(Node::stop)?;
+    }
+
+    ward.follow("etcdsnap doctor DATA-DIR OTHER-DATA-DIRS")?;
+
+    ensure!(ward.is_well()? == 80);
+    ward.sh("etcdsnap keys recovered-*.db | grep only-here")
 }
 
 fn failed_start(dir: &Path) -> Result<()> {

@@ -19,6 +19,7 @@ pub mod pinned;
 pub mod recover;
 pub mod restored_logs;
 pub mod screen;
+pub mod split_members;
 pub mod strays;
 pub mod two_ways;
 pub mod unsound_inputs;

@@ -24,7 +24,7 @@ fn never_had_leader(input: &Facts) -> bool {
 
 /// Returns the peer URLs that `input` lists for the member `id`, or `None` if its db is unreadable
 /// or does not list that member.
-fn peer_urls(input: &Facts, id: MemberId) -> Option<&[String]> {
+pub(super) fn peer_urls(input: &Facts, id: MemberId) -> Option<&[String]> {
     Some(&input.state.as_ref()?.members.iter().find(|member| member.id == id)?.peer_urls)
 }
 

@@ -221,7 +221,7 @@ pub(super) fn back_up_each_voter_steps(
 /// Returns the task that saves a stopped member's `data_dir` as the snapshot `output`, by the best
 /// recovery method that its diagnosis found. If there is none, or the db contradicts the WAL, the
 /// db is saved alone.
-fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Task {
+pub(super) fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Task {
     // A save with the WAL refuses a db that differs from it.
     let recovery_method = match data_dir.recovery_methods().first() {
         Some(recovery_method) if !data_dir.db_contradicts_wal() => recovery_method.clone(),

@@ -38,6 +38,7 @@ pub(super) mod roster;
 mod running_member_steps;
 mod salvage_steps;
 mod single_timeline_steps;
+mod split_member_steps;
 mod start_steps;
 pub(super) mod step;
 mod step_list;

@@ -14,6 +14,7 @@ use super::{
     rejoin_steps::ClusterToRejoin,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
+    split_member_steps::plan_split_member_steps,
     step::{Step, mark_as_fallback, shorten_advice_for_unknown_node, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
@@ -37,8 +38,9 @@ use crate::{
 
 /// Returns the steps that the user should take, in order. Steps that correct the inputs or concern
 /// running members come before any recovery. If the inputs are from several clusters or timelines,
-/// the user is asked to check each separately instead of recovering. `members_named_in_wals` are
-/// the members recorded in the WALs, which the dbs may not list.
+/// the user is asked to check each separately instead of recovering, or to rejoin a member that has
+/// split off. `members_named_in_wals` are the members recorded in the WALs, which the dbs may not
+/// list.
 pub(super) fn plan_next_steps(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
@@ -47,6 +49,8 @@ pub(super) fn plan_next_steps(
 ) -> StepList {
     let nodes = ClusterNodes::new(gathered, user_options.node_launch.as_ref());
     let cluster_to_rejoin = ClusterToRejoin::new(&nodes, members_named_in_wals);
+    let cluster_checks = check_each_cluster_steps(gathered, checked);
+    let split_member_steps = plan_split_member_steps(&nodes, checked, &cluster_checks);
     let mut next = StepList::default();
 
     next.add_with_headline(
@@ -78,8 +82,8 @@ pub(super) fn plan_next_steps(
         ]);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not
-    // enough.
-    let is_health_check_meaningful = checked.divergence.is_none();
+    // enough. The steps for a split member begin with their own snapshot.
+    let is_health_check_meaningful = checked.divergence.is_none() && split_member_steps.is_none();
     if is_health_check_meaningful {
         add_running_member_steps(&nodes, &mut next);
     }
@@ -98,12 +102,13 @@ pub(super) fn plan_next_steps(
     );
 
     match gathered.survey.kinship() {
-        Kinship::Clusters(clusters) => {
-            let steps = clusters
-                .iter()
-                .map(|(id, members)| check_cluster_step(gathered, checked, *id, members));
-            next.add_with_headline("check each cluster alone", steps);
-        }
+        Kinship::Clusters(_) => match split_member_steps {
+            Some(StepList { steps, headline_actions }) => {
+                next.steps.extend(steps);
+                next.set_headline_unless_already_set(headline_actions);
+            }
+            None => next.add_with_headline("check each cluster alone", cluster_checks),
+        },
         Kinship::Histories { groups: timelines, .. } => {
             next.add_with_headline(
                 "choose a timeline and check it alone",
@@ -132,6 +137,18 @@ fn enclosing_data_dir_step(
         its db";
     let doctor = doctor_task_with_replacements(gathered, user_options, enclosing_data_dir);
     Some(step(why, gathered.command_line(&doctor)))
+}
+
+/// Returns a `doctor` step for each cluster, if the inputs belong to several.
+fn check_each_cluster_steps(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> Vec<Step> {
+    let Kinship::Clusters(clusters) = gathered.survey.kinship() else { return Vec::new() };
+    clusters
+        .iter()
+        .map(|(id, members)| check_cluster_step(gathered, checked, *id, members))
+        .collect()
 }
 
 fn check_cluster_step(

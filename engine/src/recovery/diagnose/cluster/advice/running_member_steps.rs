@@ -92,7 +92,7 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
     nodes.use_etcdsnap_check_in_short_advice(health_check, short_why)
 }
 
-fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
+pub(super) fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
     let name_suffix = data_dir.name().map(|name| format!("-{name}")).unwrap_or_default();
     let output = format!("{}{name_suffix}.db", recovery_output_name(nodes.gathered, data_dir));
 

@@ -4,6 +4,7 @@ use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::{ComparedInput, Gathered, has_recoverable_db, needs_other_etcd_version},
     loss_findings::has_proven_loss,
+    split_member_steps::summarize_split_members,
     start_steps::possible_loss_caveat,
     words::append_sentence,
 };
@@ -90,7 +91,7 @@ pub(super) fn summarize_diagnosis(
 ) -> String {
     let is_running = gathered.has_running_member();
     if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
-        return why_no_recovery_source_was_chosen(gathered).to_owned();
+        return why_no_recovery_source_was_chosen(gathered);
     }
 
     let mut sentences = Vec::from_iter(wiped_voters_sentence(gathered));
@@ -356,9 +357,13 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.
-fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
+fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> String {
+    if let Some(summary) = summarize_split_members(gathered) {
+        return summary;
+    }
+
     let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
-    match gathered.survey.kinship() {
+    let reason = match gathered.survey.kinship() {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
         Kinship::One if has_usable_data => {
@@ -371,5 +376,6 @@ fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
             }
         }
         Kinship::One => "none of the inputs contains intact data",
-    }
+    };
+    reason.to_owned()
 }

@@ -122,6 +122,11 @@ impl Facts {
         Self { diagnosis: Ok(diagnosis), ..self.clone() }
     }
 
+    /// Returns a copy without ids, log and state, which a comparison of the inputs ignores.
+    pub(crate) fn blanked(&self) -> Self {
+        Self { member: None, cluster: None, log: None, state: None, ..self.clone() }
+    }
+
     /// The verdict on this path, or `None` if it could not be read.
     pub fn verdict(&self) -> Option<Verdict> {
         self.diagnosis.as_ref().ok().map(|diagnosis| diagnosis.verdict)

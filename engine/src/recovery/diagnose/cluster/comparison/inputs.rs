@@ -91,9 +91,7 @@ impl<'i> RecoveryInputs<'i> {
             if is_selected(input) || facts.is_backup_file {
                 copies.push(facts.clone());
             } else {
-                let placeholder_without_data =
-                    Facts { member: None, cluster: None, log: None, state: None, ..facts.clone() };
-                copies.push(placeholder_without_data);
+                copies.push(facts.blanked());
             }
         }
 
