@@ -7,7 +7,7 @@ use etcdsnap_engine::{
     jobs::{GapCause, HistoryCoverage, HistoryGap},
 };
 
-use super::{Message, interval};
+use super::{Message, interval, is_verbose};
 
 /// The maximum number of gaps in one sentence. JSON has all of them.
 const NAMED_GAPS: usize = 5;
@@ -35,9 +35,17 @@ pub fn covered_range(coverage: &HistoryCoverage) -> Vec<Message> {
     let mut sentence = format!("the history that was read covers {range}");
 
     if has_gap(coverage, GapCause::BeforeWal) {
-        let written = interval(&coverage.first_entry_written);
-        sentence +=
-            &format!(". The first entry was written {written}, and older changes may be missing");
+        let written = &coverage.first_entry_written;
+        // The latest possible time of the first entry includes every change that may be missing.
+        sentence += &match written.not_after {
+            Some(latest) if !is_verbose() => {
+                format!(". Changes before {} may be missing", latest.time)
+            }
+            _ => format!(
+                ". The first entry was written {}, and older changes may be missing",
+                interval(written)
+            ),
+        };
     } else if has_gap(coverage, GapCause::Compacted) {
         sentence += ". Older changes were compacted, except for the last one of each remaining key";
     }

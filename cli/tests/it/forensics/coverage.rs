@@ -115,3 +115,25 @@ fn damage_in_the_first_entry_is_named_without_a_db() {
     overwrite(&segment, 32 << 10, &vec![0; 2 << 20]);
     assert_eq!(said(dir.path(), line, 1)["coverage"][0]["gaps"][1]["firstEntry"], 293);
 }
+
+#[test]
+fn the_notices_of_a_salvaged_history_are_short_and_name_every_loss() {
+    let dir = case("wrong-client-named");
+    zero_page(dir.path(), 40);
+    let line = "history data /registry/configmaps/shop/payments --past --salvage";
+
+    let text = shown(dir.path(), line, 1);
+    for loss in [
+        "page 40 of the db cannot be read",
+        "keys written before the last compaction may be missing",
+        "anything absent from this output may still have existed",
+        "revisions 515 to 596. Changes before 2026-12-31T09:07:47Z may be missing",
+    ] {
+        assert!(text.contains(loss), "{loss}: {text}");
+    }
+    let mut warnings = text.lines().filter(|line| line.starts_with("warning: "));
+    assert!(warnings.all(|line| line.len() <= 80), "{text}");
+
+    let verbose = shown(dir.path(), &format!("{line} --verbose"), 1);
+    assert!(verbose.contains("The first entry was written between "), "{verbose}");
+}

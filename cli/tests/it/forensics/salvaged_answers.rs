@@ -16,8 +16,7 @@ use crate::{
 
 const DB: &str = "data/member/snap/db";
 const PAGE_BYTES: u64 = 4096;
-const ABSENT: &str =
-    "a key, object or change that is absent from this output may still have existed";
+const ABSENT: &str = "anything absent from this output may still have existed";
 
 /// A member of Kubernetes at revision 596, whose WAL begins at entry 293 and whose history is compacted to 572.
 fn old_member() -> tempfile::TempDir {

@@ -99,9 +99,7 @@ impl LossTracker {
 
         let may_lack_records_before_compaction = keys.missing_below_mark;
         if may_lack_records_before_compaction {
-            self.warn_and_mark_incomplete(
-                "records from before the last compaction may be lost, so entire keys may be missing",
-            );
+            self.warn_and_mark_incomplete("keys written before the last compaction may be missing");
         }
         self.warn_of_incomplete_revisions(salvage_report);
 
@@ -365,9 +363,7 @@ impl LossTracker {
                 "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
             ));
         }
-        self.warn_and_mark_incomplete(
-            "a key, object or change that is absent from this output may still have existed",
-        );
+        self.warn_and_mark_incomplete("anything absent from this output may still have existed");
     }
 
     fn summary_finding(&self) -> Finding {
