@@ -1,6 +1,7 @@
 //! `kube check`: the objects that an API server cannot read, and their repair.
 
 use std::{
+    collections::BTreeMap,
     ffi::{OsStr, OsString},
     os::unix::ffi::OsStrExt as _,
 };
@@ -30,6 +31,9 @@ use crate::{
 
 /// Maximum number of objects that another command names for each severity.
 const NAMED: usize = 10;
+/// Maximum number of keys to name for objects that the encryption configuration does not open.
+const NAMED_KEYS: usize = 3;
+const CORRECT_CONFIGURATION: &str = "correct the encryption configuration so that the value can be read. The value itself may be intact";
 
 /// Checks every object.
 pub fn run(context: &Context, args: &Survey) -> Result<Answer> {
@@ -98,8 +102,7 @@ struct Repair {
 fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
     let mut ways = Vec::new();
     if one.needs_configuration {
-        let why = "correct the encryption configuration so that the value can be read. The value itself may be intact";
-        ways.push((why.to_owned(), None));
+        ways.push((CORRECT_CONFIGURATION.to_owned(), None));
     }
     if let Some(version) = &one.missing_version {
         let why = format!("add version {version} back to the CustomResourceDefinition");
@@ -176,11 +179,20 @@ fn simple(checked: &Checked, repairs: &[Vec<Repair>]) -> String {
         format!("{state}: {name}: {reason}\n  key: {key} (revision {})\n", one.revision)
     };
     let mut text = String::from_iter(flaws.warnings.iter().map(|one| head("warning", one)));
+
+    // One wrong file makes many objects unreadable, and correcting it repairs all of them.
+    let locked = Vec::from_iter(flaws.broken.iter().filter(|one| one.needs_configuration));
+    let merges_locked =
+        !output::is_verbose() && (checked.decrypts_nothing || locked.len() > NAMED_KEYS);
+    if merges_locked && !locked.is_empty() {
+        text += &locked_by_reason(&locked);
+    }
+
     for (one, ways) in flaws.broken.iter().zip(repairs) {
-        text += &head("broken", one);
-        if checked.decrypts_nothing && one.needs_configuration && !output::is_verbose() {
+        if merges_locked && one.needs_configuration {
             continue;
         }
+        text += &head("broken", one);
         for (at, way) in ways.iter().enumerate() {
             let lead = if at == 0 { "repair" } else { "or" };
             text += &format!("  {lead}: {}\n", visible(way.why.as_bytes()));
@@ -192,6 +204,26 @@ fn simple(checked: &Checked, repairs: &[Vec<Repair>]) -> String {
         }
     }
     text
+}
+
+/// Describes the objects that the encryption configuration does not open, once for each reason.
+fn locked_by_reason(locked: &[&Flawed]) -> String {
+    let mut by_reason: BTreeMap<String, Vec<&Flawed>> = BTreeMap::new();
+    for &one in locked {
+        by_reason.entry(reason(one)).or_default().push(one);
+    }
+
+    let mut text = String::new();
+    for (why, alike) in by_reason {
+        let count = counted(alike.len() as u64, "object", "objects");
+        text += &output::wrapped("broken: ", &format!("{count}: {why}"));
+        text.extend(alike.iter().take(NAMED_KEYS).map(|one| format!("  key: {}\n", key(one))));
+        if alike.len() > NAMED_KEYS {
+            text += &format!("  and {} more\n", alike.len() - NAMED_KEYS);
+        }
+    }
+    text += &output::wrapped("repair: ", CORRECT_CONFIGURATION);
+    text + "Add --verbose to list each of these objects with its other repairs.\n"
 }
 
 fn summary(Checked { objects, revision, flaws, closed, .. }: &Checked) -> String {

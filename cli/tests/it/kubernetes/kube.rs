@@ -295,3 +295,20 @@ fn top_counts_every_record_once() {
     let (code, _, stderr) = kube(&["top", "snapshot.db"], unpack("clean-36").path());
     assert!(code == Some(2) && stderr.contains("no Kubernetes objects"), "{stderr}");
 }
+
+#[test]
+fn check_merges_the_objects_that_a_wrong_configuration_does_not_open() {
+    let dir = unpack("kube-36");
+    let keys = std::fs::read_to_string(dir.path().join("encryption.json")).unwrap();
+    std::fs::write(dir.path().join("wrong.json"), keys.replace("key1", "key2")).unwrap();
+    let check = ["check", "snapshot.db", "--encryption-config", "wrong.json"];
+
+    let (code, text, _) = kube(&check, dir.path());
+    assert_eq!(code, Some(1));
+    assert!(text.contains("broken: 8 objects: ") && text.contains("  and 5 more\n"), "{text}");
+    assert_eq!(text.matches("key: /registry/secrets/").count(), 3, "{text}");
+
+    let (_, verbose, _) = kube(&[&check[..], &["--verbose"]].concat(), dir.path());
+    assert_eq!(verbose.matches("key: /registry/secrets/").count(), 8, "{verbose}");
+    assert_eq!(json(&check, dir.path()).1["broken"].as_array().unwrap().len(), 8);
+}
