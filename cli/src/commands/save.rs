@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use etcdsnap_engine::{
     archive::Recipients,
+    finding::Code,
     internal::{metrics::Metrics, writing::sources},
     jobs::{
         Packing, convert,
@@ -351,7 +352,10 @@ pub(super) fn render_answer(
 }
 
 fn print_save_warnings(context: &Context, saved: &Saved) {
-    context.print_input_warnings(&saved.findings, &saved.state);
+    // This note is the same for every backup of a cluster, so a nightly job would repeat it forever.
+    let mut findings = saved.findings.clone();
+    findings.retain(|finding| finding.code != Code::KeyNotKept || output::is_verbose());
+    context.print_input_warnings(&findings, &saved.state);
 
     let answer_mentions_v2_keys =
         context.global.format == Format::Simple && !saved.output.to_standard_output;

@@ -407,10 +407,21 @@ fn a_kms_is_named_as_unchecked() {
 }
 
 #[test]
+fn a_save_names_the_missing_key_only_with_verbose() {
+    let dir = unpack("kube-36");
+    for command in ["save", "convert"] {
+        let told = shown(dir.path(), &format!("{command} snapshot.db {command}.zst"), 0);
+        assert!(!told.contains("key-not-kept"), "{told}");
+        let line = format!("{command} snapshot.db {command}-2.zst --verbose");
+        assert!(shown(dir.path(), &line, 0).contains("key-not-kept"), "{line}");
+    }
+}
+
+#[test]
 fn without_node_files_one_line_names_the_key() {
     let site = Site::new();
     for line in ["save snapshot.db a.zst", "verify a.zst", "verify snapshot.db"] {
-        let told = shown(site.dir(), line, 0);
+        let told = shown(site.dir(), &format!("{line} --verbose"), 0);
         assert_eq!(
             told.matches("does not contain aescbc key \"key1\"").count(),
             1,
