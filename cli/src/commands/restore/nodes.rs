@@ -138,11 +138,7 @@ pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
 }
 
 pub fn render_remaining_steps(cluster: &Nodes) -> String {
-    let mut text: String = cluster.nodes.iter().map(render_manifest_changes).collect();
-    text += &output::finding_line(
-        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
-    );
-
+    let mut text = render_manifests(cluster);
     text += "What is left to do:\n";
     text += &render_numbered_steps(&cluster.next);
 
@@ -205,8 +201,8 @@ impl PerNodePlan<'_> {
                 .concat();
 
         let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
-        let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();
-        format!("{heading}{changes}What to do:\n{}", render_numbered_steps(&steps))
+        let manifests = render_manifests(cluster);
+        format!("{heading}{manifests}What to do:\n{}", render_numbered_steps(&steps))
     }
 }
 
@@ -227,16 +223,41 @@ fn steps_to_stop_all_nodes(cluster: &Nodes) -> Vec<Step> {
     stop_steps
 }
 
+/// Formats the warnings about each node's manifest. A new manifest that no step installs is only
+/// shown with `--verbose`.
+fn render_manifests(cluster: &Nodes) -> String {
+    let mut text = String::new();
+    for node in &cluster.nodes {
+        if node.needs_copy || output::is_verbose() {
+            text += &render_manifest_changes(node);
+        }
+
+        let name = if cluster.nodes.len() > 1 {
+            format!("{}: ", escape(&node.name))
+        } else {
+            String::new()
+        };
+        for warning in manifest_warnings(node) {
+            text += &output::finding_line(&format!("warning: {name}{warning}"));
+        }
+    }
+
+    let shows_unused_manifest =
+        output::is_verbose() && cluster.nodes.iter().any(|node| !node.needs_copy);
+    if shows_unused_manifest {
+        text += &output::finding_line(
+            "warning: install a new manifest only if a step says so. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
+        );
+    }
+    text
+}
+
 fn render_manifest_changes(node: &Node) -> String {
     let label = format!("new manifest of {}: ", escape(&node.name));
     let mut text = wrapped(&label, &escape(&node.new_manifest.display().to_string()));
     for Change { what: setting, before, after } in &node.changes {
         let before = before.as_deref().unwrap_or("not set");
         text += &wrapped("  ", &escape(&format!("{setting}: {before} -> {after}")));
-    }
-
-    for warning in manifest_warnings(node) {
-        text += &output::finding_line(&format!("warning: {warning}"));
     }
     text
 }
@@ -247,7 +268,7 @@ fn manifest_warnings(node: &Node) -> Vec<String> {
     for Change { what: setting, before, after: requested_value } in settings_overridden_by_flags {
         let manifest_value = before.as_deref().unwrap_or_default();
         let warning = format!(
-            "the restore uses {requested_value} for {setting} as requested, but the old and new manifests still specify {manifest_value}. Check the addresses and certificates in the manifest"
+            "the restore uses {requested_value} for {setting} as requested, but the manifest still specifies {manifest_value}. Check the addresses and certificates in the manifest"
         );
         warnings.push(escape(&warning));
     }

@@ -32,9 +32,7 @@ fn the_new_data_goes_to_the_old_path() {
     replace(dir, "etcd.yaml", "ROOT", root);
     let told = shown(dir, "recover backup.db --manifest etcd.yaml", 0);
     let moved = format!("--from {root}/etcd-restored --aside {root}/etcd/etcdsnap-old-");
-    for words in
-        [&moved, "`kubeadm upgrade`", "Only if you need to undo", "contains no member directory"]
-    {
+    for words in [&moved, "Only if you need to undo", "contains no member directory"] {
         assert!(told.contains(words), "{words}: {told}");
     }
     assert!(dir.join("etcd-restored.yaml").exists() && !told.contains(" cp "), "{told}");

@@ -117,7 +117,7 @@ fn flags_win_over_the_manifest_and_the_contradiction_is_said() {
     let said = String::from_utf8(ran.stdout).unwrap();
     assert_eq!(ran.status.code(), Some(0), "{said}");
     let lines = [
-        "cp9 for --name as requested, but the old and new manifests still specify cp1",
+        "cp9 for --name as requested, but the manifest still specifies cp1",
         url,
         "What is left to do:",
     ];

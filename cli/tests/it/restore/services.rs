@@ -69,7 +69,7 @@ fn beside_a_configuration_file_only_that_counts() {
 }
 
 #[test]
-fn a_node_keeps_the_other_members_and_several_nodes_get_their_copies() {
+fn a_node_keeps_the_other_members_and_several_nodes_get_their_data_dirs() {
     let env = |n: u32| {
         format!(
             "ETCD_NAME=db{n}\nETCD_DATA_DIR=@/data{n}\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://h{n}:1"
@@ -86,7 +86,27 @@ fn a_node_keeps_the_other_members_and_several_nodes_get_their_copies() {
     assert!(read(dir, "all/db2.env").ends_with(
         "ETCD_INITIAL_CLUSTER=db1=http://h1:1,db2=http://h2:1\nETCD_INITIAL_CLUSTER_STATE=existing"
     ));
-    assert!(told.contains("rsync -aS all/db2.env h2:"), "{told}");
+    assert!(told.contains("rsync -aS all/db2/ h2:") && !told.contains("all/db2.env h2:"), "{told}");
+}
+
+#[test]
+fn the_new_manifest_is_shown_only_if_a_step_installs_it() {
+    let without_data_dir = "ETCD_NAME=db1\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://a:1\n";
+    let with_data_dir = format!("{without_data_dir}ETCD_DATA_DIR=@/data\n");
+    let dir = node(&[("without.env", without_data_dir), ("with.env", &with_data_dir)]);
+    let restore =
+        |flags: &str| shown(dir.path(), &format!("restore three.db --dry-run {flags}"), 0);
+
+    let unused = restore("--manifest with.env");
+    assert!(!unused.contains("new manifest"), "{unused}");
+
+    let verbose = restore("--manifest with.env --verbose");
+    assert!(verbose.contains("new manifest of db1: "), "{verbose}");
+    assert!(verbose.contains("`kubeadm upgrade`"), "{verbose}");
+
+    let used = restore("--manifest without.env --data-dir new");
+    assert!(used.contains("new manifest of db1: ") && used.contains("cp -p --backup"), "{used}");
+    assert!(!used.contains("`kubeadm upgrade`"), "{used}");
 }
 
 #[test]

@@ -173,9 +173,9 @@ pub struct Node {
     /// Whether the user must name the unit for these flags.
     #[serde(skip)]
     is_unit_unknown: bool,
-    /// Whether the settings name no data dir, so that only their copy leads etcd to the new one.
+    /// Whether a step installs the new manifest, because the current settings name no data dir.
     #[serde(skip)]
-    needs_copy: bool,
+    pub needs_copy: bool,
     /// The new manifest, and then the copies of the files that it names.
     #[serde(skip)]
     copies: Vec<Copied>,

@@ -202,7 +202,10 @@ fn copied(node: &Node, made: &Made<'_>) -> Vec<String> {
         copy_directory(wal_root, wal_dir);
     }
     copy_directory(made.root, &node.data_dir);
-    node.files()
-        .for_each(|(path, file)| copy(path.display().to_string(), on_node(node, &file.suffix)));
+    if node.needs_copy {
+        for (path, file) in node.files() {
+            copy(path.display().to_string(), on_node(node, &file.suffix));
+        }
+    }
     commands
 }
