@@ -24,6 +24,9 @@ use crate::{
     output::{self, Table, bytes, shown_key},
 };
 
+/// The first keys of a list have a row each, even if their figures are equal.
+const SEPARATE_KEYS: usize = 3;
+
 /// Measures and prints the space usage.
 pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     let mut options = Options::default();
@@ -176,15 +179,35 @@ fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
         let (all, live) = (bytes(sums.bytes), bytes(sums.live_bytes));
         text += &format!("{all:>10} {live:>10} {:>9}  {name}\n", sums.keys);
     }
-    text += "\nLargest values:\n";
-    for of in &top.largest {
-        text += &format!("{:>10}  {}\n", bytes(of.value_bytes), shown_key(&of.key.0, hex));
-    }
-    text += "\nKeys with the most writes since their creation:\n";
-    for of in &top.rewritten {
-        text += &format!("{:>10}  {}\n", of.version, shown_key(&of.key.0, hex));
+
+    let largest = key_rows(&top.largest, hex, |key| bytes(key.value_bytes));
+    let rewritten = key_rows(&top.rewritten, hex, |key| key.version.to_string());
+    text += &format!("\nLargest values:\n{}", largest.concat());
+    text += &format!("\nKeys with the most writes since their creation:\n{}", rewritten.concat());
+    if largest.len() < top.largest.len() || rewritten.len() < top.rewritten.len() {
+        text += "\nAdd --verbose to list keys with equal figures separately.\n";
     }
     text
+}
+
+/// Formats a sorted list of keys. Without `--verbose`, keys with the same `figure` share a row.
+fn key_rows(keys: &[Key], hex: bool, figure: fn(&Key) -> String) -> Vec<String> {
+    let separate = if output::is_verbose() { keys.len() } else { SEPARATE_KEYS.min(keys.len()) };
+    let (first, rest) = keys.split_at(separate);
+    let tied = rest.chunk_by(|one, other| figure(one) == figure(other));
+    let mut groups = first.chunks(1).chain(tied).peekable();
+
+    let mut rows = Vec::new();
+    while let Some([key, others @ ..]) = groups.next() {
+        let more = match others.len() {
+            0 => String::new(),
+            // `--limit` may have cut the last group.
+            count if groups.peek().is_none() => format!(" (and at least {count} more)"),
+            count => format!(" (and {count} more)"),
+        };
+        rows.push(format!("{:>10}  {}{more}\n", figure(key), shown_key(&key.key.0, hex)));
+    }
+    rows
 }
 
 fn table(top: &Top, hex: bool) -> String {

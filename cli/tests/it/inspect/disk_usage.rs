@@ -51,3 +51,24 @@ fn a_wal_dir_that_cannot_be_listed_is_reported() {
     assert!(answer["diskError"].as_str().unwrap().contains("data/member/wal"), "{answer}");
     assert!(shown(dir, "top data --no-wal", 0).contains("the disk space was not measured"));
 }
+
+#[test]
+fn keys_with_equal_figures_share_a_row() {
+    let dir = case("wrong-client-named");
+    let most_written = |line: &str| {
+        let text = shown(dir.path(), line, 0);
+        let list = text.split_once("since their creation:\n").unwrap().1.lines();
+        let rows = list.take_while(|row| row.starts_with(' '));
+        Vec::from_iter(rows.map(|row| row.trim().to_owned()))
+    };
+
+    let merged = [
+        "72  /registry/leases/kube-node-lease/node1",
+        "3  /registry/flowschemas/probes",
+        "3  /registry/deployments/shop/shell",
+        "3  /registry/configmaps/shop/payments",
+        "2  /registry/servicecidrs/kubernetes (and at least 15 more)",
+    ];
+    assert_eq!(most_written("top data"), merged);
+    assert_eq!(most_written("top data --verbose").len(), 20);
+}
