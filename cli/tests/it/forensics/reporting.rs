@@ -346,7 +346,10 @@ fn a_report_shows_all_members_even_if_one_is_unreadable() {
     let unique: std::collections::BTreeSet<&String> = ids.iter().collect();
     assert_eq!(unique.len(), ids.len(), "{ids:?}");
     let shown = shown(&html);
-    assert!(shown.contains("4 members") && shown.contains("Not read"), "{shown}");
+    assert!(
+        shown.contains("3 members and 1 unreadable input") && shown.contains("Not read"),
+        "{shown}"
+    );
     for member in &members {
         let db = fs::read(member.join("member/snap/db")).unwrap();
         assert!(shown.contains(&Digest::of(&db).to_string()), "{}", member.display());
@@ -365,4 +368,15 @@ fn a_report_shows_all_members_even_if_one_is_unreadable() {
     fs::remove_file(&out).unwrap();
     let (code, html) = report_all(&[&missing, &missing], &out, &[]);
     assert_eq!((code, html.as_str()), (Some(2), ""));
+}
+
+#[test]
+fn the_title_does_not_count_a_backup_as_a_member() {
+    let dir = unpack("clean-36");
+    let (data, backup) = (dir.path().join("data"), dir.path().join("snapshot.db"));
+    shorten_log(&data);
+
+    let (_, html) = report_all(&[&data, &backup], &dir.path().join("report.html"), &[]);
+    assert!(html.contains("<title>etcd report: 1 member and 1 backup</title>"));
+    assert!(html.contains("<h1>1 member and 1 backup</h1>"));
 }

@@ -67,7 +67,7 @@ pub fn page(report: &Report<Section>) -> String {
             };
             document(&title, &body)
         }
-        parts => document(&several::title(parts.len()), &several::body(answer, parts)),
+        parts => document(&several::title(answer, parts), &several::body(answer, parts)),
     }
 }
 

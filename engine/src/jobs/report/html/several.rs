@@ -10,7 +10,7 @@ use super::{
     verdict::Judgement,
 };
 use crate::{
-    base::finding::Finding,
+    base::finding::{Finding, joined_with_and},
     jobs::report::Part,
     recovery::diagnose::cluster::{Answer, MemberAnswer, MemberRole, QuorumAnswer},
 };
@@ -20,24 +20,39 @@ const LISTED: usize = 200;
 /// Maximum number of member ids to list.
 const IDS: usize = 32;
 
-/// Returns the title of a page with `count` inputs.
-pub fn title(count: usize) -> String {
-    several(count as u64, "member", "members")
+/// Returns the title of a page with several inputs, such as "1 member and 1 backup".
+pub fn title(answer: &Answer, parts: &[Part<Section>]) -> String {
+    let (mut members, mut backups, mut unreadable) = (0, 0, 0);
+    for (input, part) in answer.members.iter().zip(parts) {
+        match input.role {
+            MemberRole::Unknown | MemberRole::Snapshot if part.read.is_err() => unreadable += 1,
+            MemberRole::Snapshot => backups += 1,
+            _ => members += 1,
+        }
+    }
+
+    let kinds = [
+        (members, "member", "members"),
+        (backups, "backup", "backups"),
+        (unreadable, "unreadable input", "unreadable inputs"),
+    ];
+    let present = kinds.into_iter().filter(|(count, ..)| *count > 0);
+    joined_with_and(&Vec::from_iter(present.map(|(count, one, more)| several(count, one, more))))
 }
 
 /// Renders the page of several inputs, which are numbered from 1.
 pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
     html! {
-        h1 { (title(parts.len())) }
+        h1 { (title(answer, parts)) }
         (Judgement::together(answer).shown())
         (head::next(answer))
         (together(answer))
         section #members {
-            h2 { "Members" }
+            h2 { "Inputs" }
             div.scroll {
                 table.wide.overview {
                     thead { tr {
-                        th { "Member" } th { "Verdict" } th { "Role" } th.num { "Revision" } th.num { "Last entry" }
+                        th { "Input" } th { "Verdict" } th { "Role" } th.num { "Revision" } th.num { "Last entry" }
                         th.num { "Entries behind" } th.num { "Possibly uncommitted" }
                     } }
                     tbody {
