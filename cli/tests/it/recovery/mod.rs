@@ -2,6 +2,7 @@
 
 pub mod accounted;
 pub mod advice;
+mod auth_revision;
 pub mod backup_folders;
 pub mod backup_names;
 pub mod beside;

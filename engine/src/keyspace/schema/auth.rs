@@ -53,6 +53,12 @@ pub fn enabled(store: &Store<'_>) -> Result<bool, bolt::Error> {
     Ok(store.value(bucket::AUTH, ENABLED)? == Some(&[1]))
 }
 
+/// The auth revision, or `None` if its record is missing or invalid.
+pub(crate) fn revision(store: &Store<'_>) -> Result<Option<u64>, bolt::Error> {
+    let value = store.value(bucket::AUTH, REVISION)?;
+    Ok(value.and_then(|bytes| <[u8; 8]>::try_from(bytes).ok()).map(u64::from_be_bytes))
+}
+
 /// All users, sorted by name.
 ///
 /// # Errors

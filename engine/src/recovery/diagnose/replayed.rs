@@ -9,13 +9,13 @@ use super::{
     records::compare_bucket_with_replay,
 };
 use crate::{
-    base::finding::{comma_list_up_to, counted},
+    base::finding::{comma_list_up_to, counted, joined_with_and},
     base::progress::Progress,
     formats::bolt::{self, Bucket},
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
     input::replay::{Error, InMemoryReplay, RequestWithAmbiguousOutcome, State, kv::Interval},
     keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable_by_clients},
-    keyspace::schema::{RecordKey, Revision, Store, bucket},
+    keyspace::schema::{RecordKey, Revision, Store, auth, bucket},
 };
 
 const MAX_LISTED_KEYS: usize = 20;
@@ -44,6 +44,10 @@ pub(super) struct ReplayMismatch {
     pub leases_users_and_roles: Vec<String>,
     db_revision: i64,
     replayed_revision: i64,
+    /// The auth revisions are only reported beside another difference, which they may have caused:
+    /// etcd rejects a write whose auth revision is lower than its own.
+    db_auth_revision: Option<u64>,
+    replayed_auth_revision: u64,
     /// The first revision at which the db has a record that the replay never had. A lost write
     /// leaves none.
     pub first_db_revision_not_reproduced: Option<i64>,
@@ -153,6 +157,8 @@ impl ReplayMismatch {
         replayed: &State<'_>,
         checked_db: &CheckedDb<'_>,
     ) -> Result<(), bolt::Error> {
+        self.db_auth_revision = auth::revision(checked_db.store)?;
+        self.replayed_auth_revision = replayed.auth().revision();
         let changed_buckets = replayed.changed_small_buckets();
 
         for (bucket_name, noun) in
@@ -299,6 +305,12 @@ impl ReplayMismatch {
         let Self { db_revision, replayed_revision, .. } = self;
 
         let mut parts = Vec::new();
+        if let Some(stored) = self.db_auth_revision
+            && stored != self.replayed_auth_revision
+        {
+            let replayed = self.replayed_auth_revision;
+            parts.push(format!("the auth revision ({stored} instead of {replayed})"));
+        }
         if db_revision != replayed_revision {
             parts.push(format!("the revision ({db_revision} instead of {replayed_revision})"));
         }
@@ -315,7 +327,7 @@ impl ReplayMismatch {
         if !self.leases_users_and_roles.is_empty() {
             parts.push(comma_list_up_to(&self.leases_users_and_roles, MAX_LISTED_KEYS));
         }
-        parts.join(" and ")
+        joined_with_and(&parts)
     }
 }
 

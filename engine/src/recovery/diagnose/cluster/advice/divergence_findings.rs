@@ -146,7 +146,7 @@ fn explain_why_input_is_wrong(
     }
 }
 
-/// Says where two inputs are in the raft log, and which keys differ.
+/// Says where two inputs are in the raft log, and which keys and auth revisions differ.
 fn describe_difference(
     gathered: &Gathered<'_>,
     first: InputIndex,
@@ -173,5 +173,33 @@ fn describe_difference(
     {
         text += &format!(". {first_position}, and {second_position}");
     }
+    if let Some(sentence) = describe_differing_auth_revisions(gathered, first, second) {
+        text += &format!(". {sentence}");
+    }
     text
+}
+
+/// etcd rejects a write whose auth revision is lower than its own, so different auth revisions can
+/// be the cause of different keys. Returns `None` if they are equal or unknown.
+fn describe_differing_auth_revisions(
+    gathered: &Gathered<'_>,
+    first: InputIndex,
+    second: InputIndex,
+) -> Option<String> {
+    let first_state = gathered.facts.for_input(first)?.state.as_ref()?;
+    let second_state = gathered.facts.for_input(second)?.state.as_ref()?;
+    let first_revision = first_state.auth_revision?;
+    let second_revision = second_state.auth_revision?;
+    if first_revision == second_revision {
+        return None;
+    }
+
+    let index_order = applied_index(first_state).cmp(&applied_index(second_state));
+    let can_lag_explain = index_order == first_revision.cmp(&second_revision);
+    let consequence = if can_lag_explain { "" } else { ", so they may accept different writes" };
+    Some(format!(
+        "The auth revision is {first_revision} in {} and {second_revision} in {}{consequence}",
+        gathered.path(first),
+        gathered.path(second)
+    ))
 }

@@ -49,6 +49,8 @@ pub struct StateFacts {
     pub nospace: bool,
     /// Whether the server requires users to authenticate.
     pub auth: bool,
+    /// The auth revision, if the db has one.
+    pub auth_revision: Option<u64>,
 }
 
 impl StateFacts {

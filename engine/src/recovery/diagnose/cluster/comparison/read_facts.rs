@@ -181,6 +181,7 @@ pub(crate) fn read_state_facts(
         removed: removed(store)?.records,
         nospace: alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace),
         auth: auth::enabled(store)?,
+        auth_revision: auth::revision(store)?,
     })
 }
 
