@@ -26,7 +26,8 @@ const SCENES: [(Line, &str); 4] = [
     (
         Line::V35,
         "backup-no-hash backup-hash backup-unwritable read-only disk-error file-system no-memory open-files db-history \
-         db-crash page-index elections snapfile files-gone wal-repaired dir-mode no-voters peer-down no-leader not-authorised tls-mismatch",
+         db-crash page-index elections snapfile files-gone wal-repaired dir-mode no-voters peer-down no-leader not-authorised tls-mismatch \
+         read-index auth-revision-old",
     ),
     (
         Line::V36,
@@ -163,7 +164,7 @@ fn healthy(dir: &Path, line: Line) -> Result<()> {
     ward.nodes[0].start()?;
     ward.is_well()?;
     let found = ward.json(&format!("etcdsnap explain DATA-DIR.{}.log", line.tag()))?;
-    let passing = ["slow", "no-answer", "no-leader"].map(Value::from);
+    let passing = ["slow", "no-answer", "no-leader", "read-index"].map(Value::from);
     ensure!(list(&found["messages"]).iter().all(|one| passing.contains(&one["id"])), "{found:#}");
     Ok(())
 }

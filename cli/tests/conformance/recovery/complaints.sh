@@ -114,6 +114,12 @@ learner-asked() {
 }
 peer-down() { serve; add_learner; logged 'failed to reach'; }
 no-leader() { serve; quietly etcdctl member add other --peer-urls $OTHER; logged 'stepped down' | grep raft; }
+read-index() {
+    serve
+    quietly etcdctl member add other --peer-urls $OTHER
+    quietly etcdctl get key --command-timeout 1s
+    logged ReadIndex | grep 'took too long'
+}
 elections() {
     quietly restore good.db --initial-cluster default=http://localhost:2380,other=$OTHER
     start; logged 'new election' | grep '"logger":"raft"' | grep -v 'no leader'
@@ -129,6 +135,24 @@ not-authorised() {
     quietly etcdctl auth enable
     etcdctl snapshot save new.db
     etcdctl get key
+}
+# Sends the JSON $2 to the path $1 of the gateway, with the token $3. etcdctl would renew an old token.
+post() {
+    {
+        printf 'POST /v3/%s HTTP/1.0\r\n%sContent-Length: %s\r\n\r\n%s' "$1" "${3:+Authorization: $3$'\r\n'}" ${#2} "$2" >&0
+        cat
+    } <> /dev/tcp/127.0.0.1/2379
+}
+auth-revision-old() {
+    local token
+    echo secret > jwt.key
+    serve --auth-token jwt,priv-key=jwt.key,sign-method=HS256
+    quietly etcdctl user add root:secret
+    quietly etcdctl auth enable
+    token=$(post auth/authenticate '{"name":"root","password":"secret"}' | grep -o '"token":"[^"]*' | cut -d'"' -f4)
+    quietly etcdctl --user root:secret role add other
+    post kv/put '{"key":"a2V5"}' "$token"
+    logged 'header is old'
 }
 revision-ahead() { restored; serve; etcdctl get key --rev 100000; }
 revision-compacted() { quietly restore good.db --bump-revision 1000 --mark-compacted; serve; etcdctl get key --rev 2; }

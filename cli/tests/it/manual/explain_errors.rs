@@ -199,3 +199,27 @@ fn the_first_signal_ends_the_wait_for_a_pipe_and_an_endless_line() {
         assert_eq!(child.wait().unwrap().code(), Some(2), "{source}, {signal:?}, {is_endless}");
     }
 }
+
+#[test]
+fn a_read_that_waits_for_a_quorum_is_not_blamed_on_the_disk() {
+    let retry = r#"{"msg":"waiting for ReadIndex response took too long, retrying"}"#;
+    let read = |end: &str| {
+        format!(r#"{{"msg":"apply request took too long","prefix":"read-only range ",{end}}}"#)
+    };
+
+    let failed = read(r#""response":"","error":"context canceled""#);
+    assert_eq!(ids(&format!("{retry}\n{failed}")), ["read-index"]);
+    assert_eq!(ids(&read(r#""response":"range_response_count:9000""#)), ["slow"]);
+}
+
+#[test]
+fn an_old_auth_revision_leads_to_a_comparison_of_the_members() {
+    for said in [
+        r#"{"msg":"failed to apply request","error":"auth: revision in header is old"}"#,
+        "Error: etcdserver: revision of auth store is old",
+    ] {
+        let found = json(&["explain", said, "-w", "json"]);
+        assert_eq!(found["messages"][0]["id"], "auth-revision-old", "{said}");
+        assert_eq!(found["commands"][0], "etcdsnap doctor DATA-DIR OTHER-DATA-DIRS");
+    }
+}

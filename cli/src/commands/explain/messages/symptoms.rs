@@ -57,6 +57,17 @@ pub const SYMPTOMS: &[Message] = &[
         commands: &["etcdsnap members DATA-DIR"],
     },
     Message {
+        id: "auth-revision-old",
+        text: "auth: revision in header is old",
+        variants: &[
+            "revision of auth store is old",
+            "request auth revision is less than current node auth revision",
+        ],
+        cause: "The member rejected a request because its auth revision is lower than the member's own. This is normal for a short time after a user or a role has changed. If only some members reject the same writes, their auth revisions differ, and they are missing those writes.",
+        advice: "Let the client authenticate again. If the messages continue, compare the members with `etcdsnap doctor`, which shows whether they have diverged.",
+        commands: &[ALL_DIRS],
+    },
+    Message {
         id: "not-authorised",
         text: "etcdserver: user name is empty",
         variants: &[
@@ -115,6 +126,21 @@ pub const SYMPTOMS: &[Message] = &[
         commands: &[ALL_DIRS],
     },
     ELECTIONS,
+    // etcd also logs a read that has waited in vain as a request that took too long.
+    Message {
+        id: "read-index",
+        text: "waiting for ReadIndex response took too long",
+        variants: &[
+            "timed out waiting for read index",
+            "read-only range…context canceled",
+            "read-only range…context deadline exceeded",
+            "read-only range…request timed out",
+            "read-only range…leader changed",
+        ],
+        cause: "A read was delayed or failed. Before a member answers a read, it waits until a quorum has confirmed the leader. Either the member cannot reach a quorum, or the network or a member is slow. This message alone does not show which.",
+        advice: "Check first that the other members are running and that their peer ports are reachable. Look for a slow disk or network only if the cluster has a leader. If too many members are lost, run `etcdsnap doctor` on the remaining data dirs before you restore or use --force-new-cluster.",
+        commands: &[ALL_DIRS],
+    },
     Message {
         id: "slow",
         text: "apply request took too long",
@@ -125,7 +151,6 @@ pub const SYMPTOMS: &[Message] = &[
             "apply entries took too long",
             "failed to send out heartbeat on time",
             "server is likely overloaded",
-            "waiting for ReadIndex response took too long",
             "etcdserver: too many requests",
         ],
         cause: "The disk or the CPU is too slow for the load, or a request reads a very large number of keys. This is not a sign of damage.",
@@ -138,7 +163,6 @@ pub const SYMPTOMS: &[Message] = &[
         variants: &[
             "etcdserver: request timed out",
             "etcdserver: leader changed",
-            "timed out waiting for read index",
             "grpc: timed out when dialing",
             "2379…connection refused",
             "Error while dialing",
