@@ -86,7 +86,10 @@ impl Changes {
             }
         }
         let (before, after) = (before.display(), after.display());
-        ensure!(!changes.jobs.is_empty(), "{before} and {after} have no job in common");
+        ensure!(
+            !changes.jobs.is_empty(),
+            "{before} and {after} have no job in common: measure the same jobs on the same file"
+        );
         Ok(changes)
     }
 

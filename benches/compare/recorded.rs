@@ -66,8 +66,12 @@ impl Recorded {
     /// Reads the file at `path`.
     pub fn read(path: &Path) -> Result<Self> {
         let file = fs::File::open(path).with_context(|| format!("read {}", path.display()))?;
-        serde_json::from_reader(BufReader::new(file))
-            .with_context(|| format!("{}: expected the JSON of a benchmark", path.display()))
+        serde_json::from_reader(BufReader::new(file)).with_context(|| {
+            format!(
+                "{}: expected the JSON of a benchmark, as `bench -w json` prints it",
+                path.display()
+            )
+        })
     }
 
     /// Describes each fact that both runs have recorded with different values.

@@ -137,5 +137,10 @@ pub fn private_dir(parent: &Path, prefix: &str) -> Result<TempDir> {
         .prefix(prefix)
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(parent)
-        .with_context(|| format!("work in {}", parent.display()))
+        .with_context(|| {
+            format!(
+                "cannot create a directory in {}; choose another one with --dir",
+                parent.display()
+            )
+        })
 }

@@ -166,7 +166,7 @@ fn unequal_work(file: &FileAnswer) -> impl Iterator<Item = &'static str> {
         ),
         (
             compared().any(|job| job.name == LIVE && is_packed(job)),
-            "etcdctl only writes a plain snapshot to the working directory.",
+            "etcdctl only writes a plain snapshot, to --dir or the temporary directory.",
         ),
         (
             is_downloaded && compared().next().is_some(),

@@ -22,7 +22,7 @@ pub struct Bench {
     /// The snapshot may be compressed or encrypted, and it may be in a bucket.
     #[arg(conflicts_with_all = ["size", "keys", "value_size", "seed", "make"])]
     pub path: Option<PathBuf>,
-    /// Measure a db that is N times as large as PATH, with the same keys, values and history.
+    /// Measure a db that is N times as large as PATH, by copying its records under new keys.
     ///
     /// Pass several factors, separated by commas, to see how the time grows.
     #[arg(long, value_delimiter = ',', value_name = "N", requires = "path", conflicts_with_all = ["size", "make", "compare"], value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -44,7 +44,7 @@ pub struct Bench {
     /// Only write the synthetic snapshot to this file, and measure nothing.
     #[arg(long, value_name = "FILE", conflicts_with_all = SAVING)]
     pub make: Option<PathBuf>,
-    /// Check whether the synthetic snapshot can be written, without writing it.
+    /// With --make, check whether the snapshot can be written, without writing it.
     #[arg(long, requires = "make")]
     pub dry_run: bool,
     /// Number of times to run each job.
@@ -53,7 +53,7 @@ pub struct Bench {
     /// Run these jobs, separated by commas. [default: verify, restore, first-write, save-live]
     #[arg(long, value_delimiter = ',', value_name = "JOB")]
     pub job: Vec<String>,
-    /// Working directory, which needs two to five times the size of the file. [default: the temporary directory]
+    /// Directory for the files of the benchmark, which needs two to five times the size of the file. [default: the temporary directory]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Also measure each job with its input evicted from the page cache.
@@ -62,10 +62,10 @@ pub struct Bench {
     /// Also measure each job with 1, 2, 4, 8 and 16 threads, up to the number of CPU cores.
     #[arg(long)]
     pub scaling: bool,
-    /// Directories that each contain one release of etcd and its tools, separated by commas. [default: PATH]
+    /// Directories that each contain one release of etcd and its tools, separated by commas. [default: the directories in $PATH]
     #[arg(long, value_delimiter = ',', value_name = "DIR")]
     pub etcd: Vec<PathBuf>,
-    /// Save to this directory, file or bucket, as the OUT of `save`. [default: the working directory]
+    /// Save to this directory, file or bucket, as the OUT of `save`. [default: --dir]
     ///
     /// Each snapshot gets a new hidden name there, and is removed afterwards. Existing backups are never touched.
     #[arg(long, value_name = "OUT")]
@@ -85,7 +85,7 @@ pub struct Bench {
     /// If you pass several --endpoints, measure the healthiest member.
     #[arg(long, conflicts_with_all = NOT_LIVE)]
     pub any: bool,
-    /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower, and 2 if that cannot be decided.
+    /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower, and 2 if it may be slower.
     #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"], conflicts_with_all = SAVING)]
     pub compare: Vec<PathBuf>,
 }

@@ -163,7 +163,7 @@ impl Connection {
                 Some(path) => Err(anyhow!("pass either {first} or {}, not both", path.display())),
             },
             Command::Bench(bench) if bench.needs_file() => Err(anyhow!(
-                "bench measures either a running member or a file: remove {first}, or the arguments for the file"
+                "bench measures either a running member or a file: remove {first}, or the arguments for the file. A level of compression is written as --compress=3"
             )),
             Command::Archive(_) | Command::PutBack(_) | Command::Bench(_) => Ok(None),
             _ if command.is_on_node() => Ok(None),
