@@ -12,7 +12,7 @@ use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
 
 use crate::{
     hint,
-    output::{self, Guarded, Spool, error_line, visible},
+    output::{self, Guarded, Judgement, Spool, error_line, visible},
     secret,
 };
 
@@ -47,6 +47,8 @@ pub struct Answer {
     pub long: Option<Spool>,
     /// The exit code.
     pub exit: Exit,
+    /// The offset in `text` at which the notices that were held back are printed.
+    pub notices_at: usize,
 }
 
 impl Answer {
@@ -57,12 +59,18 @@ impl Answer {
 
     /// Creates an answer with the exit code `exit`.
     pub fn new(text: impl Into<Vec<u8>>, exit: Exit) -> Self {
-        Self { text: text.into(), long: None, exit }
+        Self { text: text.into(), long: None, exit, notices_at: 0 }
+    }
+
+    /// Creates an answer that judges its inputs.
+    pub fn judging(judgement: Judgement, exit: Exit) -> Self {
+        let (text, notices_at) = judgement.render();
+        Self { notices_at, ..Self::new(text, exit) }
     }
 
     /// Creates a long answer with the exit code `exit`.
     pub fn long(text: Spool, exit: Exit) -> Self {
-        Self { text: Vec::new(), long: Some(text), exit }
+        Self { long: Some(text), ..Self::new(Vec::new(), exit) }
     }
 }
 
@@ -78,7 +86,10 @@ pub fn finish(answer: Answer) -> ExitCode {
     let mut out: Box<dyn Write> =
         if stdout.is_terminal() { Box::new(Guarded::new(stdout)) } else { Box::new(stdout) };
     let long = |out: &mut _| answer.long.map_or(Ok(()), |long| long.copy_to(out));
-    let printed = out.write_all(&answer.text).and_then(|()| long(&mut out));
+    let (verdict, rest) = answer.text.split_at(answer.notices_at);
+    let printed = out.write_all(verdict).and_then(|()| out.flush());
+    say_held_notices();
+    let printed = printed.and_then(|()| out.write_all(rest)).and_then(|()| long(&mut out));
     match printed.and_then(|()| out.flush()) {
         Ok(()) => answer.exit.into(),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => answer.exit.into(),
@@ -89,14 +100,15 @@ pub fn finish(answer: Answer) -> ExitCode {
     }
 }
 
-/// Prints why a command failed, and the `next` command. If the input is damaged, prints the findings first, unless `quiet` is set.
+/// Prints the notices that were held back for a verdict.
+pub fn say_held_notices() {
+    output::notice(&output::release_notices());
+}
+
+/// Prints why a command failed, and the `next` command. If the input is damaged, the findings come
+/// between them, unless `quiet` is set.
 pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode {
-    if !quiet
-        && let Some(Cause::Snapshot(snapshot::Error::Damaged { findings })) =
-            of_engine(error).map(Error::cause)
-    {
-        output::findings(findings).iter().for_each(|line| say(line));
-    }
+    let notices = output::release_notices();
 
     // A second piece of advice would compete with the command.
     let mut hint = of_engine(error).and_then(Error::next);
@@ -105,6 +117,15 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
     });
     let text = with_hint(format!("error: {error:#}"), SystemFault::of(error.as_ref()), hint);
     say(&visible(text.as_bytes()));
+
+    if !quiet
+        && let Some(Cause::Snapshot(snapshot::Error::Damaged { findings })) =
+            of_engine(error).map(Error::cause)
+    {
+        let (main, others) = output::main_findings(findings);
+        main.into_iter().map(output::finding).chain(others).for_each(|line| say(&line));
+    }
+    output::notice(&notices);
 
     offer_explanation(quiet);
     next.into_iter().for_each(|command| say_command("next: ", command));
@@ -167,20 +188,19 @@ fn of_engine(error: &anyhow::Error) -> Option<&Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Prints a line on standard error. Ignores errors, because a closed stderr must not stop the program.
+/// Prints a line on standard error.
 pub fn say(line: &str) {
-    let _ = io::stderr().write_all(error_line(&secret::hidden(line)).as_bytes());
+    output::notice(&error_line(&secret::hidden(line)));
 }
 
 /// Prints a line on standard error without wrapping it, for commands to paste and rows of a list.
 pub fn say_whole(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    output::notice(&format!("{line}\n"));
 }
 
 /// Prints a command after `first`, such as `next: `, on standard error.
 pub fn say_command(first: &str, command: &str) {
-    let line = output::error_command_line(first, &visible(command.as_bytes()));
-    let _ = io::stderr().write_all(line.as_bytes());
+    output::notice(&output::error_command_line(first, &visible(command.as_bytes())));
 }
 
 /// The kind of `error`, if it comes from the engine.
@@ -220,7 +240,9 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
         };
         say(&visible(line.as_bytes()));
     }));
-    panic::catch_unwind(work).unwrap_or_else(|_| Exit::Failure.into())
+    let code = panic::catch_unwind(work).unwrap_or_else(|_| Exit::Failure.into());
+    say_held_notices();
+    code
 }
 
 /// Describes what the system has refused, if that has caused the panic with this `text`.

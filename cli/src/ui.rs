@@ -153,9 +153,7 @@ impl Ui {
             return;
         }
         let lines = output::error_line(&output::visible(sentence.as_bytes()));
-        let say = || {
-            let _ = io::stderr().lock().write_all(lines.as_bytes());
-        };
+        let say = || output::notice(&lines);
         match &self.lock().how {
             How::Bar(Some(bar)) => bar.suspend(say),
             _ => say(),

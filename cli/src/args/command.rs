@@ -381,6 +381,21 @@ impl Command {
         }
     }
 
+    /// Whether the answer begins with a verdict on files, which the notices must follow. A command
+    /// on a node asks questions, so its notices cannot wait.
+    pub fn has_verdict(&self) -> bool {
+        let judges = matches!(
+            self,
+            Self::Doctor(_)
+                | Self::Verify(_)
+                | Self::Recover(_)
+                | Self::Restore(_)
+                | Self::Snapshot(Snapshot::Restore(_))
+                | Self::Salvage(_)
+        );
+        judges && !self.is_on_node()
+    }
+
     /// Whether a command that only reads is to leave the checksum of a snapshot unchecked.
     pub fn skips_hash_check(&self) -> bool {
         let hashing = match self {

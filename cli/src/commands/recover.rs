@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
-    finding::{Code, Finding, counted},
+    finding::{Code, Finding, Severity, counted},
     jobs::{
         at::At,
         doctor::{self as diagnosis, Recovery},
@@ -29,7 +29,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit, say},
     input,
-    output::{self, Tone, escape, finding_line, wrapped},
+    output::{self, Judgement, Tone, escape, finding_line, wrapped},
     suggest,
 };
 
@@ -63,8 +63,11 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
-        let text = doctor::render(context.global.format, &found.answer)?;
-        return Ok(Answer::new(text, Exit::Damage));
+        let mut diagnosis = found.answer.clone();
+        if manifests.is_empty() {
+            doctor::use_steps_for_copies(&mut diagnosis, context);
+        }
+        return doctor::render(context.global.format, &diagnosis, Exit::Damage, None);
     };
     let mut warnings = found.warnings(output::is_verbose());
     if let Some((chosen, time)) = chosen(context, args, &found)? {
@@ -146,7 +149,10 @@ fn joined(recovery: &Recovery) -> Vec<Detail> {
     }
     let holes = recovery.holes.iter();
     lines.extend(holes.map(|hole| {
-        Detail::Labelled("hole", output::with_hints_and_code(&hole.message, hole.code))
+        Detail::Labelled(
+            "hole",
+            output::with_hints_and_code(&output::plain_message(hole), hole.code),
+        )
     }));
     lines
 }
@@ -212,7 +218,8 @@ impl Recovering<'_> {
             .found
             .data_dirs(cluster, &self.context.ui)
             .inspect_err(restore::print_keys_with_missing_lease)?;
-        let next = self.others(&restored) + &restore::render_start_commands(&restored.restored);
+        let start = restore::render_start_commands(&restored.restored, restored.dry_run);
+        let next = self.others(&restored) + &start;
         let summary = self.summary_of_data_dirs(&restored, next);
         restore::render_answer(self.context, &restored, &self.json(&restored), summary)
     }
@@ -229,17 +236,20 @@ impl Recovering<'_> {
             let command = suggest::current_command_with_node_flags(&flags);
             let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
             let steps = plan.render("Recover from the same inputs");
-            return Ok(Answer::success(match context.global.format {
-                Format::Json => output::json(&self.json(plan))?,
+            return Ok(match context.global.format {
+                Format::Json => Answer::success(output::json(&self.json(plan))?),
                 Format::Simple => {
                     let facts = self.facts(self.revision, Committed::default());
-                    self.verdict_line("the data")
-                        + &output::fact_lines(&facts)
-                        + &self.details()
-                        + &steps
+                    let judgement = Judgement {
+                        verdict: self.verdict_about("the data"),
+                        causes: String::new(),
+                        details: output::fact_lines(&facts) + &self.details(),
+                        next: steps,
+                    };
+                    Answer::judging(judgement, Exit::Success)
                 }
-                _ => steps,
-            }));
+                _ => Answer::success(steps),
+            });
         }
         let done = found
             .nodes(cluster, manifests, &context.ui)
@@ -282,7 +292,7 @@ impl Recovering<'_> {
         committed: Committed,
         next: String,
     ) -> Summary<'static> {
-        let verdict = self.verdict_line(&counted(keys, "key", "keys"));
+        let verdict = self.verdict_about(&counted(keys, "key", "keys"));
         Summary {
             verdict,
             facts: self.facts(revision, committed),
@@ -399,10 +409,10 @@ impl Recovering<'_> {
         (format!("{would}{word}"), what)
     }
 
-    fn verdict_line(&self, subject: &str) -> String {
+    fn verdict_about(&self, subject: &str) -> output::Verdict {
         let (word, what) = self.verdict();
         let tone = if self.recovery.is_whole() { Tone::Good } else { Tone::Bad };
-        output::verdict_line(&word, tone, &format!("{subject}, {what}"))
+        output::Verdict::new(&word, tone, &format!("{subject}, {what}"))
     }
 
     /// Lists each repair, loss and warning.
@@ -416,14 +426,24 @@ impl Recovering<'_> {
         );
         lines.extend(joined(recovery));
         for repair in &recovery.repairs {
-            lines.push(Detail::Labelled("repaired", escape(&repair.without_loss().message)));
+            lines.push(Detail::Labelled(
+                "repaired",
+                escape(&output::plain_message(&repair.without_loss())),
+            ));
         }
         lines.extend(recovery.unsettled.iter().map(|it| Detail::Labelled("unresolved", coded(it))));
         let omissions = recovery.omissions.iter();
         lines
             .extend(omissions.map(|it| Detail::Finding(format!("{}: {}", it.severity, coded(it)))));
-        lines.extend(found.losses().map(|loss| Detail::Finding(escape(&loss.message))));
-        if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
+        if !self.shows_choice() {
+            let losses = output::merged_findings(found.losses());
+            lines.extend(
+                losses.iter().map(|it| Detail::Finding(escape(&output::plain_message(it)))),
+            );
+        }
+        if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage
+            && !self.shows_choice()
+        {
             let keys = counted(*keys, "key", "keys");
             lines.push(Detail::Labelled("note", format!(
                 "with --salvage, this command would write {keys} at revision {revision} instead, but the data would be incomplete; run `etcdsnap doctor` to see what is missing"
@@ -435,11 +455,24 @@ impl Recovering<'_> {
             lines.push(Detail::Labelled("per-file summary", escape(&line.in_words())));
         }
         let is_omission = |code: Code| recovery.omissions.iter().any(|it| it.code == code);
-        for finding in self.warnings.iter().filter(|it| !is_omission(it.code)) {
-            let text = coded(&finding.without_loss());
-            lines.push(Detail::Finding(format!("{}: {text}", finding.severity)));
-        }
+        let warnings = self.warnings.iter().filter(|it| {
+            !is_omission(it.code) && !(self.shows_choice() && doctor::is_in_choice(it))
+        });
+        let (damage, others): (Vec<_>, Vec<_>) =
+            warnings.map(Finding::without_loss).partition(|it| it.severity == Severity::Damage);
+        let (main_damage, more_damage) = output::main_findings(&damage);
+        let line = |it: &Finding| Detail::Finding(format!("{}: {}", it.severity, coded(it)));
+        lines.extend(main_damage.into_iter().map(line));
+        lines.extend(more_damage.map(Detail::Finding));
+        lines.extend(output::merged_findings(&others).iter().map(line));
         lines
+    }
+
+    /// Whether the answer compares the written data with a salvage in a table.
+    fn shows_choice(&self) -> bool {
+        let is_for_people = self.context.global.format == Format::Simple
+            && self.args.output.as_deref() != Some(Path::new("-"));
+        is_for_people && self.found.answer.salvage.is_some()
     }
 
     /// The steps that resolve a possible data loss.
@@ -452,7 +485,15 @@ impl Recovering<'_> {
     }
 
     fn details(&self) -> String {
-        String::from_iter(self.findings().iter().map(Detail::for_stdout)) + &self.resolution()
+        let mut text = String::from_iter(self.findings().iter().map(Detail::for_stdout));
+        if let Some(salvage) = &self.found.answer.salvage {
+            text += &doctor::choice_table(self.recovery, salvage);
+            text += &wrapped(
+                "",
+                "This command writes A. If newer data matters more than consistency, run it with --salvage to write B.",
+            );
+        }
+        text + &self.resolution()
     }
 
     /// Reports what people must know if standard output is for a program.

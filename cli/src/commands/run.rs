@@ -27,6 +27,9 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     }
     let unpacking = input::unpacking(&arguments.global, &ui)?;
     output::set_verbose(arguments.global.verbose);
+    if arguments.command.has_verdict() && arguments.global.format == Format::Simple {
+        output::hold_notices();
+    }
     output::spool_with(unpacking.clone());
     let mut context = Context::new(arguments.global, ui, unpacking);
     context.salvage = arguments.command.reads_damaged_input();

@@ -18,10 +18,12 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
     input,
-    output::{self, Table, Tone, escape, finding_line, visible, wrapped},
+    output::{
+        self, Judgement, LISTED, Table, Tone, Verdict, escape, finding_line, visible, wrapped,
+    },
 };
 
-/// Maximum number of items of each kind to print. JSON has all of them.
+/// Maximum number of items of each kind that `--verbose` prints. JSON has all of them.
 const SHOWN: usize = 20;
 
 /// Saves the readable data, and prints what is lost.
@@ -37,13 +39,14 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
         let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
     }
+    let exit = if answer.whole { Exit::Success } else { Exit::Damage };
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
-        Format::Simple => simple(&answer),
+        Format::Simple => return Ok(Answer::judging(judge(&answer), exit)),
         Format::Fields => output::fields(&rows(&answer)),
         Format::Table => Table::of_fields(rows(&answer)).render(),
     };
-    Ok(Answer::new(text, if answer.whole { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::new(text, exit))
 }
 
 /// Creates a db file if the name ends in `.db`, and otherwise a data dir.
@@ -119,7 +122,7 @@ fn rows(answer: &Salvaged) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn verdict(answer: &Salvaged) -> String {
+fn verdict(answer: &Salvaged) -> Verdict {
     let (word, tone, what) = match (answer.whole, answer.is_all_there()) {
         (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
         (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "with the same damage as the source"),
@@ -139,21 +142,22 @@ fn verdict(answer: &Salvaged) -> String {
     };
     let would = if answer.output.dry_run { "WOULD BE " } else { "" };
     let keys = counted(answer.keys.live, "key", "keys");
-    output::verdict_line(&format!("{would}{word}"), tone, &format!("{keys}, {what}"))
+    Verdict::new(&format!("{would}{word}"), tone, &format!("{keys}, {what}"))
 }
 
-fn simple(answer: &Salvaged) -> String {
+fn judge(answer: &Salvaged) -> Judgement {
     let Salvaged { keys, report, .. } = answer;
     let mut facts = vec![
         ("output", escape(&answer.output.path.display().to_string())),
         ("revision", answer.revision.to_string()),
     ];
     if keys.doubtful > 0 || output::is_verbose() {
-        facts.push(("unverified", counted(keys.doubtful, "key", "keys")));
+        facts.push(("unverified", unverified_keys(answer)));
     }
-    facts.extend(answer.cluster_id.map(|id| ("cluster", format!("{id}, with new member IDs"))));
+    let cluster_id = answer.cluster_id.filter(|_| output::is_verbose());
+    facts.extend(cluster_id.map(|id| ("cluster", format!("{id}, with new member IDs"))));
     facts.extend(sources(answer));
-    let mut text = verdict(answer) + &output::fact_lines(&facts);
+    let mut text = output::fact_lines(&facts);
     if !report.source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
         text += &finding_line(
             "warning: the latest changes to authentication, leases and members may also be missing",
@@ -184,14 +188,34 @@ fn simple(answer: &Salvaged) -> String {
         .doubtful
         .iter()
         .map(|one| format!("{}  {} ({})", visible(&one.key.0), one.revision, one.doubt));
-    text += &list("unverified keys:", doubtful, keys.doubtful);
+    if output::is_verbose() {
+        text += &list("unverified keys:", doubtful, keys.doubtful);
+    }
     let missing = answer.possibly_missing.iter().map(|key| visible(&key.0));
     let title = "keys that the WAL puts, but that may be missing:";
     text += &list(title, missing, answer.possibly_missing.len() as u64);
-    for line in output::findings(&other_findings(answer)) {
+    let (notes, problems): (Vec<_>, Vec<_>) =
+        other_findings(answer).into_iter().partition(|it| it.severity == Severity::Note);
+    let (main, others) = output::main_findings(&problems);
+    for line in main.into_iter().chain(&notes).map(output::finding).chain(others) {
         text += &finding_line(&line);
     }
-    text + &next(answer)
+    text += &old_members_and_space(answer);
+
+    let dry_run = if answer.output.dry_run { DRY_RUN } else { "" };
+    let next = render_start_commands(&answer.restored, answer.output.dry_run) + dry_run;
+    Judgement { verdict: verdict(answer), causes: String::new(), details: text, next }
+}
+
+/// Counts the unverified keys, and names the first unless `--verbose` lists them below.
+fn unverified_keys(answer: &Salvaged) -> String {
+    let count = counted(answer.keys.doubtful, "key", "keys");
+    if output::is_verbose() {
+        return count;
+    }
+    let names = Vec::from_iter(answer.doubtful.iter().take(LISTED).map(|one| visible(&one.key.0)));
+    let more = if answer.keys.doubtful > names.len() as u64 { " …" } else { "" };
+    format!("{count} ({}{more}). --verbose gives the reasons", names.join(" "))
 }
 
 /// Describes where the data was found.
@@ -202,8 +226,9 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     if !source.tree.is_newest() || output::is_verbose() {
         facts.push(("read from", source.tree.to_string()));
     }
-    facts.extend(source.older_tree.map(|older| ("gaps", format!("filled from {older}"))));
-    if records.found > 0 || records.superseded > 0 || output::is_verbose() {
+    let older_tree = source.older_tree.filter(|_| !answer.whole || output::is_verbose());
+    facts.extend(older_tree.map(|older| ("gaps", format!("filled from {older}"))));
+    if output::is_verbose() {
         let counts = format!(
             "{} from the page tree, {} from pages recognised by their content, {} skipped as outdated",
             records.tree, records.found, records.superseded
@@ -213,7 +238,13 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     if source.sizing != Sizing::Meta {
         facts.push(("page size", format!("{} ({})", source.page_size, source.sizing.as_str())));
     }
-    for bucket in report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree) {
+    let buckets = report.buckets.iter().filter(|bucket| bucket.from != BucketFrom::Tree);
+    let (lost, found): (Vec<_>, Vec<_>) = buckets.partition(|it| it.from == BucketFrom::Lost);
+    if !lost.is_empty() {
+        let names = Vec::from_iter(lost.iter().map(|bucket| visible(bucket.name.as_bytes())));
+        facts.push(("buckets", format!("lost: {}", names.join(", "))));
+    }
+    for bucket in found {
         let (name, from) = (visible(bucket.name.as_bytes()), bucket.from.as_str());
         let records = counted(bucket.records, "record", "records");
         facts.push(("bucket", format!("{name} has {records} ({from})")));
@@ -288,9 +319,10 @@ fn lost_record(lost: &LostRecord) -> String {
 
 /// Formats the first lines below `title`, and how many more there are. Returns an empty text if there are none.
 fn list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String {
-    let lines: String = lines.take(SHOWN).map(|line| format!("  {line}\n")).collect();
+    let shown = if output::is_verbose() { SHOWN } else { LISTED };
+    let lines: String = lines.take(shown).map(|line| wrapped("  ", &line)).collect();
     let title = if title.is_empty() || count == 0 { String::new() } else { wrapped("", title) };
-    let more = match count.saturating_sub(SHOWN as u64) {
+    let more = match count.saturating_sub(shown as u64) {
         0 => String::new(),
         more => format!("  … and {more} more; -w json lists them\n"),
     };
@@ -310,8 +342,7 @@ fn other_findings(answer: &Salvaged) -> Vec<Finding> {
         .collect()
 }
 
-/// Describes what was created, and the commands to run next.
-fn next(answer: &Salvaged) -> String {
+fn old_members_and_space(answer: &Salvaged) -> String {
     let mut text = String::new();
     if let Some(old) = &answer.old_cluster {
         let flags = shell::line(["--all-members", "--initial-cluster", old]);
@@ -319,13 +350,7 @@ fn next(answer: &Salvaged) -> String {
         text += &output::command_line("  ", &visible(flags.as_bytes()));
     }
     if answer.output.dry_run {
-        text += &output::render_planned_files(&answer.planned);
-    }
-    if !answer.restored.is_empty() {
-        text += &render_start_commands(&answer.restored);
-    }
-    if answer.output.dry_run {
-        text += DRY_RUN;
+        text += &output::render_planned_space(&answer.planned);
     }
     text
 }

@@ -29,7 +29,7 @@ use crate::{
     args::{self, Connection, Format, Reading},
     exit::{Answer, Exit, say},
     input,
-    output::{self, Table, escape},
+    output::{self, Judgement, Table, Verdict, escape},
     secret,
 };
 
@@ -336,7 +336,7 @@ pub(super) fn render_answer(
     let path = escape(&saved.output.path.display().to_string());
     let sha256 = saved.digest.map(|digest| digest.to_string()).unwrap_or_default();
     let text = match context.global.format {
-        Format::Simple => render_simple(saved, summary),
+        Format::Simple => return Ok(Answer::judging(judge(saved, summary), Exit::Success)),
         Format::Table => {
             let mut table = Table::new(&["PATH", "SIZE", "SHA256"]);
             table.row(vec![path, output::bytes(saved.bytes), sha256]);
@@ -371,28 +371,26 @@ fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
     let path = escape(&saved.output.path.display().to_string());
     let verb = if saved.output.dry_run { "would be saved" } else { "saved" };
     Summary {
-        verdict: format!("Snapshot {verb} at {path}\n"),
+        verdict: Verdict { line: format!("Snapshot {verb} at {path}\n"), ..Verdict::default() },
         facts: vec![("revision", saved.revision.to_string()), ("keys", saved.keys.to_string())],
         ..Summary::default()
     }
 }
 
-fn render_simple(saved: &Saved, mut summary: Summary<'_>) -> String {
+fn judge(saved: &Saved, mut summary: Summary<'_>) -> Judgement {
     summary.facts.extend(describe_snapshot_file(saved, summary.elapsed));
 
-    let mut text = summary.verdict;
-    text += &output::fact_lines(&summary.facts);
-    text += &node_files::render_certificate_bundle(saved);
-    text += &summary.details;
-    text += &render_omitted_v2_keys(&saved.v2);
+    let mut details = output::fact_lines(&summary.facts);
+    details += &node_files::render_certificate_bundle(saved);
+    details += &summary.details;
+    details += &render_omitted_v2_keys(&saved.v2);
 
+    let mut next = summary.next_steps;
     if saved.output.dry_run {
-        return text
-            + &output::render_planned_files(&saved.planned)
-            + &summary.next_steps
-            + DRY_RUN;
+        details += &output::render_planned_files(&saved.planned);
+        next += DRY_RUN;
     }
-    text + &summary.next_steps
+    Judgement { verdict: summary.verdict, causes: String::new(), details, next }
 }
 
 fn describe_snapshot_file(saved: &Saved, elapsed: Option<Duration>) -> Vec<Fact<'static>> {

@@ -11,7 +11,10 @@ use etcdsnap_engine::{
 
 use super::Context;
 pub use crate::output::DRY_RUN;
-use crate::{exit::say, output};
+use crate::{
+    exit::say,
+    output::{self, Verdict},
+};
 
 impl Context {
     /// Prints notes about the input: `findings` that do not prevent a server from using it, and whether its WAL was
@@ -67,7 +70,7 @@ pub type Fact<'l> = (&'l str, String);
 #[derive(Default)]
 pub struct Summary<'l> {
     /// The first line.
-    pub verdict: String,
+    pub verdict: Verdict,
     /// The facts that precede those about the written files.
     pub facts: Vec<Fact<'l>>,
     /// The lines that follow the facts.

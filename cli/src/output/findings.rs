@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place};
+use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place, Severity, counted};
 
 use super::{Message, escape, is_verbose};
 use crate::hint;
@@ -62,11 +62,14 @@ pub fn finding_message(finding: &Finding) -> Message {
     Message::new(finding.severity, text)
 }
 
-/// Rewords bbolt's message. `--verbose` also quotes it, because etcd's log may contain it.
+/// Rewords bbolt's message, and shortens lists. `--verbose` prints the whole lists, and also quotes
+/// bbolt, because etcd's log may contain its message.
 pub fn plain_message(finding: &Finding) -> String {
+    if !is_verbose() {
+        return finding.short_message();
+    }
     match finding.plain_message().filter(|plain| *plain != finding.message) {
-        Some(plain) if is_verbose() => format!("{plain} (bbolt reports: {})", finding.message),
-        Some(plain) => plain,
+        Some(plain) => format!("{plain} (bbolt reports: {})", finding.message),
         None => finding.message.clone(),
     }
 }
@@ -116,6 +119,57 @@ pub fn findings(findings: &[Finding]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Chooses the findings for an answer that must fit one screen: the first cause of each kind, but
+/// few kinds of damage, because one fault often shows in many ways. Also returns a sentence about
+/// the others. With `--verbose`, all findings are chosen.
+pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
+    const KINDS_OF_DAMAGE: usize = 2;
+
+    if is_verbose() {
+        return (findings.iter().collect(), None);
+    }
+
+    let mut chosen: Vec<&Finding> = Vec::new();
+    let mut others: Vec<Code> = Vec::new();
+    for Cause { finding, consequences, .. } in finding::causes(findings) {
+        let is_repeated =
+            chosen.iter().any(|it| (it.severity, it.code) == (finding.severity, finding.code));
+        let damage_count = chosen.iter().filter(|it| it.severity == Severity::Damage).count();
+        match finding.severity {
+            Severity::Note => {}
+            Severity::Damage if damage_count == KINDS_OF_DAMAGE => others.push(finding.code),
+            _ if is_repeated => others.push(finding.code),
+            _ => chosen.push(finding),
+        }
+        let problems = consequences.iter().filter(|it| it.severity != Severity::Note);
+        others.extend(problems.map(|it| it.code));
+    }
+
+    let count = counted(others.len() as u64, "more finding", "more findings");
+    let codes =
+        String::from_iter(BTreeSet::from_iter(&others).iter().map(|code| format!(" [{code}]")));
+    (chosen, (!others.is_empty()).then(|| format!("--verbose lists {count}{codes}")))
+}
+
+/// Joins consecutive findings of one kind whose messages have the same words before a colon, so
+/// that these words are printed once. With `--verbose`, each finding stays separate.
+pub fn merged_findings<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> Vec<Finding> {
+    let mut merged: Vec<Finding> = Vec::new();
+    for finding in findings {
+        if let Some(last) = merged.last_mut().filter(|_| !is_verbose())
+            && (last.severity, last.code) == (finding.severity, finding.code)
+            && let Some((lead, _)) = last.message.split_once(": ")
+            && let Some(rest) =
+                finding.message.strip_prefix(lead).and_then(|it| it.strip_prefix(": "))
+        {
+            last.message += &format!("; {rest}");
+        } else {
+            merged.push(finding.clone());
+        }
+    }
+    merged
 }
 
 fn consequences(cause: &Cause<'_>) -> Option<String> {

@@ -1,11 +1,18 @@
-//! The parts that every answer for people is made of, in this order: the verdict, the cause, the facts that matter, and one next step.
+//! The order of every answer that judges: the verdict, the causes, the notices, the details, and
+//! the next step.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{
+    notices::held_rows,
     terminal::{Tone, coloured, columns, error_columns},
-    wrap::{width, wrapped},
+    wrap::{width, within, wrapped},
 };
+
+/// The height of a usual terminal.
+const SCREEN_ROWS: usize = 24;
+/// The number of names or lines that a list has without `--verbose`.
+pub const LISTED: usize = 3;
 
 /// Whether `--verbose` was passed. This is global because nearly every function that prints needs it.
 static VERBOSE: AtomicBool = AtomicBool::new(false);
@@ -19,9 +26,93 @@ pub fn is_verbose() -> bool {
     VERBOSE.load(Ordering::Relaxed)
 }
 
-/// Formats the first line of an answer, such as `RECOVERED: 228 keys`.
+/// The first line of an answer.
+#[derive(Default)]
+pub struct Verdict {
+    /// The words that a long answer repeats at its end.
+    pub title: String,
+    pub line: String,
+}
+
+impl Verdict {
+    /// Creates a verdict such as `RECOVERED: 228 keys`.
+    pub fn new(title: &str, tone: Tone, summary: &str) -> Self {
+        Self { title: coloured(title, tone), line: verdict_line(title, tone, summary) }
+    }
+}
+
+/// An answer that judges its inputs. Each text consists of whole lines.
+#[derive(Default)]
+pub struct Judgement {
+    pub verdict: Verdict,
+    pub causes: String,
+    pub details: String,
+    pub next: String,
+}
+
+impl Judgement {
+    /// Returns the text, and the offset in it at which the notices belong.
+    pub fn render(self) -> (String, usize) {
+        let Self { verdict, causes, details, next } = self;
+        let head = verdict.line + &causes;
+        let rows = held_rows()
+            + [&head, &details, &next].map(|it| it.lines().count()).iter().sum::<usize>();
+
+        // The verdict has scrolled away by the end of a long answer.
+        let title = verdict.title;
+        let tail = match next.lines().count() {
+            _ if rows <= SCREEN_ROWS || title.is_empty() => next,
+            0 | 1 => format!("{title}: see the details above.\n{next}"),
+            _ => format!("{next}{title}: begin with the first step above.\n"),
+        };
+        (format!("{head}{details}{tail}"), head.len())
+    }
+}
+
+/// Formats a line such as `RECOVERED: 228 keys`.
 pub fn verdict_line(verdict: &str, tone: Tone, summary: &str) -> String {
-    wrapped(&format!("{}: ", coloured(verdict, tone)), summary)
+    hanging(&format!("{}: {summary}", coloured(verdict, tone)))
+}
+
+/// Wraps `text`, and indents only its further lines.
+pub fn hanging(text: &str) -> String {
+    const INDENT: &str = "  ";
+    wrapped(INDENT, text).split_off(INDENT.len())
+}
+
+/// Joins `names`. Without `--verbose`, only the first are listed, with the number of the others.
+pub fn name_list(names: &[String]) -> String {
+    match names.split_at_checked(LISTED) {
+        Some((first, rest)) if !rest.is_empty() && !is_verbose() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
+}
+
+/// Formats two alternatives as a table. Each row has a label, and a text for each alternative.
+pub fn side_by_side(rows: &[(&str, [String; 2])]) -> String {
+    const WIDEST: usize = 100;
+    const GAP: usize = 2;
+
+    let label_width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or_default() + GAP;
+    let total_width = columns().map_or(WIDEST, |columns| columns.min(WIDEST));
+    let cell_width = total_width.saturating_sub(label_width + GAP) / 2;
+
+    let mut text = String::new();
+    for (label, cells) in rows {
+        let [left, right] = cells.each_ref().map(|cell| within("", cell, Some(cell_width)));
+        let height = left.lines().count().max(right.lines().count());
+        let (mut left, mut right) = (left.lines(), right.lines());
+        for row in 0..height {
+            let label = if row == 0 { label } else { "" };
+            let (left, right) = (left.next().unwrap_or_default(), right.next().unwrap_or_default());
+            let padding = " ".repeat(cell_width.saturating_sub(width(left)) + GAP);
+            text += format!("{label:label_width$}{left}{padding}{right}").trim_end();
+            text.push('\n');
+        }
+    }
+    text
 }
 
 /// Formats labelled facts as indented lines whose values begin in one column.

@@ -7,6 +7,7 @@ mod guarded;
 mod layout;
 mod listing;
 mod message;
+mod notices;
 mod planned;
 mod spool;
 mod state;
@@ -19,15 +20,18 @@ pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use coverage::{covered_range, unexpected_gaps};
 pub use etcdsnap_engine::internal::text::{size as bytes, visible};
 pub use findings::{
-    explanation, finding, finding_message, findings, plain_message, unnamed, with_hints_and_code,
+    explanation, finding, finding_message, findings, main_findings, merged_findings, plain_message,
+    unnamed, with_hints_and_code,
 };
 pub use guarded::Guarded;
 pub use layout::{
-    command_line, error_command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
+    Judgement, LISTED, Verdict, command_line, error_command_line, fact_lines, hanging, is_verbose,
+    name_list, next_line, set_verbose, side_by_side, verdict_line,
 };
 pub use listing::Listing;
 pub use message::Message;
-pub use planned::{DRY_RUN, render_planned_files};
+pub use notices::{hold_notices, notice, release_notices};
+pub use planned::{DRY_RUN, render_planned_files, render_planned_space};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, running_server, uncertain};
 pub use table::Table;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdsnap_engine::jobs::Planned;
 
-use super::{bytes, escape};
+use super::{bytes, escape, is_verbose};
 
 /// Formats the files and the space, one per line.
 pub fn render_planned_files(planned: &Planned) -> String {
@@ -12,6 +12,17 @@ pub fn render_planned_files(planned: &Planned) -> String {
     for (path, length) in &planned.files {
         text += &format!("{:>10}  {}\n", bytes(*length), shown(path));
     }
+    text + &render_space(planned)
+}
+
+/// Like [`render_planned_files`], for an answer that has already named its outputs. Only
+/// `--verbose` lists the files in them.
+pub fn render_planned_space(planned: &Planned) -> String {
+    if is_verbose() { render_planned_files(planned) } else { render_space(planned) }
+}
+
+fn render_space(planned: &Planned) -> String {
+    let mut text = String::new();
     for space in &planned.space {
         let available = space.available.map_or_else(|| "an unknown amount".to_owned(), bytes);
         text += &format!(
@@ -28,4 +39,5 @@ fn shown(path: &Path) -> String {
 }
 
 /// The last line of a dry run.
-pub const DRY_RUN: &str = "nothing was written: this was a dry run\n";
+pub const DRY_RUN: &str =
+    "nothing was written: to proceed, repeat this command without --dry-run\n";

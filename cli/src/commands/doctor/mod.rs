@@ -1,6 +1,8 @@
 //! `doctor`: diagnoses data dirs and recommends the next command.
 
+mod choice;
 mod render;
+mod steps;
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +16,11 @@ use etcdsnap_engine::{
     },
 };
 
-pub use self::render::{render, settle, steps};
+pub use self::{
+    choice::{choice_table, is_in_choice},
+    render::render,
+    steps::{settle, steps},
+};
 use super::{Context, deletion::opening};
 use crate::{
     args::{self, Format, Reading},
@@ -42,25 +48,22 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     let words = ForNode { told: Told(context), args, release: options.release };
     let mut judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
 
-    // The JSON has both lists.
-    if context.global.format == Format::Simple
-        && judged.next_short.iter().any(|step| step.acts_on_node)
-        && !is_managed(args)
-    {
-        let data_dirs = judged
-            .members
-            .iter()
-            .filter(|member| member.role != doctor::MemberRole::Snapshot)
-            .count();
-        let is_one_damaged_member = data_dirs == 1 && !judged.sound;
-        judged.next_short =
-            if is_one_damaged_member { judged.next_for_copy.clone() } else { judged.next.clone() };
+    let acts_on_node = judged.next_short.iter().any(|step| step.acts_on_node);
+    if args.manifest.is_none() && !(acts_on_node && is_managed(args)) {
+        use_steps_for_copies(&mut judged, context);
     }
-    let mut text = render(context.global.format, &judged)?;
-    if judged.sound && context.global.format == Format::Simple {
-        text.extend(objects_check(context, &judged, &options));
+
+    let exit = if judged.sound { Exit::Success } else { Exit::Damage };
+    let objects_check = objects_check(context, &judged, &options).filter(|_| judged.sound);
+    render(context.global.format, &judged, exit, objects_check)
+}
+
+/// Prints the steps for data dirs whose nodes are unknown, in which no command guesses its etcd.
+/// The JSON has both other lists unchanged.
+pub fn use_steps_for_copies(judged: &mut doctor::Answer, context: &Context) {
+    if context.global.format == Format::Simple {
+        judged.next_short = std::mem::take(&mut judged.next_for_copy);
     }
-    Ok(Answer::new(text, if judged.sound { Exit::Success } else { Exit::Damage }))
 }
 
 /// Whether something shows that the node commands manage this member. For the volume of a container, they would act on another etcd.
@@ -68,13 +71,11 @@ fn is_managed(args: &args::Doctor) -> bool {
     let may_be_own = |path: &&PathBuf| {
         path.canonicalize().is_ok_and(|it| it.to_string_lossy().starts_with("/var/lib/etcd"))
     };
-    args.manifest.is_some()
-        || args
-            .evidence
-            .paths
-            .iter()
-            .filter(may_be_own)
-            .any(|path| node::find(None, None).is_ok_and(|it| it.is_own(path)))
+    args.evidence
+        .paths
+        .iter()
+        .filter(may_be_own)
+        .any(|path| node::find(None, None).is_ok_and(|it| it.is_own(path)))
 }
 
 /// Sound files can hold an object that breaks the API server.

@@ -8,24 +8,39 @@ use etcdsnap_engine::{
     member::DbState,
 };
 
+use super::{
+    choice::{choice_table, is_in_choice},
+    steps::{Plan, capitalised, settle},
+};
 use crate::{
     args::Format,
-    output::{self, Table, Tone, command_line, escape, is_verbose, next_line, verdict_line},
+    exit::{self, Exit},
+    output::{self, Judgement, Table, Tone, escape, hanging, is_verbose, next_line},
     request::Request,
 };
 
 /// Maximum number of characters in a line of prose, also in a pipe.
 const WIDEST: usize = 200;
 
-/// Formats the answer in `format`.
-pub fn render(format: Format, answer: &Answer) -> Result<String> {
-    Ok(match format {
+/// Formats the answer in `format`. `objects_check` is the line about Kubernetes, if there is one.
+pub fn render(
+    format: Format,
+    answer: &Answer,
+    exit: Exit,
+    objects_check: Option<String>,
+) -> Result<exit::Answer> {
+    let text = match format {
         Format::Json => output::json(answer)?,
         Format::Table => table(answer),
         Format::Fields => fields(answer),
-        Format::Simple if is_calm(answer) && !is_verbose() => calm(answer),
-        Format::Simple => simple(answer),
-    })
+        Format::Simple => {
+            let is_brief = is_calm(answer) && !is_verbose();
+            let mut judgement = if is_brief { calm(answer) } else { judge(answer) };
+            judgement.details.extend(objects_check);
+            return Ok(exit::Answer::judging(judgement, exit));
+        }
+    };
+    Ok(exit::Answer::new(text, exit))
 }
 
 fn fields(answer: &Answer) -> String {
@@ -62,17 +77,8 @@ fn table(answer: &Answer) -> String {
 }
 
 /// Wraps prose. `first` precedes the first line.
-fn wrapped(first: &str, text: &str) -> String {
+pub(super) fn wrapped(first: &str, text: &str) -> String {
     output::within(first, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
-}
-
-/// Escapes a text of the engine that begins with a word of its own, and gives that a capital letter.
-fn capitalised(text: &str) -> String {
-    let text = escape(text);
-    match text.split_at_checked(1) {
-        Some((first, rest)) => first.to_uppercase() + rest,
-        None => text,
-    }
 }
 
 /// Whether nothing needs more than one command: every member is healthy, and all of them can start or are running.
@@ -91,22 +97,28 @@ fn is_calm(answer: &Answer) -> bool {
 }
 
 /// Whether every voter is here and can start, or all members run.
-fn needs_no_repair(answer: &Answer) -> bool {
+pub(super) fn needs_no_repair(answer: &Answer) -> bool {
     let all_start = answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
     answer.verdict == Verdict::Healthy
         && answer.sound
         && (all_start || answer.members.iter().all(|member| member.running))
 }
 
-fn verdict(answer: &Answer) -> String {
+/// The JSON's verdict is about the best input. The first line is about all of them, so it says
+/// HEALTHY only if every input is intact and the files show a quorum.
+fn verdict(answer: &Answer) -> output::Verdict {
     let summary = escape(&answer.summary);
-    match answer.doubt {
-        true => verdict_line("RECOVERABLE-WITH-POSSIBLE-LOSS", Tone::Uneasy, &summary),
-        false => verdict_line(
-            &answer.verdict.as_str().to_uppercase(),
-            tone(Some(answer.verdict)),
-            &summary,
-        ),
+    let lacks_quorum = answer.quorum.as_ref().is_some_and(|it| it.voters > 1 && !it.majority);
+    let uneasy = |title, summary: &str| output::Verdict::new(title, Tone::Uneasy, summary);
+    match answer.verdict {
+        _ if answer.doubt => uneasy("RECOVERABLE-WITH-POSSIBLE-LOSS", &summary),
+        Verdict::Healthy if !answer.sound => uneasy("NEEDS ATTENTION", &summary),
+        Verdict::Healthy if lacks_quorum => {
+            uneasy("QUORUM UNKNOWN", &format!("{summary}. No damage was found"))
+        }
+        verdict => {
+            output::Verdict::new(&verdict.as_str().to_uppercase(), tone(Some(verdict)), &summary)
+        }
     }
 }
 
@@ -119,16 +131,16 @@ fn bootstrap_note(answer: &Answer) -> String {
         .unwrap_or_default()
 }
 
-/// Points to the section of the guide that comes before any step.
+/// Points to the guide that comes before any step.
 fn guide(answer: &Answer) -> String {
     let Some(title) = answer.guide_section else { return String::new() };
-    let section = format!("the section \"{title}\" of the guide, cli/docs/crashed-node.md");
+    let section = format!("the guide \"{title}\", cli/docs/containers.md");
     wrapped("read first: ", &section)
 }
 
 /// A line for each member, and the next command. Members that are equal share a line, so that the answer stays short.
-fn calm(answer: &Answer) -> String {
-    let mut text = verdict(answer);
+fn calm(answer: &Answer) -> Judgement {
+    let mut text = String::new();
     let founded = answer.findings.iter().find(|it| it.code == Code::NewlyFounded);
     text.extend(founded.map(|finding| found("", finding)));
     text += &bootstrap_note(answer);
@@ -142,11 +154,114 @@ fn calm(answer: &Answer) -> String {
     }
     text += &refusals(answer);
     text += &guide(answer);
+    text += &wrapped("", "Add --verbose to see the notes and all steps.");
+
+    let mut next = String::new();
     if let Some((what, first)) = answer.next_step.as_ref().zip(answer.next_short.first()) {
-        text += &wrapped("", &format!("{}.", capitalised(what)));
-        text += &next_line(&first.command);
+        next = wrapped("", &format!("{}.", capitalised(what))) + &next_line(&first.command);
     }
-    text + &wrapped("", "Add --verbose to see the notes and all steps.")
+    Judgement { verdict: verdict(answer), causes: String::new(), details: text, next }
+}
+
+/// The verdict, its causes, the facts about each path, and the steps.
+fn judge(answer: &Answer) -> Judgement {
+    let plan = Plan::of(answer);
+    let choice = answer.recovery.as_ref().zip(answer.salvage.as_ref());
+    let choice = choice.filter(|_| plan.offers_salvage());
+
+    let is_shown = |finding: &&Finding| {
+        let is_in_table = choice.is_some() && is_in_choice(finding) && !is_verbose();
+        finding.severity != Severity::Damage && !is_in_table
+    };
+    let warnings = output::merged_findings(of_all_paths(answer).filter(is_shown));
+    let mut text = String::from_iter(warnings.iter().map(|finding| found("", finding)));
+    text += &bootstrap_note(answer);
+    text += &paragraphs(answer);
+    text += &refusals(answer);
+
+    let has_several_paths = answer.members.len() > 1;
+    if let Some(quorum) = answer.quorum.as_ref().filter(|_| is_verbose()) {
+        text += &votes(quorum, has_several_paths);
+    }
+    let is_source_shown =
+        has_several_paths && plan.is_complete() && (choice.is_none() || is_verbose());
+    if let Some(path) = answer.recover_from.as_ref().filter(|_| is_source_shown) {
+        let reason = answer.reason.as_ref().map(|reason| format!(", because {reason}"));
+        text += &hanging(&escape(&format!("recover from: {path}{}", reason.unwrap_or_default())));
+    }
+    text.extend(choice.map(|(recovery, salvage)| choice_table(recovery, salvage)));
+    text += &settle(answer);
+    text += &guide(answer);
+
+    Judgement {
+        verdict: verdict(answer),
+        causes: causes(answer),
+        details: text,
+        next: plan.render(),
+    }
+}
+
+/// The main damage of each path. With several paths, a line begins with the damaged one.
+fn causes(answer: &Answer) -> String {
+    let lines = |path: &str, mut findings: Vec<Finding>| {
+        findings.retain(|finding| finding.severity == Severity::Damage);
+        let (main, others) = output::main_findings(&findings);
+
+        let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
+        let mut text = String::new();
+        for finding in main {
+            let message = format!("{path}{}", output::plain_message(finding));
+            text += &wrapped(&lead, &output::with_hints_and_code(&message, finding.code));
+        }
+        text.extend(others.map(|others| wrapped("       ", &others)));
+        text
+    };
+
+    let mut text = lines("", of_all_paths(answer).cloned().collect());
+    for member in &answer.members {
+        let path =
+            if answer.members.len() > 1 { format!("{}: ", member.path) } else { String::new() };
+        text += &lines(&path, of_path(member, answer));
+    }
+    text
+}
+
+/// The verdict on each path, its facts, and its findings other than damage. Paths that would get
+/// the same text share it.
+fn paragraphs(answer: &Answer) -> String {
+    let mut groups: Vec<(Vec<String>, (String, String))> = Vec::new();
+    for member in &answer.members {
+        let (path, text) = (escape(&member.path), paragraph(member, answer));
+        match groups.iter_mut().find(|(_, known)| *known == text) {
+            Some((paths, _)) => paths.push(path),
+            None => groups.push((vec![path], text)),
+        }
+    }
+    let paragraph = |(paths, (line, findings)): (Vec<String>, (String, String))| {
+        hanging(&format!("{}: {line}", output::name_list(&paths))) + &findings
+    };
+    groups.into_iter().map(paragraph).collect()
+}
+
+/// Returns the words that follow the path, and the lines below them.
+fn paragraph(member: &MemberAnswer, answer: &Answer) -> (String, String) {
+    let mut line = match is_intact_backup(member, answer) {
+        true => output::coloured("intact", Tone::Good),
+        false => output::coloured(&member.verdict_name().to_uppercase(), tone(member.verdict)),
+    };
+    let facts = facts(member);
+    if !facts.is_empty() {
+        line += &format!(" ({})", facts.join(", "));
+    }
+
+    let mut text = String::new();
+    for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
+        text += &found("  ", &without_alternative(finding, member));
+    }
+    if let Some(rebuilt) = &member.rebuilt {
+        text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
+    }
+    (line, text)
 }
 
 /// Names the neighbouring releases for which the verdict does not hold.
@@ -169,78 +284,6 @@ fn refusals(answer: &Answer) -> String {
     )
 }
 
-/// The verdict, its causes, the facts about each path, and the steps.
-fn simple(answer: &Answer) -> String {
-    let mut text = verdict(answer) + &causes(answer);
-    for finding in of_all_paths(answer).filter(|it| it.severity != Severity::Damage) {
-        text += &found("", finding);
-    }
-    text += &bootstrap_note(answer);
-    text += &settle(answer);
-    text += "\n";
-    for member in &answer.members {
-        text += &paragraph(member, answer);
-    }
-    text += &refusals(answer);
-    let several = answer.members.len() > 1;
-    let is_quorum_told = answer
-        .findings
-        .iter()
-        .any(|it| it.code == Code::NoMajority && it.severity != Severity::Note);
-    let matters = |quorum: &&QuorumAnswer| is_verbose() || (quorum.voters > 1 && !is_quorum_told);
-    if let Some(quorum) = answer.quorum.as_ref().filter(matters) {
-        text += &votes(quorum, several && is_verbose());
-    }
-    let (shown, hidden) =
-        if is_verbose() { (answer.next.clone(), Vec::new()) } else { main_steps(answer) };
-    if let Some(path) = answer.recover_from.as_ref().filter(|_| several && hidden.is_empty()) {
-        let reason = answer.reason.as_ref().map(|reason| format!(", because {reason}"));
-        text +=
-            &wrapped("recover from: ", &escape(&format!("{path}{}", reason.unwrap_or_default())));
-    }
-    text += "\n";
-    text += &guide(answer);
-    text += &match shown.is_empty() {
-        true => wrapped("", "etcdsnap cannot suggest a next step for these files."),
-        false => steps(&shown),
-    };
-    if !is_verbose() {
-        text += &offer_more(&shown, &hidden);
-    }
-    text
-}
-
-/// Splits the short way into the steps to print, and the alternatives that need `--verbose`.
-fn main_steps(answer: &Answer) -> (Vec<Step>, Vec<Step>) {
-    let all = &answer.next_short;
-    // The steps for emergencies move data.
-    let is_brief = needs_no_repair(answer) && all.first().is_some_and(|it| it.only_if.is_none());
-    let has_main_way = all.iter().any(|step| step.fallback_if.is_none());
-    all.iter().cloned().partition(|step| match is_brief {
-        true => step.only_if.is_none(),
-        false => step.fallback_if.is_none() || !has_main_way,
-    })
-}
-
-/// Says what `--verbose` adds. `hidden` are the steps that were not printed.
-fn offer_more(shown: &[Step], hidden: &[Step]) -> String {
-    let mut situations = Vec::from_iter(hidden.iter().filter_map(|step| step.fallback_if));
-    situations.dedup();
-    let is_manual = !shown.iter().any(|step| step.acts_on_node);
-    let manual =
-        if is_manual { "" } else { ", or if etcd is neither a systemd unit nor a static pod" };
-    let line = match situations.join(", or if ") {
-        all if !all.is_empty() => format!("If {all}{manual}, add --verbose to see other steps."),
-        _ if !is_manual => {
-            "If etcd is neither a systemd unit nor a static pod, add --verbose for manual steps."
-                .to_owned()
-        }
-        _ if !hidden.is_empty() => "Add --verbose to see the notes and all steps.".to_owned(),
-        _ => "Add --verbose to see more details.".to_owned(),
-    };
-    wrapped("", &line)
-}
-
 /// The findings that are not about a single path.
 fn of_all_paths(answer: &Answer) -> impl Iterator<Item = &Finding> {
     let of_one =
@@ -255,74 +298,6 @@ fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
     let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
     let own = member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData));
     own.map(|finding| if has_ledger { finding.without_loss() } else { finding.clone() }).collect()
-}
-
-/// A line for each damage. With several paths, it begins with the damaged one.
-fn causes(answer: &Answer) -> String {
-    let line = |path: &str, finding: &Finding| {
-        let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
-        let message = format!("{path}{}", output::plain_message(finding));
-        wrapped(&lead, &output::with_hints_and_code(&message, finding.code))
-    };
-    let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
-    let mut text = String::from_iter(of_all_paths(answer).filter(is_damage).map(|it| line("", it)));
-    for member in &answer.members {
-        let path =
-            if answer.members.len() > 1 { format!("{}: ", member.path) } else { String::new() };
-        text.extend(of_path(member, answer).iter().filter(is_damage).map(|it| line(&path, it)));
-    }
-    text
-}
-
-/// Lists the commands that resolve a possible data loss.
-pub fn settle(answer: &Answer) -> String {
-    let way = |step: &Step| {
-        wrapped("to resolve this: ", &escape(&step.why)) + &command_line("     ", &step.command)
-    };
-    answer.settle.iter().map(way).collect()
-}
-
-/// Lists the steps. Those for a situation stand below its name. The list can be longer than the terminal, which then
-/// only shows its end, so the last line says where to begin.
-pub fn steps(steps: &[Step]) -> String {
-    if steps.is_empty() {
-        return String::new();
-    }
-    let mut text = "steps:\n".to_owned();
-    let mut number = 0;
-    let mut limited = Vec::new();
-    for steps in steps.chunk_by(|one, other| one.only_if == other.only_if) {
-        if number > 0 {
-            text.push('\n');
-        }
-        match steps.first().and_then(|step| step.only_if.as_ref()) {
-            Some(only_if) => text += &wrapped("", &format!("{}:", capitalised(only_if))),
-            None if number > 0 => text += "In any case:\n",
-            None => {}
-        }
-        for step in steps {
-            for action in step.actions() {
-                number += 1;
-                text += &wrapped(&format!("  {number}. "), &format!("{}.", capitalised(action)));
-                if step.only_if.is_some() {
-                    limited.push(number);
-                }
-            }
-            if !step.command.is_empty() {
-                // Users paste the command, so it is quoted instead of escaped, and never wrapped like prose.
-                text += &command_line("     ", &step.command);
-            }
-        }
-    }
-    match limited.as_slice() {
-        [first, .., last] if *first > 1 => {
-            let begin = format!(
-                "Begin with step 1. Steps {first} to {last} apply only in the cases shown."
-            );
-            text + "\n" + &wrapped("", &begin)
-        }
-        _ => text,
-    }
 }
 
 fn votes(quorum: &QuorumAnswer, with_entries: bool) -> String {
@@ -372,9 +347,10 @@ fn facts(member: &MemberAnswer) -> Vec<String> {
         MemberRole::Former => Some("no longer a member"),
         role => Some(role.as_str()),
     };
-    let mut facts = Vec::from_iter(member.name.as_deref().into_iter().chain(role).map(escape));
+    let name = member.name.as_deref().filter(|name| *name != member.path || is_verbose());
+    let mut facts = Vec::from_iter(name.into_iter().chain(role).map(escape));
     facts.extend(contents(member));
-    if let Some(written) = member.last_write.filter(|written| written.not_before.is_some()) {
+    if let Some(written) = member.last_write.filter(|it| it.not_before.is_some() && is_verbose()) {
         facts.push(format!("last write {}", output::interval(&written)));
     }
     if let Some(last) = member.last_index.filter(|_| is_verbose()) {
@@ -384,27 +360,6 @@ fn facts(member: &MemberAnswer) -> Vec<String> {
         facts.push(counted(count, "possibly uncommitted entry", "possibly uncommitted entries"));
     }
     facts
-}
-
-/// The verdict on one path, its facts, and its findings other than damage.
-fn paragraph(member: &MemberAnswer, answer: &Answer) -> String {
-    let mut line = match is_intact_backup(member, answer) {
-        true => output::coloured("intact", Tone::Good),
-        false => output::coloured(&member.verdict_name().to_uppercase(), tone(member.verdict)),
-    };
-    let facts = facts(member);
-    if !facts.is_empty() {
-        line += &format!(" ({})", facts.join(", "));
-    }
-    // Further lines get the same indent for any length of the path.
-    let mut text = wrapped("  ", &format!("{}: {line}", escape(&member.path))).split_off(2);
-    for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
-        text += &found("  ", &without_alternative(finding, member));
-    }
-    if let Some(rebuilt) = &member.rebuilt {
-        text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
-    }
-    text
 }
 
 /// Keeps the warning about a raft snapshot, but leaves its list of files and its remedy to `--verbose`. The steps have that remedy if it

@@ -103,7 +103,8 @@ pub fn doctor(
         (Format::Fields, _) => output::fields(&fields),
         (Format::Table, _) => Table::of_fields(fields).render(),
         (Format::Simple, Ok(files)) if output::is_verbose() => {
-            report.text() + &report.checklist() + "\n" + &render(Format::Simple, files)?
+            let files = render(Format::Simple, files, Exit::Success, None)?.text;
+            report.text() + &report.checklist() + "\n" + &String::from_utf8_lossy(&files)
         }
         (Format::Simple, _) if output::is_verbose() => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),

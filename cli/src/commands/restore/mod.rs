@@ -35,7 +35,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     if !restored.dry_run {
         next_steps += &finding_line(RUNNING_ETCD_UNAFFECTED_NOTE);
     }
-    next_steps += &render_start_commands(report::new_data_dirs(&restored));
+    next_steps += &render_start_commands(report::new_data_dirs(&restored), restored.dry_run);
 
     let summary = report::summarize_restore(&restored, started, next_steps);
     let json_body = &restored;

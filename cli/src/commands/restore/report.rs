@@ -21,7 +21,7 @@ use crate::{
     args::Format,
     context::Context,
     exit::{Answer, Exit, say, say_whole},
-    output::{self, Table, Tone, command_line, escape, finding_line, wrapped},
+    output::{self, Judgement, Table, Tone, Verdict, command_line, escape, finding_line, wrapped},
 };
 
 pub fn render_answer(
@@ -35,15 +35,16 @@ pub fn render_answer(
         print_warnings_to_stderr(context, restored);
     }
 
+    let exit = if restored.is_suspect { Exit::Damage } else { Exit::Success };
     let fields_per_member =
         new_data_dirs(restored).iter().map(|member| member_fields(restored, member));
     let text = match context.global.format {
         Format::Json => output::json(json_body)?,
         Format::Fields => fields_per_member.map(|fields| output::fields(&fields)).collect(),
         Format::Table => Table::of_fields(fields_per_member.flatten()).render(),
-        Format::Simple => render_simple(restored, summary),
+        Format::Simple => return Ok(Answer::judging(judge(restored, summary), exit)),
     };
-    Ok(Answer::new(text, if restored.is_suspect { Exit::Damage } else { Exit::Success }))
+    Ok(Answer::new(text, exit))
 }
 
 fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
@@ -66,9 +67,9 @@ pub fn summarize_restore(
     let keys = counted(restored.keys, "key", "keys");
     let verdict = if restored.is_suspect {
         let detail = format!("{keys} into {destination}, but read the warnings before you use it");
-        output::verdict_line(title, Tone::Uneasy, &detail)
+        Verdict::new(title, Tone::Uneasy, &detail)
     } else {
-        output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"))
+        Verdict::new(title, Tone::Good, &format!("{keys} into {destination}"))
     };
 
     let revision = match restored.bump_revision {
@@ -110,28 +111,27 @@ pub fn print_keys_with_missing_lease(error: &Error) {
     }
 }
 
-fn render_simple(restored: &Restored, mut summary: Summary<'_>) -> String {
+fn judge(restored: &Restored, mut summary: Summary<'_>) -> Judgement {
     summary.facts.extend(describe_new_data_dirs(restored, summary.elapsed));
 
-    let mut text = summary.verdict + &output::fact_lines(&summary.facts) + &summary.details;
-    text += &render_removed_counts(restored);
-    text += &render_omitted_v2_keys(&restored.v2);
+    let mut details = output::fact_lines(&summary.facts) + &summary.details;
+    details += &render_removed_counts(restored);
+    details += &render_omitted_v2_keys(&restored.v2);
 
     for finding in
         findings_not_yet_on_stderr(restored).filter(|finding| should_show_finding(finding))
     {
         let message = output::with_hints_and_code(&output::plain_message(finding), finding.code);
-        text += &finding_line(&format!("{}: {message}", finding.severity));
+        details += &finding_line(&format!("{}: {message}", finding.severity));
     }
-    text += &render_hint_to_keep_old_members(restored);
+    details += &render_hint_to_keep_old_members(restored);
 
+    let mut next = summary.next_steps;
     if restored.dry_run {
-        return text
-            + &output::render_planned_files(&restored.planned)
-            + &summary.next_steps
-            + DRY_RUN;
+        details += &output::render_planned_space(&restored.planned);
+        next += DRY_RUN;
     }
-    text + &summary.next_steps
+    Judgement { verdict: summary.verdict, causes: String::new(), details, next }
 }
 
 fn render_removed_counts(restored: &Restored) -> String {
@@ -169,14 +169,18 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
     }
 
     for DataDir { name, member_id, data_dir, .. } in new_data_dirs(restored) {
-        let description = format!("{} (member {name}, ID {member_id})", data_dir.display());
-        facts.push(("data dir", escape(&description)));
+        let id = if output::is_verbose() { format!(", ID {member_id}") } else { String::new() };
+        facts.push(("data dir", escape(&format!("{} (member {name}{id})", data_dir.display()))));
     }
 
-    facts.push(("cluster", restored.cluster_id.to_string()));
-    let speed = describe_speed(restored.db_bytes, elapsed);
-    facts.push(("db size", output::bytes(restored.db_bytes) + &speed));
-    facts.push(("owner", format_owner(restored.owner)));
+    if elapsed.is_some() || output::is_verbose() {
+        let speed = describe_speed(restored.db_bytes, elapsed);
+        facts.push(("db size", output::bytes(restored.db_bytes) + &speed));
+    }
+    if output::is_verbose() {
+        facts.push(("cluster", restored.cluster_id.to_string()));
+        facts.push(("owner", format_owner(restored.owner)));
+    }
     facts
 }
 
@@ -204,7 +208,12 @@ fn render_hint_to_keep_old_members(restored: &Restored) -> String {
     )
 }
 
-pub fn render_start_commands(members: &[DataDir]) -> String {
+/// The real run prints these commands, so a dry run needs `--verbose` for them.
+pub fn render_start_commands(members: &[DataDir], is_dry_run: bool) -> String {
+    if members.is_empty() || (is_dry_run && !output::is_verbose()) {
+        return String::new();
+    }
+
     let what_to_start = if members.len() == 1 { "it" } else { "each member" };
     let mut text = format!("Start {what_to_start} with:\n");
     for member in members {

@@ -3,6 +3,7 @@
 
 mod series;
 mod text;
+mod totals;
 
 use std::path::{Path, PathBuf};
 
@@ -149,9 +150,13 @@ fn verify_inputs(
     };
 
     // Print the results so far even if the run was interrupted.
-    let text = render_reports(context.global.format, &reports)?;
     let worst_exit = reports.iter().map(|report| report.exit).fold(run_exit, Exit::max);
-    Ok(Answer::new(text, worst_exit))
+    Ok(match context.global.format {
+        Format::Simple => {
+            Answer::judging(totals::judge(&reports, context.exit(worst_exit)), worst_exit)
+        }
+        format => Answer::new(render_reports(format, &reports)?, worst_exit),
+    })
 }
 
 fn check_backup_series(
@@ -227,12 +232,6 @@ fn render_reports(format: Format, reports: &[InputReport]) -> Result<String> {
     for series in reports.iter().filter_map(|report| report.backup_series.as_ref()) {
         text += &series.render(format);
     }
-
-    if format == Format::Simple {
-        let suggestion =
-            reports.iter().find_map(|report| text::suggest_doctor(&report.verified.answer));
-        text.extend(suggestion);
-    }
     Ok(text)
 }
 
@@ -240,9 +239,8 @@ fn render_report(format: Format, report: &InputReport) -> Result<String> {
     Ok(match format {
         Format::Json => output::json(report)?,
         _ if report.read_error.is_some() => String::new(),
-        Format::Table => render_table(&report.verified.answer),
         Format::Fields => render_fields(&report.verified.answer),
-        Format::Simple => text::render_simple(&report.verified),
+        Format::Table | Format::Simple => render_table(&report.verified.answer),
     })
 }
 
@@ -260,8 +258,9 @@ fn render_table(verified: &Verified) -> String {
     }
 
     let path = escape(&verified.path.display().to_string());
-    let no_indent = "";
-    format!("{path}\n{}{}", table.render(), text::render_findings(verified, no_indent))
+    let findings = output::findings(&verified.findings);
+    let findings = String::from_iter(findings.iter().map(|line| output::finding_line(line)));
+    format!("{path}\n{}{findings}", table.render())
 }
 
 fn render_fields(verified: &Verified) -> String {

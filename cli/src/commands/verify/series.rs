@@ -138,6 +138,12 @@ impl SeriesReport {
         verdicts.iter().flatten().map(|verdict| verdict.render(format)).collect()
     }
 
+    /// The title of the first verdict that has failed.
+    pub fn failure(&self) -> Option<&'static str> {
+        let verdicts = [self.test_restore_verdict(), self.age_verdict()].into_iter().flatten();
+        verdicts.filter(|verdict| verdict.tone == Tone::Bad).map(|verdict| verdict.title).next()
+    }
+
     fn age_verdict(&self) -> Option<VerdictLine> {
         let is_fresh = self.is_fresh?;
         let title = if is_fresh { "fresh" } else { "STALE" };

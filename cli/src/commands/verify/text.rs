@@ -1,5 +1,5 @@
-//! The answer of `verify` for people: the verdict, the checks that matter, the findings, and the
-//! next command.
+//! The answer of `verify` about one input: the verdict, the checks that matter, the findings, and
+//! the next command.
 
 use etcdsnap_engine::{
     finding::{Severity, causes, counted},
@@ -19,18 +19,19 @@ const REVISION_TIMESTAMPS_CHECK: &str = "moments";
 /// Checks the files of a continuous archive, or the compression of a single backup.
 const CONTAINER_FORMAT_CHECK: &str = "archive";
 const SNAP_FILES_CHECK: &str = "snap";
-const CHECKS_THAT_ONLY_SHOW_COUNTS: [&str; 2] = ["records", "members"];
+/// These say how much data there is, and how much of it could be compared.
+const CHECKS_WITH_FACTS: [&str; 3] = ["keyspace", "against-wal", REVISION_TIMESTAMPS_CHECK];
 const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
 const WAL_CHECKS: [&str; 2] = ["wal", "against-wal"];
 
-pub fn render_simple(result: &Answered<Verified>) -> String {
-    let verified = &result.answer;
+/// Formats everything below the verdict.
+pub fn render_details(verified: &Verified) -> String {
     let checks =
         Vec::from_iter(verified.checks.iter().filter(|check| should_show_check(verified, check)));
     let name_width =
         checks.iter().map(|check| display_name(verified, check).len()).max().unwrap_or(0);
 
-    let mut text = render_verdict(result);
+    let mut text = String::new();
     for check in checks {
         let status_label = match verified.status(check) {
             CheckStatus::Passed => coloured("ok  ", Tone::Good),
@@ -42,7 +43,14 @@ pub fn render_simple(result: &Answered<Verified>) -> String {
         text += &output::wrapped(&prefix, &render_check_detail(verified, check));
     }
 
-    text + &render_findings(verified, "  ")
+    let lines = if output::is_verbose() {
+        output::findings(&verified.findings)
+    } else {
+        let (main, others) = output::main_findings(&verified.findings);
+        main.into_iter().map(output::finding).chain(others).collect()
+    };
+    text.extend(lines.iter().map(|line| output::indented_finding_line("  ", line)));
+    text
 }
 
 /// `save` prints the SHA-256 of the whole file, which differs from the one in the file.
@@ -51,16 +59,9 @@ fn render_check_detail(verified: &Verified, check: &Check) -> String {
         check.name == CHECKSUM_CHECK && verified.status(check) == CheckStatus::Passed;
     if !is_matching_checksum {
         escape(&check.detail)
-    } else if output::is_verbose() {
-        format!("etcd's embedded {}", check.detail)
     } else {
-        "etcd's embedded SHA-256 checksum matches".to_owned()
+        format!("etcd's embedded {}", check.detail)
     }
-}
-
-pub fn render_findings(verified: &Verified, indent: &str) -> String {
-    let lines = output::findings(&verified.findings);
-    lines.iter().map(|line| output::indented_finding_line(indent, line)).collect()
 }
 
 /// JSON and `-w fields` have the released names instead.
@@ -81,10 +82,10 @@ fn is_continuous_archive(verified: &Verified) -> bool {
 
 pub fn suggest_doctor(verified: &Verified) -> Option<String> {
     let can_be_read_again = verified.path.is_file() || verified.path.is_dir();
-    let is_db_or_wal_damaged = failed_check_names(verified)
-        .iter()
-        .any(|name| DB_CHECKS.contains(name) || WAL_CHECKS.contains(name));
-    if !can_be_read_again || !is_db_or_wal_damaged {
+    let is_data_damaged = failed_check_names(verified).iter().any(|name| {
+        DB_CHECKS.contains(name) || WAL_CHECKS.contains(name) || *name == CONTAINER_FORMAT_CHECK
+    });
+    if !can_be_read_again || !is_data_damaged {
         return None;
     }
 
@@ -93,7 +94,7 @@ pub fn suggest_doctor(verified: &Verified) -> Option<String> {
     Some(output::next_line(&doctor.to_string()))
 }
 
-fn render_verdict(result: &Answered<Verified>) -> String {
+pub fn render_verdict(result: &Answered<Verified>) -> String {
     let verified = &result.answer;
     let path = escape(&verified.path.display().to_string());
     if !verified.sound {
@@ -140,30 +141,33 @@ fn summarize_damage(result: &Answered<Verified>) -> String {
     }
 }
 
-/// Without `--verbose`, leaves out the checks that only have counters, and those that had nothing
-/// to check. Beside damage, a check that has passed only matters if it shows that the WAL is
-/// usable.
+/// Without `--verbose`, the findings stand for the checks that have failed, and a check that has
+/// passed is only shown for its facts. A skipped check is shown if that leaves something unverified.
 fn should_show_check(verified: &Verified, check: &Check) -> bool {
-    let has_failed = !check.sound;
-    if output::is_verbose() || has_failed {
+    if output::is_verbose() {
         return true;
     }
+    if !verified.sound {
+        return false;
+    }
 
-    let would_distract_from_damage = !verified.sound;
-    let is_data_dir = status_of_check(verified, "wal").is_some();
     let is_db_verified_by_wal_instead =
         status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
-
     match (verified.status(check), check.name) {
-        (CheckStatus::Passed, name) if CHECKS_THAT_ONLY_SHOW_COUNTS.contains(&name) => false,
         (CheckStatus::Skipped, SNAP_FILES_CHECK) => false,
-        (CheckStatus::Passed, name) if DB_CHECKS.contains(&name) => !would_distract_from_damage,
         // The db of a data dir never has a checksum.
-        (CheckStatus::Skipped, CHECKSUM_CHECK) if is_data_dir => {
-            !would_distract_from_damage && !is_db_verified_by_wal_instead
-        }
-        _ => true,
+        (CheckStatus::Skipped, CHECKSUM_CHECK) => !is_db_verified_by_wal_instead,
+        (CheckStatus::Skipped, _) => true,
+        (_, name) => CHECKS_WITH_FACTS.contains(&name),
     }
+}
+
+pub fn has_warnings(verified: &Verified) -> bool {
+    verified.findings.iter().any(|finding| finding.severity == Severity::Warning)
+}
+
+pub fn is_data_dir(verified: &Verified) -> bool {
+    status_of_check(verified, "wal").is_some() && !is_continuous_archive(verified)
 }
 
 fn status_of_check(verified: &Verified, name: &str) -> Option<CheckStatus> {

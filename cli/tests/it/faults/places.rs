@@ -111,7 +111,7 @@ fn a_dry_run_describes_the_restore() {
         "64 MB",
         "space: ",
         "--initial-advertise-peer-urls http://10.0.0.2:2380",
-        "nothing was written: this was a dry run",
+        "nothing was written: to proceed",
     ] {
         assert!(said.contains(part), "{part} in {said}");
     }

@@ -123,7 +123,6 @@ fn too_wide(text: &str, columns: usize) -> Vec<&str> {
 fn anywhere(said: &str) -> String {
     let free = |line: &str| match line.split_once(" needed, ") {
         Some((needed, _)) => format!("{needed} needed, SO MUCH free\n"),
-        None if line.starts_with("  owner: ") => "  owner:     THIS USER\n".to_owned(),
         None => line.to_owned(),
     };
     let said: String = said.split_inclusive('\n').map(free).collect();

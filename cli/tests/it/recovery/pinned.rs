@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The names in `dir`, sorted. Keys and notes are no inputs.
-fn inputs(dir: &Path) -> Vec<String> {
+pub fn inputs(dir: &Path) -> Vec<String> {
     let names = fs::read_dir(dir).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
     let is_other = |name: &str| {
         [".txt", ".json", ".yaml", ".key", ".md", ".sh"].iter().any(|end| name.ends_with(end))

@@ -66,8 +66,8 @@ fn an_emptied_leaf_is_a_doubt_if_no_log_reaches_the_backup() {
     shown(dir.path(), "save cp1 later.db", 1);
 
     // etcd itself would save the db as it is.
-    let db = std::fs::read(dir.path().join("cp1/member/snap/db")).unwrap();
-    std::fs::write(dir.path().join("later.db"), [&db, &Sha256::digest(&db)[..]].concat()).unwrap();
+    let db = fs::read(dir.path().join("cp1/member/snap/db")).unwrap();
+    fs::write(dir.path().join("later.db"), [&db, &Sha256::digest(&db)[..]].concat()).unwrap();
     assert!(shown(dir.path(), "verify later.db", 0).contains("is an emptied leaf"));
     let found = recovery(dir.path(), "later.db last.db", 1);
     assert!(found["ledger"].to_string().contains("/registry/secrets/s037"), "{found}");

@@ -62,7 +62,7 @@ pub struct Answer {
     /// The same way in fewer steps, with the front end's own commands wherever they do the job.
     /// These act on the node that runs them.
     pub next_short: Vec<Step>,
-    /// A short procedure for one data dir whose node is unknown. A command only acts on an etcd
+    /// A short procedure for data dirs whose nodes are unknown. A command only acts on an etcd
     /// whose settings the user fills in. A step has an empty command if an earlier step prints that
     /// command.
     #[serde(skip)]

@@ -20,7 +20,7 @@ use super::{
     task::Task,
 };
 use crate::{
-    base::finding::Finding,
+    base::finding::{Finding, joined_with_and},
     keyspace::schema::members::Member,
     recovery::diagnose::{
         Verdict,
@@ -55,7 +55,11 @@ pub(crate) fn build_answer(
         && !has_damage(&findings);
     if verdict == Verdict::Healthy && !is_everything_intact {
         // The verdict is that on the chosen state, but the exit code covers every path.
-        summary += ". Another path needs attention";
+        let inputs = gathered.facts.iter().filter(|it| !is_undamaged_input(it, is_single_input));
+        let paths = Vec::from_iter(inputs.map(|input| input.path.display().to_string()));
+        if !paths.is_empty() {
+            summary += &format!(", but there is a problem with {}", joined_with_and(&paths));
+        }
     }
     let is_loss_unproven = verdict == Verdict::RecoverableWithLoss
         && checked.recovery.as_ref().is_some_and(|recovery| !has_proven_loss(recovery));

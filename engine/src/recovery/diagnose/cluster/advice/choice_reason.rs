@@ -44,7 +44,7 @@ pub(super) fn reason_for_choice(
     }
 
     if recovery_source.is_backup_file {
-        return Some(reason_for_choosing_backup(gathered));
+        return Some(reason_for_choosing_backup(gathered, checked));
     }
     if gathered.facts.len() == 1 {
         return None;
@@ -57,7 +57,10 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
         && divergence.correct_inputs().contains(&input)
 }
 
-fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
+fn reason_for_choosing_backup(
+    gathered: &Gathered<'_>,
+    checked: &CheckedRecoveryDecision,
+) -> String {
     let comparison = gathered
         .backup_comparisons
         .iter()
@@ -73,7 +76,16 @@ fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
             counted(*revisions_ahead, "revision", "revisions")
         );
     }
-    "it is intact and has the newest revision".to_owned()
+
+    let has_newer_input =
+        checked.recovery.as_ref().is_some_and(|it| it.highest_revision > it.revision);
+    if checked.newer_recovery_with_missing_data.is_some() {
+        "it is consistent, whereas the newer data is incomplete".to_owned()
+    } else if has_newer_input {
+        "it is intact, and no other consistent data loses fewer writes".to_owned()
+    } else {
+        "it is intact and has the newest revision".to_owned()
+    }
 }
 
 fn reason_for_choosing_data_dir(

@@ -379,8 +379,10 @@ impl NewClusterPlan<'_> {
             describe_membership_changes(gathered, self.checked)
         );
         let no_command = "";
+        let mut recover = step(why_recover, recover_command);
+        recover.writes_recovery = true;
         vec![
-            step(why_recover, recover_command),
+            recover,
             step(why_start, no_command).with_preparations(preparations_for_first_start(gathered)),
         ]
     }

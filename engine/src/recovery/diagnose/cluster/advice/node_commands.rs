@@ -102,6 +102,22 @@ impl<'n> ClusterNodes<'n> {
         ]
     }
 
+    /// The step that replaces the member `display_name` in a cluster that runs at `endpoint`, if
+    /// the member's settings are unknown.
+    pub fn rejoin_step_with_manifest_placeholder(
+        &self,
+        display_name: &str,
+        endpoint: Option<&String>,
+    ) -> Step {
+        let why = format!(
+            "replace {display_name} with a new member once the others run. On its node, replace \
+             FILE with its unit file or static pod manifest. The old data is kept"
+        );
+        let action = NodeAction::Rejoin(endpoint.cloned());
+        let task = Task::Node { action, manifest: Some("FILE".into()) };
+        step(why, self.gathered.command_line(&task)).on_node()
+    }
+
     /// Returns the step that starts the members `member_names`: with kubectl for containers, with
     /// etcdsnap for a static pod, and otherwise with systemctl. An unknown unit is assumed to be
     /// called `etcd`.

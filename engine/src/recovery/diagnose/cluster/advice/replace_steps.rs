@@ -10,7 +10,9 @@ use super::{
     node_commands::ClusterNodes,
     returning_member::{JoinMethod, ReturningMember},
     roster::MemberRoster,
-    step::{Step, replace_in_short_advice, set_condition, step},
+    step::{
+        Step, replace_in_advice_for_unknown_node, replace_in_short_advice, set_condition, step,
+    },
 };
 use crate::{
     base::ids::MemberId,
@@ -153,6 +155,7 @@ impl<'r> MemberReplacement<'r> {
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
                 removal = removal.omitted_from_short_advice();
+                replace_in_advice_for_unknown_node(std::slice::from_mut(&mut removal), Vec::new());
             }
             when_to_replace.append_steps_with_this_condition(vec![removal], steps);
         }
@@ -207,6 +210,10 @@ impl<'r> MemberReplacement<'r> {
                 self.endpoints.first(),
             );
             replace_in_short_advice(&mut steps, vec![rejoin]);
+
+            let rejoin =
+                nodes.rejoin_step_with_manifest_placeholder(&display_name, self.endpoints.first());
+            replace_in_advice_for_unknown_node(&mut steps, vec![rejoin]);
         }
         steps
     }

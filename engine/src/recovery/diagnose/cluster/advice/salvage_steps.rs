@@ -55,10 +55,9 @@ pub(super) fn salvage_step(
     } else {
         IF_NO_OTHER_COPY
     };
-    Some(with_condition(
-        step_with_loss_warning(why, command),
-        &format!("{only_if}{}", quorum_lost_clause(gathered)),
-    ))
+    let mut step = step_with_loss_warning(why, command);
+    step.writes_salvage = true;
+    Some(with_condition(step, &format!("{only_if}{}", quorum_lost_clause(gathered))))
 }
 
 /// Returns the salvage step if the only input is a data dir whose db opens but is damaged,

@@ -6,7 +6,7 @@ use super::{
     move_steps::{USE_ORIGINAL_DIR_HINT, move_files_aside_command},
     node_commands::ClusterNodes,
     roster::MemberRoster,
-    step::{Step, step},
+    step::{Step, replace_in_advice_for_unknown_node, step},
     words::FILES_ARE_CURRENT,
 };
 use crate::{
@@ -69,6 +69,7 @@ pub(super) fn add_start_steps(
     }
 
     let mut repairs_permissions = false;
+    let first_step = builder.steps.len();
     for (position, &id) in stopped_members.iter().enumerate() {
         if let Some(repair) = builder.repair_permissions_step(id) {
             builder.steps.push(repair);
@@ -82,6 +83,18 @@ pub(super) fn add_start_steps(
     let start_all = builder.start_all_at_once_step(&stopped_members, &loss_statement);
     if let Some(last_start_step) = builder.steps.last_mut() {
         last_start_step.replacement_in_short_advice = Some(vec![start_all]);
+    }
+
+    let start_steps = &mut builder.steps[first_step..];
+    let needs_no_repairs = start_steps.len() == stopped_members.len();
+    if needs_no_repairs && stopped_members.len() > 1 {
+        let names = builder.roster.display_name_list(&stopped_members);
+        let why = format!(
+            "start {names} on their nodes, at the same time{}. {loss_statement}",
+            nodes.static_pod_hint()
+        );
+        let start_all = nodes.start_step(&why, &builder.roster.names_of(&stopped_members));
+        replace_in_advice_for_unknown_node(start_steps, vec![start_all]);
     }
 
     if repairs_permissions {

@@ -2,7 +2,7 @@
 //!
 //! The full advice lists every manual step. Two other versions are derived from it by replacing or
 //! omitting steps. The short advice uses etcdsnap's own commands where they do the job. The advice
-//! for an unknown node is for one data dir that may be a copy.
+//! for an unknown node is for data dirs that may be copies.
 
 use serde::Serialize;
 
@@ -30,6 +30,12 @@ pub struct Step {
     /// which it runs.
     #[serde(skip)]
     pub acts_on_node: bool,
+    /// Whether the command writes the data dirs of a new cluster from `Answer::recovery`.
+    #[serde(skip)]
+    pub writes_recovery: bool,
+    /// Whether the command writes them from `Answer::salvage`.
+    #[serde(skip)]
+    pub writes_salvage: bool,
     /// What the user must do before the command, with one action in each sentence.
     #[serde(skip)]
     preparations: Vec<String>,
@@ -57,6 +63,8 @@ impl Step {
             fallback_if: None,
             warns_of_loss: false,
             acts_on_node: false,
+            writes_recovery: false,
+            writes_salvage: false,
             preparations: Vec::new(),
             why_without_only_if_prefix: main_action.clone(),
             main_action,

@@ -89,9 +89,14 @@ pub(super) fn summarize_diagnosis(
     gathered: &Gathered<'_>,
     checked: &CheckedRecoveryDecision,
 ) -> String {
+    if let Some(summary) = summarize_split_members(gathered).filter(|_| checked.obstacle.is_none())
+    {
+        return summary;
+    }
+
     let is_running = gathered.has_running_member();
     if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
-        return why_no_recovery_source_was_chosen(gathered);
+        return why_no_recovery_source_was_chosen(gathered).to_owned();
     }
 
     let mut sentences = Vec::from_iter(wiped_voters_sentence(gathered));
@@ -357,13 +362,9 @@ fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.
-fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> String {
-    if let Some(summary) = summarize_split_members(gathered) {
-        return summary;
-    }
-
+fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
     let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
-    let reason = match gathered.survey.kinship() {
+    match gathered.survey.kinship() {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
         Kinship::One if has_usable_data => {
@@ -376,6 +377,5 @@ fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> String {
             }
         }
         Kinship::One => "none of the inputs contains intact data",
-    };
-    reason.to_owned()
+    }
 }

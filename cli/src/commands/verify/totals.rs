@@ -1,0 +1,144 @@
+//! The verdict of `verify` on all of its inputs together.
+
+use etcdsnap_engine::{finding::counted, jobs::verify::Verified};
+
+use super::{InputReport, text};
+use crate::{
+    args::Format,
+    exit::Exit,
+    output::{self, Judgement, LISTED, Tone, Verdict, escape, hanging, is_verbose, name_list},
+};
+
+/// `exit` is the code with which the command will end.
+pub(super) fn judge(reports: &[InputReport], exit: Exit) -> Judgement {
+    let all_series = || reports.iter().filter_map(|report| report.backup_series.as_ref());
+    let series_lines = String::from_iter(all_series().map(|series| series.render(Format::Simple)));
+
+    match reports {
+        // The error is the whole answer.
+        [] | [InputReport { read_error: Some(_), .. }] => Judgement::default(),
+        [only] if only.exit == exit => {
+            let verified = &only.verified.answer;
+            let title = if verified.sound { "OK" } else { "DAMAGED" }.to_owned();
+            Judgement {
+                verdict: Verdict { title, line: text::render_verdict(&only.verified) },
+                causes: text::render_details(verified),
+                details: series_lines,
+                next: text::suggest_doctor(verified).unwrap_or_default(),
+            }
+        }
+        _ => {
+            let totals = Totals::of(reports);
+            let series_failure = all_series().find_map(|series| series.failure());
+            let verdict = totals.verdict(series_failure, exit);
+            Judgement {
+                next: totals.next_step(&verdict),
+                verdict,
+                causes: render_inputs(&totals.damaged, "damaged"),
+                details: totals.render_intact() + &series_lines,
+            }
+        }
+    }
+}
+
+/// The inputs by their results.
+struct Totals<'r> {
+    damaged: Vec<&'r InputReport>,
+    /// Their errors are on standard error.
+    unreadable: Vec<&'r InputReport>,
+    intact: Vec<&'r InputReport>,
+    /// Such as `12 backups`.
+    all: String,
+}
+
+impl<'r> Totals<'r> {
+    fn of(reports: &'r [InputReport]) -> Self {
+        let (unreadable, read): (Vec<_>, Vec<_>) =
+            reports.iter().partition(|report| report.read_error.is_some());
+        let (intact, damaged) = read.into_iter().partition(|it| it.verified.answer.sound);
+
+        let count = reports.len() as u64;
+        let has_data_dir = reports.iter().any(|report| text::is_data_dir(&report.verified.answer));
+        let all = if has_data_dir {
+            counted(count, "input", "inputs")
+        } else {
+            counted(count, "backup", "backups")
+        };
+        Self { damaged, unreadable, intact, all }
+    }
+
+    fn verdict(&self, series_failure: Option<&str>, exit: Exit) -> Verdict {
+        let Self { damaged, unreadable, intact, all } = self;
+        let unread = format!("{} could not be verified", name_list(&paths(unreadable)));
+
+        if !damaged.is_empty() {
+            let also =
+                if unreadable.is_empty() { String::new() } else { format!(", and {unread}") };
+            Verdict::new("DAMAGED", Tone::Bad, &format!("{} of {all}{also}", damaged.len()))
+        } else if !unreadable.is_empty() {
+            Verdict::new("NOT VERIFIED", Tone::Bad, &format!("{} of {all}", unreadable.len()))
+        } else if let Some(title) = series_failure {
+            Verdict::new(title, Tone::Bad, &format!("no damage was found in {all}, but see below"))
+        } else if exit != Exit::Success {
+            let summary = format!("no damage was found in {all}, but there was an error");
+            Verdict::new("NOT VERIFIED", Tone::Bad, &summary)
+        } else if intact.iter().any(|report| text::has_warnings(&report.verified.answer)) {
+            Verdict::new("OK", Tone::Uneasy, &format!("{all} are intact, but there are warnings"))
+        } else {
+            Verdict::new("OK", Tone::Good, &format!("{all} are intact"))
+        }
+    }
+
+    fn render_intact(&self) -> String {
+        let (described, listed): (Vec<_>, Vec<_>) = self
+            .intact
+            .iter()
+            .partition(|report| is_verbose() || text::has_warnings(&report.verified.answer));
+        let mut text = render_inputs(&described, "intact, with warnings");
+        if !listed.is_empty() {
+            text += &output::wrapped("intact: ", &name_list(&paths(&listed)));
+        }
+        text
+    }
+
+    /// Repeats the verdict if anything is wrong, because only the end may be on the screen.
+    fn next_step(&self, verdict: &Verdict) -> String {
+        let Self { damaged, unreadable, intact, all } = self;
+        let title = &verdict.title;
+        // An intact backup can replace a damaged one, but not a member.
+        let is_needed = |verified: &&Verified| intact.is_empty() || text::is_data_dir(verified);
+        let needed = damaged.iter().map(|it| &it.verified.answer).find(is_needed);
+
+        if let Some(doctor) = needed.and_then(text::suggest_doctor) {
+            doctor
+        } else if !damaged.is_empty() {
+            let names = name_list(&paths(damaged));
+            hanging(&format!("{title}: {} of {all}. Do not restore {names}", damaged.len()))
+        } else if !unreadable.is_empty() {
+            let names = name_list(&paths(unreadable));
+            hanging(&format!("{title}: correct the errors above, and verify {names} again"))
+        } else {
+            String::new()
+        }
+    }
+}
+
+/// Formats the verdicts and details of the first `reports`, which are all in this `condition`.
+fn render_inputs(reports: &[&InputReport], condition: &str) -> String {
+    let shown = if is_verbose() { reports.len() } else { reports.len().min(LISTED) };
+    let (described, others) = reports.split_at(shown);
+
+    let mut text = String::new();
+    for InputReport { verified, .. } in described {
+        text += &(text::render_verdict(verified) + &text::render_details(&verified.answer));
+    }
+    if !others.is_empty() {
+        let names = name_list(&paths(others));
+        text += &hanging(&format!("also {condition}: {names}. --verbose has their details"));
+    }
+    text
+}
+
+fn paths(reports: &[&InputReport]) -> Vec<String> {
+    reports.iter().map(|it| escape(&it.verified.answer.path.display().to_string())).collect()
+}
