@@ -6,15 +6,16 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, BufRead, BufReader, Read as _},
+    os::fd::AsFd as _,
     path::Path,
 };
 
 use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::internal::archive::decompressing;
 use serde::Serialize;
 
 use super::{
     cause_and_advice,
+    feed::Feed,
     line::Line,
     messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
     panic::Panic,
@@ -23,6 +24,7 @@ use super::{
 };
 use crate::{
     args::Format,
+    context::Context,
     exit::{Answer, Exit, say},
     output::{self, Table, Tone, verdict_line, wrapped},
 };
@@ -38,7 +40,6 @@ const UNKNOWN: &str = "the text is not a finding code and contains no recognised
                        the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
 const EMPTY: &str =
     "the input is empty. etcd writes its log to standard error, so a pipe may need 2>&1";
-const CUT: &str = "failed to read the input to the end. If the input is compressed, extract as much as possible, for example with `zcat`, and run explain on the result";
 const NO_CAUSE: &str = "These messages do not necessarily mean that etcd has stopped, because they can also be logged while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
 /// A message that the log has.
@@ -79,32 +80,42 @@ pub fn of_text(format: Format, text: &str) -> Result<Answer> {
 }
 
 /// Explains the log on standard input.
-pub fn of_input(format: Format) -> Result<Answer> {
-    answer_unless_empty(format, search_stream(io::stdin().lock()).context("read standard input")?)
+pub fn of_input(context: &Context) -> Result<Answer> {
+    let open = || io::stdin().as_fd().try_clone_to_owned().map(File::from);
+    of_feed(context.global.format, Feed::start(context, open), "read standard input")
 }
 
 /// Explains the log in a file.
-pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
-    let read = || {
-        ensure!(
-            !path.is_dir(),
-            "this is a directory, not a log file. To check a data dir, use `etcdsnap doctor`"
-        );
-        search_stream(BufReader::new(File::open(path)?))
+pub fn of_file(context: &Context, path: &Path) -> Result<Answer> {
+    let name = path.display().to_string();
+    ensure!(
+        !path.is_dir(),
+        "{name}: this is a directory, not a log file. To check a data dir, use `etcdsnap doctor`"
+    );
+    let path = path.to_owned();
+    of_feed(context.global.format, Feed::start(context, move || File::open(path)), &name)
+}
+
+/// Explains a log, or the part of it that was read. `name` comes before each error.
+fn of_feed(format: Format, mut feed: Feed<'_>, name: &str) -> Result<Answer> {
+    let seen = search_stream(&mut feed).with_context(|| name.to_owned())?;
+    let Some(why) = feed.finish().with_context(|| name.to_owned())? else {
+        return answer_unless_empty(format, seen);
     };
-    answer_unless_empty(format, read().with_context(|| path.display().to_string())?)
+
+    let seen = seen.unwrap_or_default();
+    ensure!(!seen.is_empty(), "{name}: {why}");
+    say(&output::escape(&format!("error: {name}: {why}")));
+    say("warning: only the part that was read is explained, so later messages may be missing");
+    let mut partial = answer(format, &seen)?;
+    partial.exit = Exit::Failure;
+    Ok(partial)
 }
 
-/// Explains why a log cannot be read.
-fn unreadable(error: io::Error) -> anyhow::Error {
-    let why = if error.kind() == io::ErrorKind::OutOfMemory { "out of memory" } else { CUT };
-    anyhow::Error::new(error).context(why)
-}
-
-/// Searches a log that may be compressed, as after a rotation. Returns `None` if it is empty.
-fn search_stream(stream: impl BufRead) -> Result<Option<Vec<Seen>>> {
-    let (mut log, mut head) = (decompressing(stream)?, Vec::new());
-    log.by_ref().take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
+/// Searches a log. Returns `None` if it is empty.
+fn search_stream(log: &mut Feed<'_>) -> Result<Option<Vec<Seen>>> {
+    let mut head = Vec::new();
+    log.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
     if head.len() < HEAD_BYTES as usize && head.trim_ascii().is_empty() {
         return Ok(None);
     }
@@ -141,7 +152,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         all.map(move |sign| (message, Vec::from_iter(sign.split('…').map(str::to_ascii_lowercase))))
     }));
     let (mut tally, mut bytes, mut number, mut last_end) = (Tally::default(), Vec::new(), 0, 0);
-    while let Some(end) = next_line(&mut log, &mut bytes).map_err(unreadable)? {
+    while let Some(end) = next_line(&mut log, &mut bytes)? {
         if std::mem::replace(&mut last_end, end) == b'\r' && bytes.is_empty() {
             continue;
         }
@@ -170,10 +181,7 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
 fn next_line(log: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<Option<u8>> {
     line.clear();
     loop {
-        let bytes = match log.fill_buf() {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            bytes => bytes?,
-        };
+        let bytes = log.fill_buf()?;
         if bytes.is_empty() || line.len() > LINE_BYTES {
             return Ok((!line.is_empty()).then_some(b'\n'));
         }

@@ -1,5 +1,6 @@
 //! `explain`: explains findings, and the messages of etcd, its tools and the API server.
 
+mod feed;
 mod line;
 mod log;
 mod messages;
@@ -7,20 +8,14 @@ mod panic;
 mod quote;
 mod speaker;
 
-use std::sync::{Arc, atomic::AtomicBool};
-
-use anyhow::{Context as _, Result, ensure};
-use etcdsnap_engine::{finding::Code, progress::Progress as _};
+use anyhow::Result;
+use etcdsnap_engine::finding::Code;
 use serde::Serialize;
-use signal_hook::{
-    consts::{SIGINT, SIGTERM},
-    flag::register_conditional_shutdown,
-};
 
 use super::Context;
 use crate::{
     args::{Explain, Format, Question},
-    exit::{Answer, Exit},
+    exit::Answer,
     hint,
     output::{self, Table, Tone, command_line, verdict_line, wrapped},
 };
@@ -54,29 +49,15 @@ impl Json {
 
 /// Explains a code or a log, or lists what it knows.
 pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
-    exit_on_signal(context)?;
     let format = context.global.format;
     Ok(Answer::success(match &args.question {
         Some(Question::Code(code)) => one(format, &Json::of(*code))?,
         Some(Question::Text(text)) => return log::of_text(format, text),
-        Some(Question::File(path)) => return log::of_file(format, path),
-        Some(Question::Log) => return log::of_input(format),
+        Some(Question::File(path)) => return log::of_file(context, path),
+        Some(Question::Log) => return log::of_input(context),
         None if args.messages => log::all(format)?,
         None => all(format)?,
     }))
-}
-
-/// Makes the first SIGINT or SIGTERM end the process, with the exit code of any cancelled command. A flag would not do: nothing looks
-/// at it while `open` or `read` waits for a pipe. `explain` writes no file, so there is nothing to clean up.
-fn exit_on_signal(context: &Context) -> Result<()> {
-    let always = Arc::new(AtomicBool::new(true));
-    for signal in [SIGINT, SIGTERM] {
-        register_conditional_shutdown(signal, Exit::Failure as i32, Arc::clone(&always))
-            .context("cannot install the signal handlers for SIGINT and SIGTERM")?;
-    }
-    // An earlier signal has only set the flag.
-    ensure!(!context.ui.interrupted(), "interrupted");
-    Ok(())
 }
 
 fn all(format: Format) -> Result<String> {

@@ -2,23 +2,36 @@
 
 use std::io::{self, BufRead, Read};
 
-use super::stream::{is_database, is_delta};
+use super::{
+    bounds::Bounds,
+    stream::{STEP, is_database, is_delta},
+};
 use crate::input::{container::zstd, datadir::is_tar};
 
-/// Reads the content of a stream that zstd, gzip, xz or bzip2 has compressed, as far as the features allow. Any other stream stays as it
-/// is. Nothing limits the length of the content.
+/// Reads the content of a stream that zstd, gzip, xz or bzip2 has compressed, as far as the
+/// features allow. Any other stream stays as it is.
+///
+/// Also returns how many bytes the caller may read. `given_bytes` replaces that limit, which
+/// otherwise follows from `file_bytes`, the length of the stream. Pass 0 if that is unknown.
 ///
 /// # Errors
 /// If the first bytes cannot be read.
-pub fn decompressing<'i>(mut input: impl BufRead + 'i) -> io::Result<Box<dyn Read + 'i>> {
+pub fn decompressing<'i>(
+    mut input: impl BufRead + 'i,
+    file_bytes: u64,
+    given_bytes: Option<u64>,
+) -> io::Result<(Box<dyn Read + 'i>, u64)> {
     let mut head = Vec::new();
     input.by_ref().take(8).read_to_end(&mut head)?;
-    let compression = Compression::marked(&head);
-    let whole = io::Cursor::new(head).chain(input);
-    match compression {
-        Some(compression) => compression.decoder(whole),
-        None => Ok(Box::new(whole)),
-    }
+    let Some(compression) = Compression::marked(&head) else {
+        let plain: Box<dyn Read + 'i> = Box::new(io::Cursor::new(head).chain(input));
+        return Ok((plain, Bounds { stored_bytes: file_bytes, given_bytes }.of_archive()));
+    };
+
+    // Reading ahead shows the length of a short pipe, which then has the same limit as a file.
+    input.by_ref().take(STEP as u64).read_to_end(&mut head)?;
+    let bounds = Bounds { stored_bytes: file_bytes.max(head.len() as u64), given_bytes };
+    Ok((compression.decoder(io::Cursor::new(head).chain(input))?, bounds.of_stream()))
 }
 
 /// How a file is compressed.
