@@ -344,9 +344,11 @@ impl Error {
             Cause::Archive(
                 archive::Error::SeveralEntries { .. } | archive::Error::NoSuchEntry { .. },
             ) => Some(Hint::Entry),
-            Cause::Archive(archive::Error::Bomb { .. } | archive::Error::Endless { .. }) => {
-                Some(Hint::MostBytes)
-            }
+            Cause::Archive(
+                archive::Error::Bomb { .. }
+                | archive::Error::Endless { .. }
+                | archive::Error::LongJson { .. },
+            ) => Some(Hint::MostBytes),
             Cause::Archive(archive::Error::Plaintext { .. }) => Some(Hint::Plaintext),
             Cause::Archive(archive::Error::Truncated | archive::Error::Tampered { .. }) => {
                 Some(Hint::Salvage)
@@ -468,7 +470,7 @@ impl Cause {
 fn of_archive(error: &archive::Error) -> ErrorKind {
     match error {
         archive::Error::Interrupted(_) => ErrorKind::Interrupted,
-        archive::Error::NoBackup(_) => ErrorKind::NotEtcd,
+        archive::Error::NoBackup(_) | archive::Error::UnknownStream(_) => ErrorKind::NotEtcd,
         error if error.is_damage() => ErrorKind::Damage,
         _ => ErrorKind::Cannot,
     }

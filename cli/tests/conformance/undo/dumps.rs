@@ -88,7 +88,8 @@ fn faulty(dir: &Path) -> Result<()> {
 
     for (file, why) in [
         (whole[..whole.len() - 20].to_owned(), "truncated"),
-        (whole.repeat(2), "malformed at line 2"),
+        (whole.repeat(2), "several JSON documents"),
+        (whole.clone() + "\nDone", "malformed at line"),
         (whole.replace(&key(b"leased"), "leased!"), "item 3"),
         (whole.replace(&key(b"leased"), &key(b"empty")), "two versions"),
         (keys_only?, "--allow-empty-values"),

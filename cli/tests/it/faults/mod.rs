@@ -1,5 +1,6 @@
 //! Hostile inputs, limits, and outputs that cannot be written.
 
+pub mod endless;
 pub mod escapes;
 pub mod foreign;
 pub mod hostile;

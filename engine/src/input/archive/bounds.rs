@@ -33,6 +33,11 @@ impl Bounds {
         self.of_container().min(self.of_archive())
     }
 
+    /// For a JSON dump, which needs about four times its length in memory.
+    pub fn of_json(self) -> u64 {
+        self.given_bytes.unwrap_or(256 * MIB)
+    }
+
     /// Refuses `plain_bytes` if they are more than `most_bytes`.
     pub fn require(self, plain_bytes: u64, most_bytes: u64) -> Result<(), Error> {
         let bomb = Error::Bomb { stored_bytes: self.stored_bytes, most_bytes };

@@ -1,10 +1,10 @@
 //! Errors of archives.
 
-use std::{io, path::PathBuf};
+use std::{io, iter::successors, path::PathBuf};
 
 use crate::{
     base::finding::{comma_list_up_to, counted},
-    base::os::SystemFault,
+    base::os::{FlattenedError, SystemFault},
     base::progress::Interrupted,
     base::source,
 };
@@ -67,6 +67,20 @@ pub enum Error {
         /// How much was unpacked.
         plain_bytes: u64,
     },
+    /// A JSON text is too long to be loaded.
+    #[error(
+        "the JSON text is longer than the limit of {most_bytes} bytes for a dump, which needs about four times its length in memory"
+    )]
+    LongJson {
+        /// The limit.
+        most_bytes: u64,
+    },
+    /// Standard input was not read to its end, because its beginning has no supported format. The
+    /// text says what that beginning is.
+    #[error(
+        "standard input does not begin like a supported input, so only its first MiB was read. That part is {0}. To examine all of it, save it to a file and pass that file"
+    )]
+    UnknownStream(String),
     /// An archive has more than this many backups, or files of one member.
     #[error(
         "the tar or zip file contains more than {0} databases or member files: use tar or unzip to extract the backup you need"
@@ -161,6 +175,20 @@ impl Error {
                 SystemFault::of_system_call(error)
             }
             _ => SystemFault::of_system_call(error),
+        }
+    }
+
+    /// Returns an error with the same message, because an I/O error cannot be cloned.
+    pub(super) fn repeated(&self) -> Self {
+        match self {
+            Self::Interrupted(interrupted) => Self::Interrupted(*interrupted),
+            Self::LongJson { most_bytes } => Self::LongJson { most_bytes: *most_bytes },
+            _ => {
+                let first: &(dyn std::error::Error + 'static) = self;
+                let causes = successors(Some(first), |&error| error.source());
+                let message = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
+                Self::Io(io::Error::other(FlattenedError::new(message, Self::fault_of(first))))
+            }
         }
     }
 

@@ -49,7 +49,7 @@ fn is_packing(file: Foreign) -> bool {
 }
 
 /// Whether `head` has a branch or leaf page of bbolt at the place that its id names, with the usual page size.
-fn has_bolt_page(head: &[u8]) -> bool {
+pub(super) fn has_bolt_page(head: &[u8]) -> bool {
     let is_page = |(id, page): (u64, &[u8])| {
         let flags = page.strip_prefix(&id.to_le_bytes());
         matches!(flags, Some([1 | 2, 0, ..]))
@@ -123,19 +123,54 @@ impl Unpacking {
         Ok(holds.max(if is_damaged || is_closed { Holds::Ruin } else { of_archive }))
     }
 
+    /// The first bytes of a file that may be compressed or encrypted. Returns `None` for a tar or
+    /// zip archive, and for a file that cannot be read.
+    pub(crate) fn unpacked_head(&self, path: &Path, progress: &dyn Progress) -> Option<Vec<u8>> {
+        let archive = Archive::of(path, self.bytes(path, progress).ok()?, self).ok()?;
+        let (file, mut first) = (&**archive.content(), None);
+        let walk = Walk::new(file.size(), self, &Silent);
+        walk.run(file, &mut |_, head, _| {
+            first = Some(head.to_vec());
+            walk.stop();
+            Ok(false)
+        })
+        .ok()?;
+        first.filter(|_| !walk.has_entries.get())
+    }
+
+    /// Reads a JSON dump that may be compressed or encrypted, unless it is too long.
+    pub(crate) fn read_json(&self, path: &Path, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
+        let most_bytes = self.bounds(0).of_json();
+        let bytes = self.read_at_most(path, most_bytes.saturating_add(1), progress)?;
+        if bytes.len() as u64 > most_bytes {
+            return Err(Error::LongJson { most_bytes });
+        }
+        Ok(bytes)
+    }
+
     /// Reads a small file that may be compressed or encrypted.
     pub(crate) fn read_whole(
         &self,
         path: &Path,
         progress: &dyn Progress,
     ) -> Result<Vec<u8>, Error> {
+        self.read_at_most(path, u64::MAX, progress)
+    }
+
+    fn read_at_most(
+        &self,
+        path: &Path,
+        most_bytes: u64,
+        progress: &dyn Progress,
+    ) -> Result<Vec<u8>, Error> {
         let archive = Archive::of(path, self.bytes(path, progress)?, self)?;
         let (file, mut bytes) = (&**archive.content(), Vec::new());
         let walk = Walk::new(file.size(), self, &Silent);
         walk.run(file, &mut |_, head, rest| {
-            bytes = head.to_vec();
-            rest.read_to_end(&mut bytes)?;
-            Ok(true)
+            bytes.clear();
+            let len = head.chain(rest).take(most_bytes).read_to_end(&mut bytes)? as u64;
+            // The walk reads a kept file to its end.
+            Ok(len < most_bytes)
         })?;
         progress.go_on()?;
         archive.check()?;

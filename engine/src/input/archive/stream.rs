@@ -3,12 +3,12 @@
 use std::io::{
     self,
     ErrorKind::{Interrupted, WouldBlock},
-    Read, Seek, SeekFrom, Write as _,
+    Read, Seek, SeekFrom, Write,
 };
 
 use super::{Error, Spool};
 use crate::{
-    base::{os, progress::Progress},
+    base::{edited, os, progress::Progress},
     formats::bolt::meta,
     input::{container::ReadAt, datadir::is_tar},
 };
@@ -46,6 +46,17 @@ pub(super) fn is_delta(head: &[u8]) -> bool {
     head.starts_with(b"[{\"etcdEvent\"")
 }
 
+/// Whether `head` is text that begins like a JSON object or a list of objects, and is no delta.
+pub(crate) fn is_json(head: &[u8]) -> bool {
+    /// Enough to reach the db in a snapshot that begins with etcdctl's log lines.
+    const HEAD_BYTES: usize = 64 << 10;
+
+    let text = edited::lossy_text(head.get(..HEAD_BYTES).unwrap_or(head));
+    let start = text.trim_start();
+    let first_object = start.strip_prefix('[').map_or(start, str::trim_start);
+    first_object.starts_with('{') && !is_delta(head) && !text.trim_end_matches('\0').contains('\0')
+}
+
 /// Whether `head` is the beginning of a database, which may be damaged.
 pub fn is_database(head: &[u8]) -> bool {
     let metas = meta::choose(crate::base::raw::Raw::new(head));
@@ -61,10 +72,10 @@ pub(super) fn copy(
     append(input, &mut spool, progress).map(|()| spool)
 }
 
-/// Appends everything from `input` to a temporary file.
+/// Appends everything from `input` to `out`.
 pub(super) fn append(
     mut input: impl Read,
-    spool: &mut Spool,
+    out: &mut impl Write,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let mut step = vec![0; STEP];
@@ -72,7 +83,7 @@ pub(super) fn append(
         progress.go_on()?;
         match input.read(&mut step) {
             Ok(0) => return Ok(()),
-            Ok(len) => spool.write_all(step.get(..len).unwrap_or_default())?,
+            Ok(len) => out.write_all(step.get(..len).unwrap_or_default())?,
             Err(error) if matches!(error.kind(), Interrupted | WouldBlock) => {}
             Err(error) => return Err(error.into()),
         }

@@ -3,7 +3,7 @@
 use std::{
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use super::{
@@ -11,9 +11,10 @@ use super::{
     bounds::Bounds,
     is_url,
     member::Members,
+    pipe::Pipe,
     series::AllSeries,
     stores::ReadAhead,
-    stream::{BlockingStream, StandardInput, copy, is_armoured},
+    stream::{BlockingStream, copy, is_armoured},
     tree::Trees,
 };
 use crate::{
@@ -36,6 +37,7 @@ pub struct Unpacking {
     pub(super) series: AllSeries,
     /// Standard input can be read only once, but a job may open its input again. Clones share the copy.
     input: Arc<OnceLock<Spool>>,
+    pipe: Arc<Mutex<Pipe>>,
     bad_block: BadBlock,
     pub(crate) temp_file_policy: TempFilePolicy,
 }
@@ -60,7 +62,8 @@ impl Unpacking {
         self.entry.is_some()
     }
 
-    /// Sets how many bytes a file may expand to. With `None`, that depends on its length and its meta pages.
+    /// Sets how many bytes a file may expand to, and how long a JSON dump may be. With `None`, the
+    /// former depends on its length and its meta pages, and the latter is 256 MiB.
     pub fn limit(&mut self, most_bytes: Option<u64>) {
         self.most_bytes = most_bytes;
     }
@@ -159,7 +162,10 @@ impl Unpacking {
                 "standard input is a terminal, not a snapshot",
             )));
         }
-        copy(StandardInput, self.temp_file_policy.spool(directory)?, progress)
+        let spool = self.temp_file_policy.spool(directory)?;
+        let tolerates_damage = self.bad_block == BadBlock::Zeroed;
+        let mut pipe = self.pipe.lock().unwrap_or_else(PoisonError::into_inner);
+        pipe.copy_to(spool, self.bounds(0), tolerates_damage, progress)
     }
 
     /// Returns the stores if `path` is a URL.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
 use super::{Options, Taken};
@@ -15,9 +15,6 @@ use crate::{
     input::archive::{self, Unpacking},
     jobs::{Answered, Topic, reading::input::archive_error_at},
 };
-
-/// Enough to reach the db in a snapshot that begins with etcdctl's log lines.
-const HEAD_BYTES: u64 = 64 << 10;
 
 /// Both programs omit the fields that are zero or empty.
 #[derive(Default, Deserialize)]
@@ -39,13 +36,10 @@ struct DumpedKey {
     lease: Value,
 }
 
-/// Whether the file at `path` is text that begins like a JSON object.
+/// Whether the file at `path` is JSON text, which may be compressed or encrypted.
 pub fn is_dump(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> bool {
-    let head = archive::is_file(path)
-        .then(|| unpacking.read_first_bytes(path, HEAD_BYTES, progress))
-        .flatten();
-    let text = edited::lossy_text(&head.unwrap_or_default());
-    text.trim_start().starts_with('{') && !text.trim_end_matches('\0').contains('\0')
+    archive::is_file(path)
+        && unpacking.unpacked_head(path, progress).is_some_and(|head| archive::is_json(&head))
 }
 
 /// Reads and checks the whole dump.
@@ -61,9 +55,10 @@ pub(super) fn taken(
         return Err(refusal("a JSON dump has only one revision and no WAL, so no other point in time can be selected".to_owned()));
     }
 
-    let file = options.reading.unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
-    let dump = Dump::parse(&file.read(0..file.size()).map_err(archive_error_at(path))?)
-        .map_err(refusal)?;
+    let bytes =
+        options.reading.unpacking.read_json(path, progress).map_err(archive_error_at(path))?;
+    let dump = Dump::parse(&bytes).map_err(refusal)?;
+    drop(bytes);
     let mut puts = dump.puts().map_err(refusal)?;
 
     let has_no_value = !puts.is_empty() && puts.iter().all(|put| put.value.is_empty());
@@ -91,7 +86,16 @@ impl Dump {
 
         let text = edited::decode_utf8_or_utf16(bytes)
             .ok_or_else(|| format!("the dump is neither UTF-8 nor UTF-16. {EXPECTED}"))?;
+        // These forms cannot show that keys are missing, so the user has to vouch for them.
+        if text.trim_start().starts_with('[') {
+            return Err(format!(
+                "this JSON is a bare list, but a dump is an object with the list `kvs`. {EXPECTED}. If `jq .kvs` made the list, wrap it with `jq '{{kvs: .}}'`"
+            ));
+        }
         match serde_json::from_str::<Self>(&text) {
+            Err(_) if has_several_documents(&text) => Err(
+                "the file has several JSON documents, as in JSON Lines, but a dump is a single one. If each is a whole dump, pass them one at a time. If each is an item of `kvs`, combine them with `jq -s '{kvs: .}'`".to_owned(),
+            ),
             Ok(dump) if dump.kvs.is_some() || dump.header.is_object() => Ok(dump),
             Ok(_) => Err(format!("this JSON has no list `kvs`. {EXPECTED}")),
             Err(error) if error.is_eof() => {
@@ -166,6 +170,11 @@ impl DumpedKey {
             ..PutRequest::default()
         })
     }
+}
+
+fn has_several_documents(text: &str) -> bool {
+    let documents = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    documents.take(2).flatten().count() == 2
 }
 
 fn repeated_finding(json: &Value) -> Finding {
