@@ -58,6 +58,10 @@ fn main() -> ExitCode {
         let prints_errors = matches!(arguments.command, args::Command::Verify(_));
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
+                // After a signal, a short answer is still printed: it may say what was written.
+                if ui::exit_on_signal(Exit::Failure as i32) && answer.long.is_some() {
+                    return exit::fail(&anyhow::anyhow!("interrupted"), quiet, None);
+                }
                 let may_be_mistake = prints_errors && answer.exit == Exit::Failure;
                 let code = exit::finish(answer);
                 exit::offer_explanation(quiet);

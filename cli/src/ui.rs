@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -22,6 +22,23 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(200);
 /// From this size on, an unoptimised build is noticeably slow. A new WAL segment is smaller.
 const LARGE_INPUT_BYTES: u64 = 100_000_000;
+
+/// Whether SIGINT or SIGTERM has arrived. The answer is printed after the [`Ui`] is gone.
+static HAS_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Makes SIGINT and SIGTERM end the process with `code`, even while a write waits for a full pipe.
+/// Nothing may be left to clean up. Returns whether one of them has arrived already.
+pub fn exit_on_signal(code: i32) -> bool {
+    for signal in [SIGINT, SIGTERM] {
+        // If the system refuses, the second signal still ends the process.
+        let _refused = signal_hook::flag::register_conditional_shutdown(
+            signal,
+            code,
+            Arc::new(AtomicBool::new(true)),
+        );
+    }
+    HAS_SIGNAL.load(Ordering::Relaxed)
+}
 
 /// Shows progress, and checks whether the user wants to stop.
 pub struct Ui {
@@ -112,6 +129,7 @@ impl Ui {
                     signal_hook::flag::register(signal, Arc::clone(&self.stops_transfers))
                 })
                 .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&self.interrupt)))
+                .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&HAS_SIGNAL)))
                 .context("cannot install the signal handlers for SIGINT and SIGTERM")?;
         }
         Ok(())

@@ -6,6 +6,7 @@ pub mod foreign;
 pub mod hostile;
 pub mod hostile_logs;
 pub mod inaccessible;
+pub mod interruptions;
 pub mod judged;
 pub mod limits;
 pub mod memory;

@@ -107,7 +107,12 @@ impl<'o> ValueReader<'o> {
         each: impl Fn(&I, &[u8]) -> T + Sync,
     ) -> Result<Vec<T>, Error> {
         let Some((snapshot, _)) = self.outlined else {
-            return Ok(items.iter().map(|item| each(item, field(item))).collect());
+            let mut results = Vec::with_capacity(items.len());
+            for item in items {
+                progress.go_on()?;
+                results.push(each(item, field(item)));
+            }
+            return Ok(results);
         };
         // Values that are in memory go with the first chunk.
         let places = items.iter().map(|item| match self.value(field(item)) {

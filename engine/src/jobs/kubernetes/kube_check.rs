@@ -69,7 +69,7 @@ pub fn check(
             let flaw = judge.flaw(one).map_err(|why| (one.resource(), why));
             Some(CheckedObject { flaw, is_encrypted: Encrypted::parse(one.value).is_some() })
         };
-        pass(store.view, &listed, look, &mut found)?;
+        pass(store.view, &listed, progress, look, &mut found)?;
         let Gathered { objects, mut flaws, closed, decrypted, undecrypted } = found;
         judge.add_sound_revisions(store, &mut flaws.broken, progress)?;
         Ok(Checked {

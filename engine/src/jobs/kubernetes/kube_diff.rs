@@ -162,6 +162,7 @@ pub fn diff<T: Send, S: Sink<T>>(
         let (prefixes, coverage) = comparer.survey(&head.before.path)?;
         for (_, run) in runs(&compared, &prefixes) {
             for batch in compared.keys().get(run).unwrap_or_default().chunks(BATCH) {
+                progress.go_on()?;
                 let read = |(key, change): &(&_, _)| comparer.read(&prefixes, key, *change);
                 let found: Vec<Found> = parallel::try_map::<_, _, Error>(batch, read)?;
                 let shown = found.into_iter().filter_map(|found| counts.add(found));

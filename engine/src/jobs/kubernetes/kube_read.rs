@@ -89,7 +89,13 @@ pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
         let wanted = choose(store, configuration.as_ref())?;
         let mut sink = begin(&head);
         let keys: Vec<_> = store.layout.objects().filter(|(_, key)| wanted(key)).collect();
-        pass(store.view, &keys, |stored| render(stored, configuration.as_ref()), &mut sink)?;
+        pass(
+            store.view,
+            &keys,
+            progress,
+            |stored| render(stored, configuration.as_ref()),
+            &mut sink,
+        )?;
         Ok(Long { head, sink })
     })
 }
@@ -97,14 +103,16 @@ pub(super) fn each_chosen<T: Send, S: Sink<T>, W: Fn(&ObjectKey<'_>) -> bool>(
 /// Passes the objects at `keys` to `render`, and the results to `sink`, in order.
 ///
 /// # Errors
-/// If a page or record is damaged, or the sink fails.
+/// If a page or record is damaged, the sink fails, or the work was interrupted.
 pub(crate) fn pass<T: Send>(
     view: &View<'_>,
     keys: &[(&[u8], ObjectKey<'_>)],
+    progress: &dyn Progress,
     render: impl Fn(&Stored<'_>) -> Option<T> + Sync,
     sink: &mut impl Sink<T>,
 ) -> Result<(), Error> {
     for batch in keys.chunks(BATCH) {
+        progress.go_on()?;
         let read = |(etcd_key, key): &(&[u8], ObjectKey<'_>)| {
             Ok(stored(view, etcd_key, *key)?.and_then(|stored| render(&stored)))
         };

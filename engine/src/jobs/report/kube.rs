@@ -98,6 +98,7 @@ impl KubeFacts {
         let mut found = Gathered::default();
         for Run { prefix, keys: all } in runs {
             for batch in all.chunks(BATCH) {
+                progress.go_on()?;
                 let looked = parallel::try_map(batch, |key| -> Result<_, Error> {
                     let Some(named) = ObjectKey::parse(prefix, key) else { return Ok(None) };
                     let stored = stored(&view, key, named)?;

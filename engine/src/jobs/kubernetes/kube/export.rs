@@ -151,7 +151,7 @@ fn write_tree(
             let mut tree = Tree::new(&target, dry_run);
             (tree.written.skipped, tree.written.restoring) =
                 (store.layout.coverage.skipped(), restoring);
-            pass(store.view, &keys, render, &mut tree)?;
+            pass(store.view, &keys, progress, render, &mut tree)?;
             Ok(tree)
         })?;
     let Answered { answer: mut tree, committed, state } = exported;
@@ -160,6 +160,7 @@ fn write_tree(
         let stage = stage?;
         progress.step(Step::Sync, stage.path());
         sync(&stage)?;
+        progress.go_on()?;
         progress.step(Step::Rename, &target);
         stage.commit()?;
     }

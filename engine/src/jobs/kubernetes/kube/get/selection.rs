@@ -129,6 +129,7 @@ impl<'a> Selection<'a> {
         }
         if let Some(order) = &self.order {
             for piece in order.sort(kept).map_err(refused)? {
+                self.question.progress.go_on()?;
                 print(Shown::Piece(piece.map_err(refused)?))?;
             }
         }
@@ -174,6 +175,7 @@ impl<'a> Selection<'a> {
         let batches =
             runs.iter().flat_map(|run| run.keys.chunks(batch).map(move |keys| (run.prefix, keys)));
         for (prefix, keys) in batches {
+            self.question.progress.go_on()?;
             let records = view.encoded(keys);
             let choose = |(keys, records)| self.choose_all(view, Run { prefix, keys }, records);
             // Hostile files have a resource for each key, and waking another thread takes longer than one object.
