@@ -1,7 +1,7 @@
 //! Measures precision and recall of `salvage` and `carve` on members whose every write is known.
 //!
 //! Guards against a wrong key without a mark, a live record that is offered as an old one, and a wrong record in the
-//! tier `certain`. `benches/README.md` explains the terms.
+//! tier `certain`. `benches/scripts.md` explains the terms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,7 +1,7 @@
 //! Damages files of real servers in every way at random places, salvages them, and starts real servers with the
 //! results.
 //!
-//! Prints which share of records and keys was recovered for each kind of damage. `benches/README.md` has the results.
+//! Prints which share of records and keys was recovered for each kind of damage. `benches/scripts.md` has the method.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
