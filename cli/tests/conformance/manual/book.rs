@@ -24,8 +24,12 @@ const NOT_RUN: [&str; 2] = ["cargo ", "export PATH="];
 /// The page whose tables consist of commands.
 pub const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
 /// The pages whose commands only run in the nodes of `testdata/lab`.
-const DRILLED: [&str; 3] =
-    ["cli/docs/crashed-node.md", "cli/docs/lost-machine.md", "cli/docs/node.md"];
+const DRILLED: [&str; 4] = [
+    "cli/docs/containers.md",
+    "cli/docs/crashed-node.md",
+    "cli/docs/lost-machine.md",
+    "cli/docs/node.md",
+];
 
 pub fn trials(suite: &mut Suite) {
     suite.add("book::every_block_is_run_or_named_as_not_run", Needs::default(), |_| {
