@@ -21,6 +21,8 @@ use crate::{
 
 /// The beginnings of the commands that are not run, because the test itself runs inside cargo.
 const NOT_RUN: [&str; 2] = ["cargo ", "export PATH="];
+/// Words of the commands that are not run, because they need a bucket.
+const NEEDS_BUCKET: [&str; 2] = ["s3://", "\"$BACKUP\""];
 /// The page whose tables consist of commands.
 pub const OTHER_TOOLS: &str = "cli/docs/other-tools.md";
 /// The pages whose commands only run in the nodes of `testdata/lab`.
@@ -106,7 +108,10 @@ impl Example {
 
 /// Returns what to run for a page.
 fn examples(page: &str) -> Result<Vec<Example>> {
-    let is_exempt = |text: &str| NOT_RUN.iter().any(|start| text.starts_with(start));
+    let is_exempt = |text: &str| {
+        NOT_RUN.iter().any(|start| text.starts_with(start))
+            || NEEDS_BUCKET.iter().any(|word| text.contains(word))
+    };
     let mut examples: Vec<Example> = Vec::new();
     for (line, part) in Page::read(page)?.parts {
         let mut commands = match part {
