@@ -14,11 +14,13 @@ use crate::support::{
     suite::Suite,
 };
 
-const MAX_README_LINES: usize = 170;
+/// The table of guides does not count, because it must have a row for each guide.
+const MAX_README_LINES: usize = 165;
+const REFERENCE: &str = "cli/docs/reference";
 
 pub fn trials(suite: &mut Suite) {
     suite.add("book::no_link_is_dead", Needs::default(), |_| links());
-    suite.add("book::the_readme_lists_every_page", Needs::default(), |_| contents());
+    suite.add("book::the_readme_and_the_index_list_every_page", Needs::default(), |_| contents());
     suite.add("book::the_readme_is_short", Needs::default(), |_| readme_length());
 }
 
@@ -64,21 +66,27 @@ fn links() -> Result<()> {
     Ok(())
 }
 
+/// The README links to each guide and to the index of the reference, which links to its other pages.
 fn contents() -> Result<()> {
     for page in all()?.iter().filter(|page| page.starts_with("cli/docs")) {
-        let readme = if is_korean(page) { "README.ko.md" } else { "README.md" };
-        let text = fs::read_to_string(repository().join(readme))?;
+        let (list, link) = match page.strip_prefix(REFERENCE) {
+            Ok(name) if name != Path::new("README.md") => (format!("{REFERENCE}/README.md"), name),
+            _ if is_korean(page) => ("README.ko.md".to_owned(), page.as_path()),
+            _ => ("README.md".to_owned(), page.as_path()),
+        };
+        let text = fs::read_to_string(repository().join(&list))?;
         ensure!(
-            text.contains(&format!("]({})", page.display())),
-            "{readme} lacks {}",
-            page.display()
+            text.contains(&format!("]({})", link.display())),
+            "{list} lacks {}",
+            link.display()
         );
     }
     Ok(())
 }
 
 fn readme_length() -> Result<()> {
-    let lines = fs::read_to_string(repository().join("README.md"))?.lines().count();
+    let text = fs::read_to_string(repository().join("README.md"))?;
+    let lines = text.lines().filter(|line| !line.starts_with('|')).count();
     ensure!(lines <= MAX_README_LINES, "the README has {lines} of {MAX_README_LINES} lines");
     Ok(())
 }
