@@ -32,9 +32,6 @@ const ACCIDENT: &str = "test -d crashed && exit; cp -r var/lib/etcd crashed; mkd
     for index in 400 600; do etcdsnap save var/lib/etcd nightly/ --to $index; done
     etcdsnap save var/lib/etcd last.db --to 600; head -c 5000 last.db > cut.db
     head -c 1M /dev/zero | cat - var/lib/etcd/member/snap/db > partition.img";
-/// A member whose WAL is purged and whose history is compacted.
-const OLD_MEMBER: &str = r#"test -d old && exit; mkdir old
-    tar xf "$TESTDATA/cases/wrong-client-named/member.tar.zst" -C old --strip-components 1"#;
 const PKI: &str = "etc/kubernetes/pki/etcd";
 /// Words that begin with a slash and stay as they are. All others become paths in the test's directory.
 const KEPT: [&str; 4] = ["/registry", "/app/", "/shop/", "/bin/sh"];
@@ -110,9 +107,6 @@ impl Reader {
             }
             if [" crashed ", " damaged.db "].iter().any(|name| command.contains(name)) {
                 self.desk.ok(ACCIDENT)?;
-            }
-            if command.contains(" old ") {
-                self.desk.ok(OLD_MEMBER)?;
             }
             if command.ends_with("# after Ctrl-C") {
                 server = None;

@@ -20,7 +20,7 @@ pub fn zero_page(dir: &Path, page: u64) {
     overwrite(&dir.join(DB), page * 4096, &[0; 4096]);
 }
 
-/// The member of step 6 in `forensics.md`.
+/// An old member whose db is damaged, as step 6 of `forensics.md` describes it.
 fn member_of_the_guide() -> tempfile::TempDir {
     let dir = case("wrong-client-named");
     zero_page(dir.path(), 40);
