@@ -74,7 +74,7 @@ impl Context {
     }
 
     /// Reports one state. With the name of an `input`, each line has that name after its label.
-    fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
+    pub fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
         if state.running {
             self.warn(&format!("warning: {}: {}", state.path.display(), output::running_server()));
         }

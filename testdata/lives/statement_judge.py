@@ -278,7 +278,10 @@ class Judge:
             if answer.command in must_say and outcomes != {"starts"}:
                 self.fault("no answer", answer, f"it says {sorted(outcomes)}")
             results = {it.name: it.result for it in checks(answer)}
-            if answer.command in ("verify", "report"):
+            # The text of `verify` omits most checks that have passed.
+            if answer.command == "report" or (
+                answer.command == "verify" and answer.json
+            ):
                 for name in ["pages", "wal"] if draw.is_data_dir else ["pages"]:
                     if results.get(name) != "passed":
                         self.fault("no answer", answer, f"{name} has not passed")

@@ -158,11 +158,11 @@ pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
 pub fn merged_findings<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> Vec<Finding> {
     let mut merged: Vec<Finding> = Vec::new();
     for finding in findings {
-        if let Some(last) = merged.last_mut().filter(|_| !is_verbose())
-            && (last.severity, last.code) == (finding.severity, finding.code)
-            && let Some((lead, _)) = last.message.split_once(": ")
-            && let Some(rest) =
-                finding.message.strip_prefix(lead).and_then(|it| it.strip_prefix(": "))
+        let is_same_kind = |last: &&mut Finding| {
+            (last.severity, last.code) == (finding.severity, finding.code) && !is_verbose()
+        };
+        if let Some(last) = merged.last_mut().filter(is_same_kind)
+            && let Some(rest) = after_common_lead(&last.message, &finding.message)
         {
             last.message += &format!("; {rest}");
         } else {
@@ -170,6 +170,11 @@ pub fn merged_findings<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> V
         }
     }
     merged
+}
+
+fn after_common_lead<'t>(first: &str, second: &'t str) -> Option<&'t str> {
+    let (lead, rest) = second.split_once(": ")?;
+    first.strip_prefix(lead)?.starts_with(": ").then_some(rest)
 }
 
 fn consequences(cause: &Cause<'_>) -> Option<String> {

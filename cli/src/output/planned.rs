@@ -39,5 +39,4 @@ fn shown(path: &Path) -> String {
 }
 
 /// The last line of a dry run.
-pub const DRY_RUN: &str =
-    "nothing was written: to proceed, repeat this command without --dry-run\n";
+pub const DRY_RUN: &str = "nothing was written: repeat the command without --dry-run\n";

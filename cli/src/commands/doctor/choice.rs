@@ -1,8 +1,8 @@
-//! Compares a consistent recovery with a salvage of newer data, if both lose something.
+//! Compares the alternatives if each of them loses something.
 
 use etcdsnap_engine::{
     finding::{Code, Finding, counted},
-    jobs::doctor::{LeftOut, Recovery},
+    jobs::doctor::{Choice, LeftOut, Recovery},
 };
 
 use crate::{
@@ -26,6 +26,26 @@ pub fn choice_table(recovery: &Recovery, salvage: &Recovery) -> String {
         ("keeps", [kept(recovery), kept(salvage)]),
         ("loses", [lost(recovery), lost(salvage)]),
     ])
+}
+
+/// Says in one sentence whose writes are lost by choosing one of several contradicting inputs.
+pub fn describe_choice(choice: &Choice) -> String {
+    let mut losses = Vec::new();
+    for part in choice.ledger.iter().filter(|part| part.is_possible_loss()) {
+        let keys = part.keys_written.filter(|count| *count > 0);
+        let keys = keys.map(|count| format!(" ({})", counted(count, "key", "keys")));
+        let holder = if part.path == part.input { "" } else { "a file in " };
+        losses.push(format!("{holder}{}{}", part.input, keys.unwrap_or_default()));
+    }
+    losses.dedup();
+
+    let inputs = choice.paths.join(", ");
+    let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
+    let data = format!("revision {}{}", choice.revision, keys.unwrap_or_default());
+    match losses.as_slice() {
+        [] => format!("choosing {inputs} ({data}) loses no write of these files"),
+        _ => format!("choosing {inputs} ({data}) can lose writes of {}", losses.join(", ")),
+    }
 }
 
 fn kept(recovery: &Recovery) -> String {

@@ -62,7 +62,9 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
 /// The JSON has both other lists unchanged.
 pub fn use_steps_for_copies(judged: &mut doctor::Answer, context: &Context) {
     if context.global.format == Format::Simple {
-        judged.next_short = std::mem::take(&mut judged.next_for_copy);
+        // An empty data dir lists no other members, from which `node rejoin` could learn the cluster.
+        let is_empty = judged.verdict == doctor::Verdict::Empty;
+        judged.next_short = if is_empty { &judged.next } else { &judged.next_for_copy }.clone();
     }
 }
 

@@ -3,19 +3,19 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
-    finding::{Code, Finding, Severity, counted},
+    finding::{Code, Finding, Place, Severity, counted},
     jobs::doctor::{Answer, MemberAnswer, MemberRole, QuorumAnswer, Step},
     member::DbState,
 };
 
 use super::{
-    choice::{choice_table, is_in_choice},
+    choice::{choice_table, describe_choice, is_in_choice},
     steps::{Plan, capitalised, settle},
 };
 use crate::{
     args::Format,
     exit::{self, Exit},
-    output::{self, Judgement, Table, Tone, escape, hanging, is_verbose, next_line},
+    output::{self, Judgement, LISTED, Table, Tone, escape, hanging, is_verbose, next_line},
     request::Request,
 };
 
@@ -169,12 +169,22 @@ fn judge(answer: &Answer) -> Judgement {
     let choice = answer.recovery.as_ref().zip(answer.salvage.as_ref());
     let choice = choice.filter(|_| plan.offers_salvage());
 
+    // Each choice has a warning for each other input, so their number grows quadratically.
+    let is_loss = |finding: &Finding| finding.code == Code::HeldAlone;
+    let has_many_losses = of_all_paths(answer).filter(|it| is_loss(it)).count() > LISTED;
+    let sums_up_choices = has_many_losses && !answer.choices.is_empty() && !is_verbose();
+
     let is_shown = |finding: &&Finding| {
         let is_in_table = choice.is_some() && is_in_choice(finding) && !is_verbose();
-        finding.severity != Severity::Damage && !is_in_table
+        let is_summed_up = sums_up_choices && is_loss(finding);
+        finding.severity != Severity::Damage && !is_in_table && !is_summed_up
     };
     let warnings = output::merged_findings(of_all_paths(answer).filter(is_shown));
     let mut text = String::from_iter(warnings.iter().map(|finding| found("", finding)));
+    for choice in answer.choices.iter().filter(|_| sums_up_choices) {
+        text +=
+            &found("", &Finding::warning(Code::HeldAlone, Place::File, describe_choice(choice)));
+    }
     text += &bootstrap_note(answer);
     text += &paragraphs(answer);
     text += &refusals(answer);

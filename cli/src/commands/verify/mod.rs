@@ -132,6 +132,8 @@ fn verify_inputs(
         });
     });
 
+    say_states(context, &reports);
+
     let run_exit = match run_result {
         Ok(summary) => {
             report_non_backup_files(context, &summary.companions);
@@ -152,11 +154,24 @@ fn verify_inputs(
     // Print the results so far even if the run was interrupted.
     let worst_exit = reports.iter().map(|report| report.exit).fold(run_exit, Exit::max);
     Ok(match context.global.format {
-        Format::Simple => {
-            Answer::judging(totals::judge(&reports, context.exit(worst_exit)), worst_exit)
-        }
+        Format::Simple => Answer::judging(
+            totals::judge(&args.inputs.paths, &reports, context.exit(worst_exit)),
+            worst_exit,
+        ),
         format => Answer::new(render_reports(format, &reports)?, worst_exit),
     })
+}
+
+/// Among several inputs, the findings of a damaged one are enough.
+fn say_states(context: &Context, reports: &[InputReport]) {
+    let is_brief =
+        reports.len() > 1 && context.global.format == Format::Simple && !output::is_verbose();
+    for InputReport { verified, .. } in reports {
+        let name = escape(&verified.answer.path.display().to_string());
+        if verified.answer.sound || !is_brief {
+            context.say_state_as(&verified.state, (reports.len() > 1).then_some(&name));
+        }
+    }
 }
 
 fn check_backup_series(
@@ -183,7 +198,6 @@ fn report_verified_input(
     path: &Path,
     verified: Answered<Verified>,
 ) -> InputReport {
-    let verified = context.with_input_notes_printed(verified);
     if verified.state.db_alone {
         context.warn(&format!("{}: only the db file was verified, not its WAL", path.display()));
     }

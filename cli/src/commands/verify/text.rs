@@ -1,8 +1,10 @@
 //! The answer of `verify` about one input: the verdict, the checks that matter, the findings, and
 //! the next command.
 
+use std::path::PathBuf;
+
 use etcdsnap_engine::{
-    finding::{Severity, causes, counted},
+    finding::{Code, Severity, causes, counted},
     jobs::{Answered, verify::Verified},
     member::DbState,
     snapshot::{Check, CheckStatus},
@@ -19,8 +21,9 @@ const REVISION_TIMESTAMPS_CHECK: &str = "moments";
 /// Checks the files of a continuous archive, or the compression of a single backup.
 const CONTAINER_FORMAT_CHECK: &str = "archive";
 const SNAP_FILES_CHECK: &str = "snap";
-/// These say how much data there is, and how much of it could be compared.
-const CHECKS_WITH_FACTS: [&str; 3] = ["keyspace", "against-wal", REVISION_TIMESTAMPS_CHECK];
+/// If these have passed, their details tell the user nothing more.
+const CHECKS_WITHOUT_FACTS: [&str; 5] =
+    [CHECKSUM_CHECK, "pages", "records", "members", SNAP_FILES_CHECK];
 const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
 const WAL_CHECKS: [&str; 2] = ["wal", "against-wal"];
 
@@ -47,7 +50,13 @@ pub fn render_details(verified: &Verified) -> String {
         output::findings(&verified.findings)
     } else {
         let (main, others) = output::main_findings(&verified.findings);
-        main.into_iter().map(output::finding).chain(others).collect()
+        // This note says which file in a tar or zip archive was verified.
+        let entry = verified
+            .findings
+            .iter()
+            .filter(|it| (it.severity, it.code) == (Severity::Note, Code::ArchiveEntry));
+        let lines = main.into_iter().map(output::finding).chain(others);
+        lines.chain(entry.map(output::finding)).collect()
     };
     text.extend(lines.iter().map(|line| output::indented_finding_line("  ", line)));
     text
@@ -76,11 +85,12 @@ pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
     }
 }
 
-fn is_continuous_archive(verified: &Verified) -> bool {
+pub fn is_continuous_archive(verified: &Verified) -> bool {
     status_of_check(verified, REVISION_TIMESTAMPS_CHECK).is_some()
 }
 
-pub fn suggest_doctor(verified: &Verified) -> Option<String> {
+/// Returns the command that examines `paths`, if that can help with the damage in `verified`.
+pub fn suggest_doctor(verified: &Verified, paths: &[PathBuf]) -> Option<String> {
     let can_be_read_again = verified.path.is_file() || verified.path.is_dir();
     let is_data_damaged = failed_check_names(verified).iter().any(|name| {
         DB_CHECKS.contains(name) || WAL_CHECKS.contains(name) || *name == CONTAINER_FORMAT_CHECK
@@ -90,7 +100,7 @@ pub fn suggest_doctor(verified: &Verified) -> Option<String> {
     }
 
     let current_command = Request::of_process();
-    let doctor = Request::new("doctor", [&verified.path]).keeping(&current_command, &["--wal-dir"]);
+    let doctor = Request::new("doctor", paths).keeping(&current_command, &["--wal-dir"]);
     Some(output::next_line(&doctor.to_string()))
 }
 
@@ -147,8 +157,9 @@ fn should_show_check(verified: &Verified, check: &Check) -> bool {
     if output::is_verbose() {
         return true;
     }
+    // Beside damage, these say how much of the data is still usable.
     if !verified.sound {
-        return false;
+        return check.name == "wal" || (check.name == CONTAINER_FORMAT_CHECK && !check.sound);
     }
 
     let is_db_verified_by_wal_instead =
@@ -158,8 +169,17 @@ fn should_show_check(verified: &Verified, check: &Check) -> bool {
         // The db of a data dir never has a checksum.
         (CheckStatus::Skipped, CHECKSUM_CHECK) => !is_db_verified_by_wal_instead,
         (CheckStatus::Skipped, _) => true,
-        (_, name) => CHECKS_WITH_FACTS.contains(&name),
+        (CheckStatus::Passed, CONTAINER_FORMAT_CHECK) => {
+            is_continuous_archive(verified) || is_partly_checked(verified)
+        }
+        (_, name) => !CHECKS_WITHOUT_FACTS.contains(&name),
     }
+}
+
+/// Whether only some chunks of a compressed snapshot were read, as with `--subset`.
+pub fn is_partly_checked(verified: &Verified) -> bool {
+    let has = |name| status_of_check(verified, name).is_some();
+    has(CONTAINER_FORMAT_CHECK) && !has("pages") && !is_continuous_archive(verified)
 }
 
 pub fn has_warnings(verified: &Verified) -> bool {

@@ -1,5 +1,7 @@
 //! The verdict of `verify` on all of its inputs together.
 
+use std::{path::PathBuf, slice};
+
 use etcdsnap_engine::{finding::counted, jobs::verify::Verified};
 
 use super::{InputReport, text};
@@ -9,14 +11,16 @@ use crate::{
     output::{self, Judgement, LISTED, Tone, Verdict, escape, hanging, is_verbose, name_list},
 };
 
-/// `exit` is the code with which the command will end.
-pub(super) fn judge(reports: &[InputReport], exit: Exit) -> Judgement {
+/// `given` are the paths on the command line, and `exit` is the code with which the command will end.
+pub(super) fn judge(given: &[PathBuf], reports: &[InputReport], exit: Exit) -> Judgement {
     let all_series = || reports.iter().filter_map(|report| report.backup_series.as_ref());
     let series_lines = String::from_iter(all_series().map(|series| series.render(Format::Simple)));
 
     match reports {
-        // The error is the whole answer.
-        [] | [InputReport { read_error: Some(_), .. }] => Judgement::default(),
+        // The error takes the place of a verdict.
+        [] | [InputReport { read_error: Some(_), .. }] => {
+            Judgement { details: series_lines, ..Judgement::default() }
+        }
         [only] if only.exit == exit => {
             let verified = &only.verified.answer;
             let title = if verified.sound { "OK" } else { "DAMAGED" }.to_owned();
@@ -24,7 +28,8 @@ pub(super) fn judge(reports: &[InputReport], exit: Exit) -> Judgement {
                 verdict: Verdict { title, line: text::render_verdict(&only.verified) },
                 causes: text::render_details(verified),
                 details: series_lines,
-                next: text::suggest_doctor(verified).unwrap_or_default(),
+                next: text::suggest_doctor(verified, slice::from_ref(&verified.path))
+                    .unwrap_or_default(),
             }
         }
         _ => {
@@ -32,7 +37,7 @@ pub(super) fn judge(reports: &[InputReport], exit: Exit) -> Judgement {
             let series_failure = all_series().find_map(|series| series.failure());
             let verdict = totals.verdict(series_failure, exit);
             Judgement {
-                next: totals.next_step(&verdict),
+                next: totals.next_step(&verdict, given),
                 verdict,
                 causes: render_inputs(&totals.damaged, "damaged"),
                 details: totals.render_intact() + &series_lines,
@@ -82,6 +87,9 @@ impl<'r> Totals<'r> {
         } else if exit != Exit::Success {
             let summary = format!("no damage was found in {all}, but there was an error");
             Verdict::new("NOT VERIFIED", Tone::Bad, &summary)
+        } else if intact.iter().any(|report| text::is_partly_checked(&report.verified.answer)) {
+            let summary = format!("no damage was found in the parts of {all} that were checked");
+            Verdict::new("OK", Tone::Good, &summary)
         } else if intact.iter().any(|report| text::has_warnings(&report.verified.answer)) {
             Verdict::new("OK", Tone::Uneasy, &format!("{all} are intact, but there are warnings"))
         } else {
@@ -90,26 +98,34 @@ impl<'r> Totals<'r> {
     }
 
     fn render_intact(&self) -> String {
-        let (described, listed): (Vec<_>, Vec<_>) = self
-            .intact
-            .iter()
-            .partition(|report| is_verbose() || text::has_warnings(&report.verified.answer));
-        let mut text = render_inputs(&described, "intact, with warnings");
-        if !listed.is_empty() {
-            text += &output::wrapped("intact: ", &name_list(&paths(&listed)));
+        // The checks of a continuous archive say how much of it could be replayed.
+        let needs_details = |report: &&&InputReport| {
+            let verified = &report.verified.answer;
+            is_verbose() || text::has_warnings(verified) || text::is_continuous_archive(verified)
+        };
+        let (described, listed): (Vec<&InputReport>, Vec<&InputReport>) =
+            self.intact.iter().partition(needs_details);
+        let (partly, fully): (Vec<_>, Vec<_>) =
+            listed.into_iter().partition(|report| text::is_partly_checked(&report.verified.answer));
+
+        let mut text = render_inputs(&described, "without damage");
+        for (label, reports) in [("partly checked: ", partly), ("intact: ", fully)] {
+            if !reports.is_empty() {
+                text += &output::wrapped(label, &name_list(&paths(&reports)));
+            }
         }
         text
     }
 
     /// Repeats the verdict if anything is wrong, because only the end may be on the screen.
-    fn next_step(&self, verdict: &Verdict) -> String {
+    fn next_step(&self, verdict: &Verdict, given: &[PathBuf]) -> String {
         let Self { damaged, unreadable, intact, all } = self;
         let title = &verdict.title;
         // An intact backup can replace a damaged one, but not a member.
         let is_needed = |verified: &&Verified| intact.is_empty() || text::is_data_dir(verified);
         let needed = damaged.iter().map(|it| &it.verified.answer).find(is_needed);
 
-        if let Some(doctor) = needed.and_then(text::suggest_doctor) {
+        if let Some(doctor) = needed.and_then(|needed| text::suggest_doctor(needed, given)) {
             doctor
         } else if !damaged.is_empty() {
             let names = name_list(&paths(damaged));

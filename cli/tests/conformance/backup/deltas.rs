@@ -113,7 +113,7 @@ fn chain(line: Line, dir: &Path) -> Result<()> {
     )?;
     let restored = Member::start(Spec::single(line, &dir.join("new"), &url))?;
     ensure!(latest_hashkv(&restored, &restored.gateway(), false)? == right, "another HashKV");
-    desk.expect("etcdsnap verify main", 0, &["applied 1 delta ", "applied 4 deltas"])?;
+    desk.expect("etcdsnap verify main --verbose", 0, &["applied 1 delta ", "applied 4 deltas"])?;
     desk.expect(
         "etcdsnap status main/v2/Full*.gz",
         0,

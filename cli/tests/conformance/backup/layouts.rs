@@ -76,7 +76,7 @@ fn all(dir: &Path) -> Result<()> {
             "{name}: {listed}"
         );
         ensure!(
-            desk.ok("etcdsnap verify DIR --identity key")?.matches(": OK").count() == 2,
+            desk.ok("etcdsnap verify DIR --identity key --verbose")?.matches(": OK").count() == 2,
             "{name}"
         );
         if name != "gardener" {

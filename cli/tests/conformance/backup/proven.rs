@@ -164,7 +164,7 @@ fn fleet(server: &str, dir: &Path) -> Result<()> {
     for shard in 0..shards {
         let before = std::fs::read_to_string(dir.join("server.log"))?.len();
         let said = desk.ok(&format!(
-            "etcdsnap verify s3://bucket/fleet --max-age 1d --shard {shard}/{shards}"
+            "etcdsnap verify s3://bucket/fleet --max-age 1d --shard {shard}/{shards} --verbose"
         ))?;
         let own =
             Vec::from_iter(said.lines().filter_map(|line| {

@@ -73,7 +73,7 @@ fn pruning(dir: &Path) -> Result<()> {
         "{left:?}"
     );
     desk.expect(
-        "etcdsnap verify b",
+        "etcdsnap verify b --verbose",
         1,
         &["4.zst: OK", "5.zst: DAMAGED", "6.zst: DAMAGED", "plain.db: OK"],
     )?;

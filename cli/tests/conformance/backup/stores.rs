@@ -151,7 +151,11 @@ fn chunks(name: &str, dir: &Path) -> Result<()> {
         let upload = store.curl(&format!("bucket/main/v2/{}", file.replace('%', "/")));
         desk.ok(&format!("{upload} -T objects/{file}"))?;
     }
-    desk.expect("etcdsnap verify s3://bucket/main/", 0, &["the chunks of an upload", "to 31"])?;
+    desk.expect(
+        "etcdsnap verify s3://bucket/main/ --verbose",
+        0,
+        &["the chunks of an upload", "to 31"],
+    )?;
     let status = desk.json("status s3://bucket/main")?;
     let findings = &status["inputFindings"];
     ensure!(

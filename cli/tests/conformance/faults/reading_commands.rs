@@ -88,7 +88,7 @@ pub const GROUPS: &[Group] = &[
     ] },
     Group { name: "shelves", setup: MEMBER, commands: &[
         row("list", "list PATH", "shelf"),
-        row("verify, a shelf", "verify PATH", "shelf"),
+        row("verify, a shelf", "verify PATH --verbose", "shelf"),
         row("prune --dry-run", "prune PATH --keep-last 1 --dry-run", "shelf"),
     ] },
     Group { name: "older_members", setup: SNAPFILES, commands: &[

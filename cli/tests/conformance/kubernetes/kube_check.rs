@@ -108,7 +108,7 @@ fn sound(dir: &Path) -> Result<()> {
         desk.expect(&format!("{check} --encryption-config encryption.json"), 0, &clean)?;
         desk.expect(&format!("{check} -q"), 1, &[clean[0], "encrypted and not checked"])?;
         write_plain_configuration(&desk.dir)?;
-        let lost = ["/registry/secrets/", "probably the wrong file"];
+        let lost = ["contains no key for that provider", "probably the wrong file"];
         desk.expect(&format!("{check} --encryption-config encryption.json"), 1, &lost)?;
     }
     Ok(())

@@ -61,7 +61,8 @@ fn wiped_voter(dir: &Path) -> Result<()> {
     fs::remove_dir_all(&wiped.data_dir)?;
     start_and_fail(wiped)?;
 
-    let answer = Desk::new(dir).expect("etcdsnap doctor m0 m1 m2", 1, &["member add m0"])?;
+    let answer =
+        Desk::new(dir).expect("etcdsnap doctor m0 m1 m2 --verbose", 1, &["member add m0"])?;
 
     ensure!(answer.starts_with("RECOVERABLE: 1 voting member has lost its data"), "{answer}");
     ensure!(

@@ -90,7 +90,7 @@ fn run(set: &Dataset, command: &str, words: &[&str], dir: &Path, more: &[&str]) 
 fn announced(set: &Dataset, command: &str, words: &[&str], dir: &Path) -> Result<()> {
     let before = (traces(dir)?, traces(&set.data_dir)?, traces(&set.snapshot)?);
     let dry = run(set, command, words, dir, &["--dry-run", "-w", "json"])?;
-    let told = run(set, command, words, dir, &["--dry-run"])?;
+    let told = run(set, command, words, dir, &["--dry-run", "--verbose"])?;
     let after = (traces(dir)?, traces(&set.data_dir)?, traces(&set.snapshot)?);
     ensure!(before == after, "a dry run changed something: {dry}");
     ensure!(told.stdout_text().contains("nothing was written"), "{told}");

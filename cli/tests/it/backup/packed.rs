@@ -41,7 +41,7 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
     let backups: Vec<_> =
         backups.map(|one| (one["revision"].as_u64(), one["damaged"] == true)).collect();
     assert_eq!(backups, [(Some(46), false), (Some(88), false), (None, true), (None, true)]);
-    let told = shown(dir, "verify snapshots", 2);
+    let told = shown(dir, "verify snapshots --verbose", 2);
     assert_eq!(told.matches(": OK").count(), 2, "{told}");
     assert!(told.contains("empty (0 bytes)") && told.contains("nothing but zeros"), "{told}");
 

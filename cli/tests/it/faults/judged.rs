@@ -104,10 +104,10 @@ fn a_cause_has_one_line_and_json_lists_all_findings() {
     let ran = etcdsnap(&["verify", text(&path)]);
     let shown = String::from_utf8(ran.stdout).unwrap();
     assert!(shown.contains("DAMAGED: 1 problem\n"), "{shown}");
-    let follow = format!("{} further findings follow from this problem", findings.len() - 1);
+    let follow = format!("--verbose lists {} more findings", findings.len() - 1);
     assert!(shown.contains(&follow), "{shown}");
     assert_eq!(shown.matches("damage: ").count(), 1, "{shown}");
-    assert_eq!(shown.lines().count(), 6, "{shown}");
+    assert_eq!(shown.lines().count(), 4, "{shown}");
 }
 
 #[test]

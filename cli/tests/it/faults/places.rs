@@ -97,6 +97,7 @@ fn a_dry_run_describes_the_restore() {
         "--drop-prefix",
         "/nothing/",
         "--dry-run",
+        "--verbose",
     ]);
     let said = String::from_utf8_lossy(&out.stdout);
     assert_eq!(out.status.code(), Some(0), "{said}");
@@ -111,7 +112,7 @@ fn a_dry_run_describes_the_restore() {
         "64 MB",
         "space: ",
         "--initial-advertise-peer-urls http://10.0.0.2:2380",
-        "nothing was written: to proceed",
+        "nothing was written: repeat",
     ] {
         assert!(said.contains(part), "{part} in {said}");
     }

@@ -41,7 +41,7 @@ fn verify_and_the_report_blame_the_damaged_db_and_not_the_wal() {
     let statuses = statuses(&verified);
     assert_eq!([statuses["pages"], statuses["wal"]], ["failed", "passed"]);
     assert_eq!(verified["rebuilt"]["entries"], json!([1, 35]));
-    let text = shown(dir.path(), "verify data", 1);
+    let text = shown(dir.path(), "verify data --verbose", 1);
     assert!(text.contains("pages    BAD") && text.contains("wal      ok"), "{text}");
     shown(dir.path(), "report data -o report.html", 1);
     let page = fs::read_to_string(dir.path().join("report.html")).unwrap();

@@ -90,7 +90,9 @@ fn findings_have_their_code_and_the_explain_hint_appears_once() {
     let (exit, _, stderr) = said(&["save", "--verbose", text(&path), text(&out)]);
     assert_eq!(exit, Some(1));
     assert!(
-        stderr.contains(" [digest]\nerror: ") && stderr.matches(OFFER).count() == 1,
+        stderr.starts_with("error: ")
+            && stderr.contains(" [digest]\n")
+            && stderr.matches(OFFER).count() == 1,
         "{stderr}"
     );
 }

@@ -170,9 +170,11 @@ fn nine_of_ten_answers_fit_one_screen_and_none_hides_a_loss() {
         screen.assert_true_verdict();
         losses += screen.assert_losses_mentioned();
         commands += usize::from(screen.assert_first_command_whole());
-        let is_short = screen.rows() <= 48 || screen.has_procedure_for_several_nodes();
-        assert!(is_short, "{}\n{}", screen.title, screen.text);
     }
+    let is_too_long = |it: &&Screen| it.rows() > 48 && !it.has_procedure_for_several_nodes();
+    let too_long =
+        screens.iter().filter(is_too_long).map(|it| format!("{}\n{}", it.title, it.text));
+    assert_eq!(String::from_iter(too_long), "");
     assert!(losses > 30 && commands > 30, "only {losses} losses and {commands} commands");
 
     let fitting = screens.iter().filter(|screen| screen.rows() <= 24).count();

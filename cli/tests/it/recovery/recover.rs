@@ -329,7 +329,7 @@ fn a_healthy_cluster_takes_a_few_lines() {
     let _locks = crate::recovery::health::as_if_running(&dir.join("n1"));
     let running = shown(dir, "doctor n1", 0);
     assert!(
-        running.starts_with("HEALTHY: 1 member is running") && !running.contains("lost"),
+        running.starts_with("QUORUM UNKNOWN: 1 member is running") && !running.contains("lost"),
         "{running}"
     );
     assert!(shown(dir, "recover n1 n2 --all-members new", 2).contains("a server is running"));

@@ -37,7 +37,10 @@ fn diagnosis_of_damaged(dir: &Path, member: &str) -> String {
     assert!(text.lines().count() <= 24, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     let verbose = screen(dir, &format!("doctor {member} --verbose"));
-    assert_eq!(text.matches("warning: ").count(), verbose.matches("warning: ").count(), "{text}");
+    let whole_lines = verbose.replace("\n       ", " ");
+    for warning in whole_lines.lines().filter(|line| line.trim_start().starts_with("warning: ")) {
+        assert!(text.contains(warning.rsplit(' ').next().unwrap()), "{warning}: {text}");
+    }
     assert_single_actions(&text);
     unwrapped(&text)
 }

@@ -24,7 +24,7 @@ fn recovery(dir: &Path, paths: &str, code: i32) -> Value {
 #[test]
 #[ignore = "slow: runs in the gate"]
 fn a_db_that_lost_a_page_gives_the_same_state_as_no_db() {
-    for (name, key) in [(STALE, "/registry/pods/p073"), (EMPTIED, "/registry/secrets/s029")] {
+    for (name, cause) in [(STALE, "/registry/pods/p073"), (EMPTIED, "is an emptied leaf")] {
         let (dir, without) = (case(name), case(name));
         let (dir, without) = (dir.path(), without.path());
         fs::remove_file(without.join("cp1/member/snap/db")).unwrap();
@@ -42,8 +42,8 @@ fn a_db_that_lost_a_page_gives_the_same_state_as_no_db() {
                 "{name}: {paths}"
             );
             assert_eq!(values(&dir.join("out/cp1")), values(&without.join("out/cp1")));
-            assert!(found["repairs"].to_string().contains(key), "{found}");
             let told = said(dir, &format!("doctor {paths}"), 1);
+            assert!(told["members"].to_string().contains(cause), "{told}");
             assert_eq!(told["recovery"]["revision"], 676);
         }
     }

@@ -58,7 +58,7 @@ fn the_files_go_to_the_owner_of_an_empty_target() {
     assert!(told.starts_with("RECOVERABLE") && told.contains("to use lib/member"), "{told}");
 
     for line in ["restore backup.db --data-dir parent/default", "restore lib --data-dir beside"] {
-        let told = shown(dir, line, 0);
+        let told = shown(dir, &format!("{line} --verbose"), 0);
         assert!(
             told.contains("owner:     0:0 (root)") && told.contains("65534:65534 (--owner)"),
             "{told}"
