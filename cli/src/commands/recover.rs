@@ -456,7 +456,8 @@ impl Recovering<'_> {
         }
         let is_omission = |code: Code| recovery.omissions.iter().any(|it| it.code == code);
         let warnings = self.warnings.iter().filter(|it| {
-            !is_omission(it.code) && !(self.shows_choice() && doctor::is_in_choice(it))
+            let is_in_table = self.shows_choice() && doctor::is_in_choice(it);
+            !is_omission(it.code) && !is_in_table
         });
         let (damage, others): (Vec<_>, Vec<_>) =
             warnings.map(Finding::without_loss).partition(|it| it.severity == Severity::Damage);
