@@ -21,6 +21,7 @@ use crate::{
     output::{
         self, Judgement, LISTED, Table, Tone, Verdict, escape, finding_line, visible, wrapped,
     },
+    request::Request,
 };
 
 /// Maximum number of items of each kind that `--verbose` prints. JSON has all of them.
@@ -42,7 +43,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
     let exit = if answer.whole { Exit::Success } else { Exit::Damage };
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
-        Format::Simple => return Ok(Answer::judging(judge(&answer), exit)),
+        Format::Simple => return Ok(Answer::judging(judge(args, &answer), exit)),
         Format::Fields => output::fields(&rows(&answer)),
         Format::Table => Table::of_fields(rows(&answer)).render(),
     };
@@ -145,7 +146,7 @@ fn verdict(answer: &Salvaged) -> Verdict {
     Verdict::new(&format!("{would}{word}"), tone, &format!("{keys}, {what}"))
 }
 
-fn judge(answer: &Salvaged) -> Judgement {
+fn judge(args: &args::Salvage, answer: &Salvaged) -> Judgement {
     let Salvaged { keys, report, .. } = answer;
     let mut facts = vec![
         ("output", escape(&answer.output.path.display().to_string())),
@@ -199,6 +200,11 @@ fn judge(answer: &Salvaged) -> Judgement {
     let (main, others) = output::main_findings(&problems);
     for line in main.into_iter().chain(&notes).map(output::finding).chain(others) {
         text += &finding_line(&line);
+    }
+    let has_only_copied_damage = !answer.whole && answer.is_all_there();
+    if has_only_copied_damage && args.path.is_dir() && args.source_wal_dir.is_none() {
+        let doctor = Request::new("doctor", [&args.path]).to_string();
+        text += &output::command_line("To see whether the WAL can repair this, run: ", &doctor);
     }
     text += &old_members_and_space(answer);
 
@@ -332,7 +338,9 @@ fn list(title: &str, lines: impl Iterator<Item = String>, count: u64) -> String 
 /// Returns the findings that are not already listed with their records.
 fn other_findings(answer: &Salvaged) -> Vec<Finding> {
     let is_told = |finding: &&Finding| {
-        finding.severity == Severity::Damage && matches!(finding.place, Place::Revision { .. })
+        finding.severity == Severity::Damage
+            && matches!(finding.place, Place::Revision { .. })
+            && !answer.damaged_records.is_empty()
     };
     answer
         .findings

@@ -10,7 +10,7 @@ use std::{
 
 use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place, Severity, counted};
 
-use super::{Message, escape, is_verbose};
+use super::{LISTED, Message, escape, is_verbose};
 use crate::hint;
 
 /// Whether a finding was printed with its code. This is global because many functions print findings.
@@ -121,7 +121,7 @@ pub fn findings(findings: &[Finding]) -> Vec<String> {
     lines
 }
 
-/// Chooses the findings for an answer that must fit one screen: the first cause of each kind, but
+/// Chooses the findings for an answer that must fit one screen: the first causes of each kind, but
 /// few kinds of damage, because one fault often shows in many ways. Also returns a sentence about
 /// the others. With `--verbose`, all findings are chosen.
 pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
@@ -134,8 +134,10 @@ pub fn main_findings(findings: &[Finding]) -> (Vec<&Finding>, Option<String>) {
     let mut chosen: Vec<&Finding> = Vec::new();
     let mut others: Vec<Code> = Vec::new();
     for Cause { finding, consequences, .. } in finding::causes(findings) {
-        let is_repeated =
-            chosen.iter().any(|it| (it.severity, it.code) == (finding.severity, finding.code));
+        let is_alike = |it: &&&Finding| (it.severity, it.code) == (finding.severity, finding.code);
+        // Warnings of one kind can say different things, such as what an alarm will cause.
+        let most_alike = if finding.severity == Severity::Warning { LISTED } else { 1 };
+        let is_repeated = chosen.iter().filter(is_alike).count() == most_alike;
         let damage_count = chosen.iter().filter(|it| it.severity == Severity::Damage).count();
         match finding.severity {
             Severity::Note => {}

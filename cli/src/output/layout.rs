@@ -63,7 +63,8 @@ impl Judgement {
         let tail = match next.lines().count() {
             _ if rows <= SCREEN_ROWS || title.is_empty() => next,
             0 | 1 => format!("{title}: see the details above.\n{next}"),
-            _ => format!("{next}{title}: begin with the first step above.\n"),
+            _ if next.contains("  1. ") => format!("{next}{title}: begin with step 1.\n"),
+            _ => format!("{next}{title}: see the details and commands above.\n"),
         };
         (format!("{head}{details}{tail}"), head.len())
     }

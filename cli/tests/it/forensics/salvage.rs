@@ -6,7 +6,8 @@ use std::{fs, path::Path};
 use serde_json::Value;
 
 use crate::{
-    inspect::facts::{etcdsnap, json, state, text, unpack},
+    inspect::facts::{case, etcdsnap, json, state, text, unpack},
+    recovery::recover::shown,
     support::program::{ETCDSNAP, guarded_command},
 };
 
@@ -280,13 +281,20 @@ fn salvage_refuses_standard_output() {
 
 #[test]
 fn the_name_of_a_packed_file_does_not_become_a_data_dir() {
-    let dir = crate::inspect::facts::case("flag-before-command");
+    let dir = case("flag-before-command");
     for name in ["saved.db.zst", "saved.db.zst.age", "saved.db.gz", "saved.db.tgz", "saved.tar"] {
-        let said = crate::recovery::recover::shown(
-            dir.path(),
-            &format!("salvage backup.db --output {name}"),
-            2,
-        );
+        let said = shown(dir.path(), &format!("salvage backup.db --output {name}"), 2);
         assert!(said.contains("ends in .db") && !dir.path().join(name).exists(), "{said}");
+    }
+}
+
+#[test]
+fn intact_pages_are_not_whole_if_the_wal_shows_a_loss() {
+    for (name, member) in
+        [("lost-page", "member"), ("changed-value-of-one-of-two", "n2"), ("log-cut-short", "n1")]
+    {
+        let dir = case(name);
+        let told = shown(dir.path(), &format!("salvage {member} --output saved.db"), 1);
+        assert!(told.contains("damage: ") && !told.contains("nothing is lost"), "{name}: {told}");
     }
 }

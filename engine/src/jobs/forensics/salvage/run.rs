@@ -29,6 +29,7 @@ use crate::{
     jobs::reading::memory::fail_if_memory_ran_out,
     jobs::{
         Input, Planned,
+        backup::verify,
         reading::salvage::{
             ApplicableWal, MemberWal, PlannedSalvage, SalvageContext, WalMismatch, WalRepair,
         },
@@ -36,6 +37,7 @@ use crate::{
         writing::{Flaw, Replacement, Standing, file_or_object, restore_error},
     },
     keyspace::schema::Store,
+    recovery::diagnose::AGAINST_WAL,
     recovery::restore::{self, Prepared},
 };
 
@@ -103,6 +105,29 @@ fn salvage_here(
     Input::open_and_run_without_retry(path, &alone, progress, |input| {
         Salvaging { input, destination, options, progress }.run(&place)
     })
+}
+
+/// Intact pages do not show a changed value, a lost commit or a WAL that was cut off. The
+/// verification of the data dir at `path` does.
+fn losses_shown_by_wal(
+    path: &Path,
+    reading: &member::Options,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, Error> {
+    if !path.is_dir() {
+        return Ok(Vec::new());
+    }
+
+    let options = verify::Options { reading: reading.clone(), against_log: false };
+    let verified = verify::verify(path, &options, progress)?.answer;
+    let differs_from_wal =
+        verified.checks.iter().any(|check| check.name == AGAINST_WAL && !check.sound);
+    let losses = verified.findings.into_iter().filter(|finding| match finding.severity {
+        Severity::Damage => differs_from_wal,
+        Severity::Warning => finding.code == Code::TornWal,
+        Severity::Note => false,
+    });
+    Ok(losses.map(|finding| Finding { severity: Severity::Damage, ..finding }).collect())
 }
 
 /// Parameters of a running salvage.
@@ -196,11 +221,18 @@ impl Salvaging<'_> {
             }
             _ => BTreeSet::new(),
         };
+        let looks_complete = files.is_some()
+            && from_wal.is_none()
+            && report.is_whole()
+            && saved.log.not_applied.is_none();
         let mut judged = Judged::new(&saved, report, doubtfully_put_keys, options, progress)?;
         if let Some(WalRepair::GapsFilledFromWal(filled)) = &from_wal {
             judged.add_doubts(filled, options, progress)?;
         }
         judged.findings.extend(wrong_checksum.cloned());
+        if looks_complete {
+            judged.findings.extend(losses_shown_by_wal(&input.located().path, &reading, progress)?);
+        }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
             let severity = if checked.has_loss { Severity::Damage } else { Severity::Warning };
             judged

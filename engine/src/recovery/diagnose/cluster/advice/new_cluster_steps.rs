@@ -334,7 +334,8 @@ impl NewClusterPlan<'_> {
             self.recovery_source.verdict(),
             Some(Verdict::RecoverableWithLoss | Verdict::SalvageOnly | Verdict::Empty)
         );
-        if gathered.recovers_all_acknowledged_entries() && !may_source_lack_writes {
+        let may_lack_writes = may_source_lack_writes || !recovery.omissions.is_empty();
+        if gathered.recovers_all_acknowledged_entries() && !may_lack_writes {
             let has_several_voters =
                 gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() > 1);
             return if has_several_voters {
