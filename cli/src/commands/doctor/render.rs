@@ -3,7 +3,7 @@
 use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
-    finding::{Code, Finding, Place, Severity, counted},
+    finding::{Code, Finding, Severity, counted},
     jobs::doctor::{Answer, MemberAnswer, MemberRole, QuorumAnswer, Step},
     member::DbState,
 };
@@ -182,8 +182,8 @@ fn judge(answer: &Answer) -> Judgement {
     let warnings = output::merged_findings(of_all_paths(answer).filter(is_shown));
     let mut text = String::from_iter(warnings.iter().map(|finding| found("", finding)));
     for choice in answer.choices.iter().filter(|_| sums_up_choices) {
-        text +=
-            &found("", &Finding::warning(Code::HeldAlone, Place::File, describe_choice(choice)));
+        let message = output::with_hints_and_code(&describe_choice(choice), Code::HeldAlone);
+        text += &wrapped(&format!("{}: ", output::coloured("warning", Tone::Uneasy)), &message);
     }
     text += &bootstrap_note(answer);
     text += &paragraphs(answer);
