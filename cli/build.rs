@@ -5,14 +5,11 @@ use std::{env, fs, path::PathBuf, process::Command};
 
 /// What the program is made of. Cargo compiles the program again after each run of this script, so the script watches these and not
 /// HEAD. After a commit that leaves them alone, the program still names the earlier commit, which has the same code.
-const SOURCES: [&str; 12] = [
+const SOURCES: [&str; 9] = [
     "../Cargo.lock",
     "../Cargo.toml",
     "../benches/Cargo.toml",
-    "../benches/compare",
-    "../benches/entries.rs",
-    "../benches/etcd.rs",
-    "../benches/lib.rs",
+    "../benches/src",
     "../engine/Cargo.toml",
     "../engine/src",
     "Cargo.toml",

@@ -17,7 +17,7 @@ use crate::{
     keyspace::snapshot::{Digest, TRAILER},
 };
 
-/// The zstd level unless the caller chooses one. `benches/backups` compares the levels.
+/// The zstd level unless the caller chooses one. `benches/scripts/backups` compares the levels.
 pub const DEFAULT_LEVEL: i32 = 1;
 /// How many chunks each thread compresses in one wave.
 const WAVE: usize = 4;

@@ -1,4 +1,4 @@
-// Command reads does with etcd's package mvcc what benches/kv_reads.rs does with our library.
+// Command reads does with etcd's package mvcc what benches/examples/kv_reads.rs does with our library.
 //
 // Usage: reads COPY-OF-SNAPSHOT KEYS. It writes to the copy.
 package main
