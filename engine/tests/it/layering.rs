@@ -1,6 +1,6 @@
 //! Guards against modules that use others above them. Otherwise no module could be understood alone.
 //!
-//! Compares the source code with the picture of the folders and the table "module | may use" in `ARCHITECTURE.md`.
+//! Compares the source code with the picture of the layers and the table of modules in `ARCHITECTURE.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use crate::paths::{modules_used, rooms_used, sources, table};
 const ARCHITECTURE: &str = include_str!("../../ARCHITECTURE.md");
 /// Modules that only exist for the unit tests, all of which may use them.
 const TEST_SUPPORT: [&str; 2] = ["cpu_time", "sweep"];
-const HEADER: &str = "| module | may use |";
+const HEADER: &str = "| module | purpose |";
 
 /// The folders in the picture, the lowest first, each with its modules. One without modules is a module itself.
 fn folders() -> Vec<(String, Vec<String>)> {
@@ -57,60 +57,62 @@ fn the_picture_has_every_folder_and_module_and_no_folder_uses_a_later_one() {
     assert_eq!(pairs.collect::<BTreeSet<_>>(), exist);
 }
 
+/// The modules of the picture that `code` uses. The code is in the file of `module`.
+fn used_by(code: &str, module: &[String]) -> BTreeSet<String> {
+    let mut used = BTreeSet::new();
+    for (folder, modules) in folders() {
+        let mut named = modules_used(code, &folder);
+        if folder == module[0] {
+            named.extend(rooms_used(code, module.len() - 1));
+        }
+        used.extend(
+            modules.iter().filter(|it| named.contains(*it)).map(|it| format!("{folder}::{it}")),
+        );
+    }
+    used
+}
+
 #[test]
-fn no_subject_of_the_jobs_uses_a_later_one() {
-    let (_, subjects) = folders().pop().unwrap();
-    for (module, path) in sources().into_iter().filter(|(it, _)| it.len() > 1 && it[0] == "jobs") {
-        let used = modules_used(&fs::read_to_string(&path).unwrap(), "jobs");
-        let mut later = subjects.iter().skip_while(|subject| **subject != module[1]).skip(1);
-        assert_eq!(later.find(|subject| used.contains(*subject)), None, "{}", path.display());
+fn no_module_uses_a_later_one_of_its_layer() {
+    let folders = BTreeMap::from_iter(folders());
+    for (module, path) in sources().into_iter().filter(|(module, _)| module.len() > 1) {
+        let used = used_by(&fs::read_to_string(&path).unwrap(), &module);
+        let layer = &module[0];
+        let mut later = folders[layer].iter().skip_while(|it| **it != module[1]).skip(1);
+        let wrong = later.find(|it| used.contains(&format!("{layer}::{it}")));
+        assert_eq!(wrong, None, "{}", path.display());
     }
 }
 
 #[test]
-fn every_module_uses_only_modules_that_the_table_allows() {
-    let table: BTreeMap<_, _> = table(ARCHITECTURE, HEADER).into_iter().collect();
-    let (folders, mut wrong) = (folders(), Vec::new());
-    for (module, path) in sources() {
-        let Some(room) = room(&module) else { continue };
-        let code = fs::read_to_string(&path).unwrap();
-        let mut used = rooms_used(&code, module.len() - usize::from(*room != module[0]));
-        for (folder, modules) in folders.iter().filter(|(folder, _)| !table.contains_key(folder)) {
-            if used.remove(folder) {
-                used.extend(
-                    modules_used(&code, folder).into_iter().filter(|it| modules.contains(it)),
-                );
-            }
-        }
-        used.retain(|used| !TEST_SUPPORT.contains(&used.as_str()));
-        used.retain(|used| !["collections", "parallel"].contains(&used.as_str()));
-        for used in used.iter().filter(|used| *used != room && !table[room].contains(*used)) {
-            wrong.push(format!("{}: room {room} uses {used}", path.display()));
-        }
-    }
-    assert!(wrong.is_empty(), "against the table in ARCHITECTURE.md:\n{}", wrong.join("\n"));
-}
-
-#[test]
-fn the_table_lists_all_modules_and_has_no_upward_dependencies() {
-    let table = table(ARCHITECTURE, HEADER);
-    let named: BTreeSet<_> = table.iter().map(|(room, _)| room.clone()).collect();
+fn the_table_describes_every_module() {
+    let named = BTreeSet::from_iter(table(ARCHITECTURE, HEADER).into_iter().map(|(room, _)| room));
     let exist: BTreeSet<_> =
         sources().iter().filter_map(|(module, _)| room(module).cloned()).collect();
     assert_eq!(named, exist);
-    let mut below = BTreeSet::new();
-    for (room, allowed) in table {
-        assert!(allowed.is_subset(&below), "{room} may use {allowed:?}, of {below:?} below it");
-        below.insert(room);
-    }
 }
 
-/// The test above would accept a table that lets the ledger ask the code that it checks.
+/// The modules of the picture that the files below `prefix` use.
+fn used_below(prefix: &str) -> BTreeSet<String> {
+    let sources = sources().into_iter().filter(|(module, _)| module.join("::").starts_with(prefix));
+    sources
+        .flat_map(|(module, path)| used_by(&fs::read_to_string(path).unwrap(), &module))
+        .collect()
+}
+
 #[test]
-fn the_ledger_may_use_neither_the_rules_nor_their_matchers() {
-    let table: BTreeMap<_, _> = table(ARCHITECTURE, HEADER).into_iter().collect();
-    for checked in ["diagnose", "replay", "clock"] {
-        assert!(!table["ledger"].contains(checked), "{checked}");
+fn the_kubernetes_layer_knows_nothing_about_etcd() {
+    let mut used = used_below("kubernetes");
+    used.retain(|it| !it.starts_with("base::") && !it.starts_with("kubernetes::"));
+    assert_eq!(Vec::from_iter(used), ["formats::protobuf"]);
+}
+
+#[test]
+fn the_ledger_uses_none_of_the_code_that_it_checks() {
+    let used = used_below("recovery::ledger");
+    assert!(used.contains("formats::wal"));
+    for checked in ["replay", "clock", "wal_changes", "salvage", "join", "diagnose"] {
+        assert!(!used.iter().any(|it| it.ends_with(&format!("::{checked}"))), "{checked}");
     }
 }
 
