@@ -126,7 +126,6 @@ fn instructions_can_be_switched_off() {
 }
 
 #[cfg(target_arch = "x86_64")]
-#[rustversion::since(1.89)]
 #[test]
 fn every_set_of_instructions_that_the_processor_has_is_offered() {
     let has = [

@@ -2,17 +2,22 @@
 
 use std::{
     arch::x86_64::{
-        __m512i as Vector, _mm512_add_epi32 as add, _mm512_and_si512 as and, _mm512_or_si512 as or, _mm512_xor_si512 as xor,
-        _mm512_set1_epi32 as splat, _mm512_sll_epi32 as shift_left, _mm512_srl_epi32 as shift_right,
-        _mm512_unpackhi_epi32 as zip_high, _mm512_unpacklo_epi32 as zip_low, *,
+        __m512i as Vector, _mm512_add_epi32 as add, _mm512_and_si512 as and, _mm512_or_si512 as or,
+        _mm512_set1_epi32 as splat, _mm512_sll_epi32 as shift_left,
+        _mm512_srl_epi32 as shift_right, _mm512_unpackhi_epi32 as zip_high,
+        _mm512_unpacklo_epi32 as zip_low, _mm512_xor_si512 as xor, *,
     },
-    array::from_fn, hint::black_box,
+    array::from_fn,
+    hint::black_box,
 };
 
 use bytemuck::{must_cast as cast, must_cast_ref as cast_ref};
 use sha2::block_api::compress256;
 
-use super::{BYTE_SWAP, Quarter, avx2, lanes::{kernels, unrolled}};
+use super::{
+    BYTE_SWAP, Quarter, avx2,
+    lanes::{kernels, unrolled},
+};
 use crate::base::sha256::{BLOCK_BYTES, Block, SPAN_BLOCKS, Span, State, constants::ROUND};
 
 const LANES: usize = 16;

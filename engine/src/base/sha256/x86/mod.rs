@@ -1,20 +1,10 @@
 //! The vector code for x86-64. It is safe Rust: the crate `multiversion` checks the processor before it calls a function.
 
 mod avx2;
+mod avx512;
 mod lanes;
 mod sha;
 mod ssse3;
-
-/// Declares a module. The attribute of a macro does not work on such a declaration itself.
-#[rustversion::since(1.89)]
-macro_rules! declare {
-    ($module:ident) => {
-        #[clippy::msrv = "1.89"]
-        mod $module;
-    };
-}
-#[rustversion::since(1.89)]
-declare!(avx512);
 
 use multiversion::target::match_target;
 use multiversion_macros::multiversion;
@@ -68,20 +58,9 @@ fn sha_instructions() -> Option<Ways> {
     has_sha().then_some(Ways { spans: Way { run: spans, ..library.spans }, ..library })
 }
 
-#[rustversion::since(1.89)]
-fn widest() -> Option<Ways> {
-    ways!(avx512, "x86_64+avx512f+avx512bw+avx512vl")
-}
-
-/// An older compiler has no AVX-512.
-#[rustversion::before(1.89)]
-fn widest() -> Option<Ways> {
-    None
-}
-
 /// The ways of this processor, the fastest first.
 pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
-    let (sha, avx512) = (sha_instructions(), widest());
+    let (sha, avx512) = (sha_instructions(), ways!(avx512, "x86_64+avx512f+avx512bw+avx512vl"));
     let (avx2, ssse3) = (ways!(avx2, "x86_64+avx2+bmi1+bmi2"), ways!(ssse3, "x86_64+ssse3"));
     // For spans, the sixteen lanes of AVX-512 are faster than the SHA instructions, and the eight of AVX2 are slower.
     (
