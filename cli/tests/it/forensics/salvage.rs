@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 use serde_json::Value;
 
 use crate::{
+    backup::parts::sh,
     inspect::facts::{case, etcdsnap, json, state, text, unpack},
     recovery::recover::shown,
     support::program::{ETCDSNAP, guarded_command},
@@ -294,7 +295,13 @@ fn intact_pages_are_not_whole_if_the_wal_shows_a_loss() {
         [("lost-page", "member"), ("changed-value-of-one-of-two", "n2"), ("log-cut-short", "n1")]
     {
         let dir = case(name);
-        let told = shown(dir.path(), &format!("salvage {member} --output saved.db"), 1);
-        assert!(told.contains("damage: ") && !told.contains("nothing is lost"), "{name}: {told}");
+        sh(dir.path(), &format!("tar -cf packed.tar -C {member} member"));
+        for (input, output) in [(member, "saved.db"), ("packed.tar", "unpacked.db")] {
+            let told = shown(dir.path(), &format!("salvage {input} --output {output}"), 1);
+            assert!(
+                told.contains("damage: ") && !told.contains("nothing is lost"),
+                "{name}, {input}: {told}"
+            );
+        }
     }
 }

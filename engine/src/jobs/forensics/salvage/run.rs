@@ -108,16 +108,12 @@ fn salvage_here(
 }
 
 /// Intact pages do not show a changed value, a lost commit or a WAL that was cut off. The
-/// verification of the data dir at `path` does.
+/// verification of the member at `path` does. That may be a directory, or a tar or zip file.
 fn losses_shown_by_wal(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
-    if !path.is_dir() {
-        return Ok(Vec::new());
-    }
-
     let options = verify::Options { reading: reading.clone(), against_log: false };
     let verified = verify::verify(path, &options, progress)?.answer;
     let differs_from_wal =
@@ -222,6 +218,7 @@ impl Salvaging<'_> {
             _ => BTreeSet::new(),
         };
         let looks_complete = files.is_some()
+            && input.unpacked().is_none_or(|unpacked| !unpacked.checked.has_loss)
             && from_wal.is_none()
             && report.is_whole()
             && saved.log.not_applied.is_none();
