@@ -182,6 +182,10 @@ pub fn is_partly_checked(verified: &Verified) -> bool {
     has(CONTAINER_FORMAT_CHECK) && !has("pages") && !is_continuous_archive(verified)
 }
 
+pub fn is_wal_comparison_skipped(verified: &Verified) -> bool {
+    is_data_dir(verified) && status_of_check(verified, "against-wal") == Some(CheckStatus::Skipped)
+}
+
 pub fn has_warnings(verified: &Verified) -> bool {
     verified.findings.iter().any(|finding| finding.severity == Severity::Warning)
 }

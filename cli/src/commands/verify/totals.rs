@@ -105,11 +105,23 @@ impl<'r> Totals<'r> {
         };
         let (described, listed): (Vec<&InputReport>, Vec<&InputReport>) =
             self.intact.iter().partition(needs_details);
-        let (partly, fully): (Vec<_>, Vec<_>) =
+        let (partly, fully): (Vec<&InputReport>, Vec<&InputReport>) =
             listed.into_iter().partition(|report| text::is_partly_checked(&report.verified.answer));
 
+        // Only the WAL shows a changed value, so "intact" means less for these members.
+        let intact_where = |is_wanted: fn(&Verified) -> bool| {
+            Vec::from_iter(fully.iter().copied().filter(|it| is_wanted(&it.verified.answer)))
+        };
+        let partly_compared = intact_where(|verified| verified.is_partly_compared_with_wal);
+        let not_compared = intact_where(text::is_wal_comparison_skipped);
+
         let mut text = render_inputs(&described, "without damage");
-        for (label, reports) in [("partly checked: ", partly), ("intact: ", fully)] {
+        for (label, reports) in [
+            ("partly checked: ", partly),
+            ("intact: ", fully),
+            ("db only partly compared with the WAL: ", partly_compared),
+            ("db not compared with the WAL: ", not_compared),
+        ] {
             if !reports.is_empty() {
                 text += &output::wrapped(label, &name_list(&paths(&reports)));
             }

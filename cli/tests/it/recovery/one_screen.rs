@@ -11,6 +11,7 @@ use super::{
     recover::{run, shown},
 };
 use crate::{
+    backup::parts::sh,
     inspect::facts::{case, testdata},
     manual::terminal::on_terminal,
     support::sweep::amount,
@@ -209,6 +210,19 @@ fn one_damaged_backup_of_twelve_is_the_first_and_the_last_line() {
         lines[lines.len() - 1],
         "DAMAGED: 1 of 12 backups. Do not restore backups/day-03.db.zst"
     );
+}
+
+#[test]
+fn several_intact_members_keep_the_limit_of_a_purged_wal() {
+    let dir = case("versions-in-purged-wal");
+    sh(dir.path(), "cp -r m1 m2");
+    let told = shown(dir.path(), "verify m1 m2", 0);
+    assert!(told.contains("\ndb only partly compared with the WAL: m1, m2\n"), "{told}");
+
+    let dir = case("changed-value-of-one-of-two");
+    sh(dir.path(), "cp -r n1 copy");
+    let told = shown(dir.path(), "verify n1 copy", 0);
+    assert!(!told.contains("compared with the WAL"), "{told}");
 }
 
 #[test]

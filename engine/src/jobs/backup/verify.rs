@@ -18,7 +18,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::in_place::{IntegrityLevel, StreamingScanNeeds},
-    input::member::{self, Opened},
+    input::member::{self, Opened, WalComparison},
     jobs::{Answered, Input, ask, reading::json, refuse_moment, require_enough_memory},
     keyspace::snapshot::{Check, CheckStatus, Statuses, Verification},
     recovery::diagnose::{describe_wal, log_findings},
@@ -52,6 +52,9 @@ pub struct Verified {
     pub checks: Vec<Check>,
     /// All findings: causes first, each with the number of findings that follow from it.
     pub findings: Vec<Finding>,
+    /// Whether only some records of a member's db could be compared with its WAL, for example
+    /// because the older segments were purged.
+    pub is_partly_compared_with_wal: bool,
     statuses: Statuses,
 }
 
@@ -86,7 +89,14 @@ impl Verified {
     pub(crate) fn new(path: &Path, verification: Verification) -> Self {
         let sound = verification.is_sound();
         let Verification { checks, findings, statuses, .. } = verification;
-        Self { path: path.to_path_buf(), sound, checks, findings, statuses }
+        Self {
+            path: path.to_path_buf(),
+            sound,
+            checks,
+            findings,
+            is_partly_compared_with_wal: false,
+            statuses,
+        }
     }
 
     /// Tells how `check`, which is one of these checks, ended.
@@ -116,6 +126,7 @@ impl Verified {
             sound: false,
             checks: Vec::new(),
             findings: vec![Finding::unreadable(reason)],
+            is_partly_compared_with_wal: false,
             statuses: Statuses::default(),
         }
     }
@@ -217,7 +228,9 @@ fn verify_opened_input(
     }
 
     add_findings_from_opening(input, &mut verification);
-    Ok(Verified::new(path, verification))
+    let is_partly_compared_with_wal =
+        input.wal_comparison.get().is_some_and(|compared| *compared != WalComparison::AllRecords);
+    Ok(Verified { is_partly_compared_with_wal, ..Verified::new(path, verification) })
 }
 
 /// Runs the checks of [`verify`] that remain after those of the db.
