@@ -23,7 +23,7 @@ pub fn choice_table(recovery: &Recovery, salvage: &Recovery) -> String {
     ];
     output::side_by_side(&[
         ("", titles),
-        ("keeps", [kept(recovery), kept(salvage)]),
+        ("keeps", [recovery.state_in_words(), salvage.state_in_words()]),
         ("loses", [lost(recovery), lost(salvage)]),
     ])
 }
@@ -39,39 +39,19 @@ pub fn describe_choice(choice: &Choice) -> String {
     }
     losses.dedup();
 
-    let inputs = choice.paths.join(", ");
-    let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
-    let data = format!("revision {}{}", choice.revision, keys.unwrap_or_default());
+    let chosen = choice.in_words();
     match losses.as_slice() {
-        [] => format!("choosing {inputs} ({data}) loses no write of these files"),
-        _ => format!("choosing {inputs} ({data}) can lose writes of {}", losses.join(", ")),
+        [] => format!("choosing {chosen} loses no write of these files"),
+        _ => format!("choosing {chosen} can lose writes of {}", losses.join(", ")),
     }
 }
 
-fn kept(recovery: &Recovery) -> String {
-    let keys = recovery.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
-    format!("revision {}{}", recovery.revision, keys.unwrap_or_default())
-}
-
 fn lost(recovery: &Recovery) -> String {
-    let mut losses = Vec::from_iter(recovery.left_out.iter().map(describe_left_out));
+    let mut losses = Vec::from_iter(recovery.left_out.iter().map(LeftOut::in_words));
     losses.extend(recovery.holes.iter().map(output::plain_message));
     if losses.is_empty() {
         // Without a proven loss, the warnings say what could not be ruled out.
         return format!("any writes after revision {}", recovery.revision);
     }
     escape(&losses.join("; "))
-}
-
-fn describe_left_out(left_out: &LeftOut) -> String {
-    let range = match (left_out.entries, left_out.revisions) {
-        (Some((from, to)), _) => format!("WAL entries {from} to {to}"),
-        (_, Some((from, to))) => format!("revisions {from} to {to}"),
-        (None, None) => "data".to_owned(),
-    };
-    let keys = match left_out.keys_written {
-        0 => String::new(),
-        count => format!(" ({})", counted(count, "key", "keys")),
-    };
-    format!("{range} of {}{keys}", left_out.held_by)
 }

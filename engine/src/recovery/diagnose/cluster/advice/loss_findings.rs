@@ -1,6 +1,6 @@
 //! Turns the per-file loss reports into findings, so that each loss is reported once.
 
-use super::{context::Gathered, words::key_list};
+use super::context::Gathered;
 use crate::{
     base::finding::{
         Code, Finding, Place, comma_list_up_to, counted, describe_range, joined_with_and,
@@ -42,10 +42,7 @@ pub(super) fn findings_about_losses(
     for alternative_recovery in &checked.recoveries_to_choose_from {
         for LossDescription { is_certain, text } in describe_losses(&alternative_recovery.ledger) {
             let loses = if is_certain { "loses" } else { "may lose" };
-            let message = format!(
-                "choosing {} {loses} {text}",
-                describe_choice(gathered, alternative_recovery)
-            );
+            let message = format!("choosing {} {loses} {text}", alternative_recovery.in_words());
             findings.push(unrecovered_writes_warning(message));
         }
     }
@@ -103,18 +100,9 @@ pub(super) fn has_proven_loss(recovery: &Recovery) -> bool {
     omits_known_writes || has_parts_without_intact_copy
 }
 
-pub(super) fn describe_choice(gathered: &Gathered<'_>, choice: &Choice) -> String {
-    let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
-    let inputs = if choice.db_input == choice.input_with_last_entry {
-        joined_with_and(&choice.paths)
-    } else {
-        format!(
-            "{} with the WAL of {}",
-            gathered.path(choice.db_input),
-            gathered.path(choice.input_with_last_entry)
-        )
-    };
-    format!("{inputs} (revision {}{})", choice.revision, keys.unwrap_or_default())
+fn describe_state(revision: i64, keys: Option<u64>) -> String {
+    let keys = keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
+    format!("revision {revision}{}", keys.unwrap_or_default())
 }
 
 struct LossDescription {
@@ -179,29 +167,45 @@ fn can_share_one_message(first: &LedgerLine, second: &LedgerLine) -> bool {
     first == second
 }
 
+impl Recovery {
+    /// Gives its revision and, if they were counted, the number of its keys.
+    pub fn state_in_words(&self) -> String {
+        describe_state(self.revision, self.keys)
+    }
+}
+
+impl Choice {
+    /// Names the inputs that give this state, with its revision and the number of its keys.
+    pub fn in_words(&self) -> String {
+        let path = |input: InputIndex| {
+            let mut paths = self.inputs_for_recover_command.iter().zip(&self.paths);
+            paths.find(|(index, _)| **index == input).map_or("", |(_, path)| path.as_str())
+        };
+        let inputs = if self.db_input == self.input_with_last_entry {
+            joined_with_and(&self.paths)
+        } else {
+            format!("{} with the WAL of {}", path(self.db_input), path(self.input_with_last_entry))
+        };
+        format!("{inputs} ({})", describe_state(self.revision, self.keys))
+    }
+}
+
 impl LeftOut {
     /// Describes writes that the recovery leaves out: their raft entries or revisions, the input
-    /// that has them and, if they could be counted, their number and keys.
+    /// that has them and, if they could be counted, the number of their keys.
     pub fn in_words(&self) -> String {
-        let lost_range = match (self.entries, self.revisions) {
-            (Some((from, to)), _) => describe_range("entry", "entries", from, to),
+        let range = match (self.entries, self.revisions) {
+            (Some((from, to)), _) => describe_range("WAL entry", "WAL entries", from, to),
             (_, Some((from, to))) => {
                 describe_range("revision", "revisions", from.unsigned_abs(), to.unsigned_abs())
             }
             (None, None) => "data".to_owned(),
         };
-        let Self { held_by: source_path, writes: write_count_if_readable, .. } = self;
-        let Some(write_count) = *write_count_if_readable else {
-            return format!("unusable {lost_range} in {source_path}");
+        // The count is also 0 if the keys were not compared.
+        let keys = match self.keys_written {
+            0 => String::new(),
+            count => format!(" ({})", counted(count, "key", "keys")),
         };
-
-        let keys: Vec<Vec<u8>> = self.keys.iter().map(|key| key.0.clone()).collect();
-        format!(
-            "{} in {lost_range} of {}, to {}{}",
-            counted(write_count, "write", "writes"),
-            source_path,
-            counted(self.keys_written, "key", "keys"),
-            key_list(self.keys_written, &keys)
-        )
+        format!("{range} of {}{keys}", self.held_by)
     }
 }

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use super::{
     context::{Gathered, has_recoverable_db},
-    loss_findings::describe_choice,
     step::{Step, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
@@ -135,7 +134,7 @@ pub(super) fn check_each_recovery_alternative_steps(
             let why = format!(
                 "check {} alone if you want to continue with that data. Keep copies of the other \
                  inputs",
-                describe_choice(gathered, choice)
+                choice.in_words()
             );
             steps.push(step_with_loss_warning(
                 why,
