@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{
     finding::{Code, Finding, counted},
-    jobs::doctor::{Choice, LeftOut, Recovery},
+    jobs::doctor::{Choice, LedgerStatus, LeftOut, Recovery},
 };
 
 use crate::{
@@ -49,9 +49,45 @@ pub fn describe_choice(choice: &Choice) -> String {
 fn lost(recovery: &Recovery) -> String {
     let mut losses = Vec::from_iter(recovery.left_out.iter().map(LeftOut::in_words));
     losses.extend(recovery.holes.iter().map(output::plain_message));
+
+    // A file that could not be compared, or a difference that nothing settles, may concern writes
+    // at any revision.
+    let has_unknown_losses = !recovery.unsettled.is_empty()
+        || recovery.ledger.iter().any(|line| line.status == LedgerStatus::Unknown);
     if losses.is_empty() {
-        // Without a proven loss, the warnings say what could not be ruled out.
-        return format!("any writes after revision {}", recovery.revision);
+        let later_writes = format!("any writes after revision {}", recovery.revision);
+        return if recovery.is_whole() {
+            later_writes
+        } else {
+            format!("unknown, but at least {later_writes}")
+        };
+    }
+    if has_unknown_losses {
+        losses.push("other losses are unknown".to_owned());
     }
     escape(&losses.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdsnap_engine::jobs::doctor::LedgerLine;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_was_not_compared_makes_the_losses_unknown() {
+        let mut recovery = Recovery::default();
+        recovery.revision = 7;
+        assert_eq!(lost(&recovery), "any writes after revision 7");
+
+        let mut line = LedgerLine::default();
+        line.status = LedgerStatus::Unknown;
+        recovery.ledger.push(line);
+        assert_eq!(lost(&recovery), "unknown, but at least any writes after revision 7");
+
+        let mut left_out = LeftOut::default();
+        left_out.held_by = "n1".to_owned();
+        recovery.left_out.push(left_out);
+        assert_eq!(lost(&recovery), "data of n1; other losses are unknown");
+    }
 }
