@@ -4,11 +4,17 @@ use std::{
     io::{self, IsTerminal as _, Write},
     panic,
     process::ExitCode,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
 };
 
 use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, SystemFault, snapshot};
-use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown, low_level};
 
 use crate::{
     hint,
@@ -98,6 +104,47 @@ pub fn finish(answer: Answer) -> ExitCode {
             Exit::Failure.into()
         }
     }
+}
+
+/// Runs `print`, but ends the process as soon as `signal` is set. Nothing may be left to clean up.
+///
+/// A write may wait for a full pipe, so a thread of the idle `pool` watches the flag.
+pub fn unless_interrupted(
+    pool: &rayon::ThreadPool,
+    signal: &Arc<AtomicBool>,
+    print: impl FnOnce() -> ExitCode,
+) -> ExitCode {
+    const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+    let watched = Arc::clone(signal);
+    pool.spawn(move || {
+        loop {
+            thread::sleep(CHECK_INTERVAL);
+            end_if_interrupted(&watched);
+        }
+    });
+
+    let code = print();
+    // Ctrl-C also ends the reader of a pipe, and with it the printing.
+    end_if_interrupted(signal);
+    code
+}
+
+fn end_if_interrupted(signal: &AtomicBool) {
+    static ENDING: Mutex<()> = Mutex::new(());
+
+    if !signal.load(Ordering::Relaxed) {
+        return;
+    }
+    let _only_caller = ENDING.lock();
+
+    // Standard error may be the same full pipe as standard output.
+    let mut stderr = io::stderr();
+    let ready = poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], Some(&Timespec::default()));
+    if ready.is_ok_and(|count| count > 0) {
+        let _closed = stderr.write_all(error_line("error: interrupted").as_bytes());
+    }
+    low_level::exit(Exit::Failure as i32);
 }
 
 /// Prints the notices that were held back for a verdict.

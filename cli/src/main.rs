@@ -58,15 +58,18 @@ fn main() -> ExitCode {
         let prints_errors = matches!(arguments.command, args::Command::Verify(_));
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
+                let signal = ui::next_signal();
                 // After a signal, a short answer is still printed: it may say what was written.
-                if ui::exit_on_signal(Exit::Failure as i32) && answer.long.is_some() {
+                if ui::has_signal() && answer.long.is_some() {
                     return exit::fail(&anyhow::anyhow!("interrupted"), quiet, None);
                 }
                 let may_be_mistake = prints_errors && answer.exit == Exit::Failure;
-                let code = exit::finish(answer);
-                exit::offer_explanation(quiet);
-                let guess = may_be_mistake.then(args::mistake).flatten();
-                guess.map_or(code, |guess| say_mistake(&guess, "note"))
+                exit::unless_interrupted(&pool, &signal, || {
+                    let code = exit::finish(answer);
+                    exit::offer_explanation(quiet);
+                    let guess = may_be_mistake.then(args::mistake).flatten();
+                    guess.map_or(code, |guess| say_mistake(&guess, "note"))
+                })
             }
             Err(error) => fail(&error, quiet),
         }

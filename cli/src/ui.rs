@@ -26,18 +26,19 @@ const LARGE_INPUT_BYTES: u64 = 100_000_000;
 /// Whether SIGINT or SIGTERM has arrived. The answer is printed after the [`Ui`] is gone.
 static HAS_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Makes SIGINT and SIGTERM end the process with `code`, even while a write waits for a full pipe.
-/// Nothing may be left to clean up. Returns whether one of them has arrived already.
-pub fn exit_on_signal(code: i32) -> bool {
+/// Whether SIGINT or SIGTERM has arrived.
+pub fn has_signal() -> bool {
+    HAS_SIGNAL.load(Ordering::Relaxed)
+}
+
+/// Returns a flag that the next SIGINT or SIGTERM sets.
+pub fn next_signal() -> Arc<AtomicBool> {
+    let has_arrived = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         // If the system refuses, the second signal still ends the process.
-        let _refused = signal_hook::flag::register_conditional_shutdown(
-            signal,
-            code,
-            Arc::new(AtomicBool::new(true)),
-        );
+        let _refused = signal_hook::flag::register(signal, Arc::clone(&has_arrived));
     }
-    HAS_SIGNAL.load(Ordering::Relaxed)
+    has_arrived
 }
 
 /// Shows progress, and checks whether the user wants to stop.

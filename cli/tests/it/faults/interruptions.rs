@@ -24,12 +24,17 @@ fn the_first_signal_ends_the_printing_of_an_answer() {
     shown(dir.path(), "bench --size 1MiB --make made.db", 0);
     let mut command = etcdsnap_command();
     command.args(["log", "made.db", "-w", "json"]).current_dir(dir.path());
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
 
-    // The answer does not fit into the pipe, so the program is still printing.
-    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    // The answer does not fit into the pipe, which stays open and full.
+    let mut stdout = child.stdout.take().unwrap();
+    stdout.read_exact(&mut [0]).unwrap();
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    assert_eq!(child.wait_with_output().unwrap().status.code(), Some(2));
+
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(said.matches("error: interrupted\n").count(), 1, "{said}");
 }
 
 #[test]
