@@ -254,14 +254,14 @@ fn the_free_space_check_uses_the_size_of_the_output() {
     let db = dir.path().join("data/member/snap/db");
     let file = fs::OpenOptions::new().append(true).open(&db).unwrap();
     file.set_len(1 << 30).unwrap();
-    for (out, times) in [("out.db", 1), ("out", 2)] {
+    for (out, times, wal_bytes) in [("out.db", 1, 0), ("out", 2, 64_000_000)] {
         let out = dir.path().join(out);
         let (code, said) = salvage(&db, &out);
         assert_eq!(code, Some(0), "{said}");
         let bytes = said["files"][0]["bytes"].as_u64().unwrap();
         assert!(bytes < 2 << 20, "{said}");
         // The db of a restored member may be some pages larger than the saved one.
-        let needed = said["space"][0]["needed"].as_u64().unwrap();
+        let needed = said["space"][0]["needed"].as_u64().unwrap() - wal_bytes;
         assert!((times * (bytes - 32_768)..=times * bytes).contains(&needed), "{said}");
     }
 }

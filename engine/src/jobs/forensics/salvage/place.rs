@@ -13,6 +13,7 @@ use crate::{
     base::staging::{Filesystem, IoError, Owner, Space, Stage, Target},
     error::Error,
     formats::bolt::patch::Patched,
+    formats::wal::SEGMENT_BYTES,
     jobs::{
         Output, Planned,
         reading::input::archive_error_at,
@@ -79,15 +80,24 @@ impl<'d> Place<'d> {
         }
     }
 
-    /// Computes the space that a db of `bytes` needs here: it is written once, and once more for each member.
+    /// Computes the space that a db of `bytes` needs here: it is written once, and once more for
+    /// each member. Each member also gets a preallocated WAL segment.
     pub(super) fn planned(&self, destination: &Destination, bytes: u64) -> Planned {
         let path = destination.path();
-        let (file, times) = match self {
-            Place::File(target, _) => (target.file().unwrap_or(path), 1),
-            Place::DataDirs(plan, _) => (path, 1 + plan.members.len()),
+        let (file, members) = match self {
+            Place::File(target, _) => (target.file().unwrap_or(path), &[][..]),
+            Place::DataDirs(plan, _) => (path, plan.members.as_slice()),
         };
-        let on = Filesystem::of(file);
-        let space = Space::of(std::iter::repeat_n((&on, bytes), times));
+
+        // A data dir or a WAL dir may be a mount point, so these paths lie inside them.
+        let mut files = vec![(Filesystem::of(file), bytes)];
+        for member in members {
+            let member_dir = member.data_dir.join("member");
+            let wal_dir = member.wal_dir.as_ref().unwrap_or(&member_dir);
+            files.push((Filesystem::of(&member_dir), bytes));
+            files.push((Filesystem::of(&wal_dir.join("0.wal")), SEGMENT_BYTES));
+        }
+        let space = Space::of(files.iter().map(|(on, bytes)| (on, *bytes)));
         Planned::new(vec![(path.to_path_buf(), bytes)], space)
     }
 }
