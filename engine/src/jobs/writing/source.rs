@@ -3,7 +3,7 @@
 use std::{fs::File, path::Path};
 
 use crate::{
-    base::finding::{Code, Finding, Severity},
+    base::finding::{Finding, Severity},
     base::limits::Limits,
     base::progress::Progress,
     error::{Error, Hint},
@@ -67,8 +67,7 @@ fn damaged(input: &Input, findings: Vec<Finding>) -> Error {
 /// has replaced.
 pub fn findings(input: &Input, verification: Verification) -> Vec<Finding> {
     let mut findings = verification.findings;
-    // The state reports a lost commit, and as damage.
-    findings.retain(|finding| finding.code != Code::TornMeta || input.lost_commit().is_none());
+    input.remove_duplicate_torn_meta(&mut findings);
     findings.extend(findings_on_disk(input));
     findings
 }

@@ -50,6 +50,12 @@ impl Input {
         Ok(())
     }
 
+    /// Removes the page check's finding about a torn meta page if [`Input::lost_commit`] reports
+    /// that page, which it does as damage.
+    pub(crate) fn remove_duplicate_torn_meta(&self, findings: &mut Vec<Finding>) {
+        findings.retain(|finding| finding.code != Code::TornMeta || self.lost_commit().is_none());
+    }
+
     /// Reports an invalid meta page that may have had newer data, unless a WAL supplies that data.
     pub(crate) fn lost_commit(&self) -> Option<Finding> {
         if self.wal_replay().is_some() {
