@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{Container, frames::Chunk, read::Plain};
-use crate::base::os::FileExt as _;
+use crate::base::{large_file::write_cached, os::FileExt as _};
 
 /// A sparse copy of the snapshot, which has only chunks that matched their checksums.
 ///
@@ -81,7 +81,7 @@ impl SpooledChunks {
         }
 
         let _only_writer = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.succeeded(self.file.write_all_at(&plain.bytes, chunk.plain.start)) {
+        if self.succeeded(write_cached(&self.file, &plain.bytes, chunk.plain.start)) {
             *is_written = true;
             self.written_bytes.fetch_add(plain.bytes.len() as u64, Relaxed);
         }
