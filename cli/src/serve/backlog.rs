@@ -72,6 +72,12 @@ struct Account {
     open: Option<oneshot::Sender<()>>,
 }
 
+impl Account {
+    fn new(open: Option<oneshot::Sender<()>>) -> Self {
+        Self { unread: 0, unread_answers: 0, since: Instant::now(), has_read: false, open }
+    }
+}
+
 /// The place of a waiting request. The greatest one goes first while slow clients are being closed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
@@ -149,8 +155,7 @@ impl Backlog {
             let earlier = state.accounts.get(&peer);
             let (unread, unread_answers) =
                 earlier.map_or((0, 0), |account| (account.unread, account.unread_answers));
-            let (since, open) = (Instant::now(), Some(open));
-            let account = Account { unread, unread_answers, since, has_read: false, open };
+            let account = Account { unread, unread_answers, ..Account::new(Some(open)) };
             state.accounts.insert(peer, account);
         });
         closed
@@ -233,13 +238,7 @@ impl Backlog {
         }
         self.update_quietly(|state| {
             // The connection may have ended while its response was made.
-            let account = state.accounts.entry(peer).or_insert_with(|| Account {
-                unread: 0,
-                unread_answers: 0,
-                since: Instant::now(),
-                has_read: false,
-                open: None,
-            });
+            let account = state.accounts.entry(peer).or_insert_with(|| Account::new(None));
             if account.unread == 0 {
                 account.since = Instant::now();
             }
