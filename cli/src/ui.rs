@@ -268,7 +268,7 @@ impl Shown {
         )
         .expect("the template is a constant")
         .with_key("rate", move |state: &ProgressState, out: &mut dyn fmt::Write| {
-            let _ = write!(out, "{}/s", output::bytes(rate(state.pos(), began) as u64));
+            let _ = write!(out, "{}/s", output::size(rate(state.pos(), began) as u64));
         })
         .with_key("left", move |state: &ProgressState, out: &mut dyn fmt::Write| {
             let _ = match seconds_left(state.pos(), state.len().unwrap_or(0), began) {

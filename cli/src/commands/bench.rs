@@ -202,10 +202,10 @@ fn make(
             &serde_json::json!({ "dryRun": dry_run, "path": path, "replaced": replaced, "bytes": bytes }),
         )?,
         _ if dry_run => {
-            let (path, size) = (output::escape(&path), output::bytes(bytes));
+            let (path, size) = (output::escape(&path), output::size(bytes));
             format!("would create {path} (about {size})\n{DRY_RUN}")
         }
-        _ => format!("created {} ({})\n", output::escape(&path), output::bytes(bytes)),
+        _ => format!("created {} ({})\n", output::escape(&path), output::size(bytes)),
     }))
 }
 

@@ -359,7 +359,7 @@ fn terminal_row(listing: Listing, change: &Change, values: Values) -> Piece {
     let put = change.record.as_ref();
     let (at, time) = (at(change), Listing::time(Some(&change.written)));
     let version = put.map(|put| number(put.version)).unwrap_or_default();
-    let size = put.map(|put| output::bytes(put.value_bytes as u64)).unwrap_or_default();
+    let size = put.map(|put| output::size(put.value_bytes as u64)).unwrap_or_default();
     // Most revisions have only one change, whose sub-revision is 0.
     let cells = padded([at.trim_end_matches("/0"), &time, verb(change), &version, &size]);
     let mut last = change.key.as_ref().map(|key| shown_key(&key.0, values.hex)).unwrap_or_default();

@@ -66,8 +66,8 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
             let text = format!(
                 "{} {path}: {} instead of {}, with {} removed\n",
                 if args.dry_run { "would write" } else { "wrote" },
-                output::bytes(*bytes),
-                output::bytes(*source_bytes),
+                output::size(*bytes),
+                output::size(*source_bytes),
                 counted(removed.records, "record", "records"),
             );
             let planned = || output::render_planned_files(&compacted.planned) + DRY_RUN;

@@ -104,7 +104,7 @@ fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<S
         if readable.unknown.contains(&json_name) { "unknown".to_owned() } else { value }
     };
 
-    let (db_size, file_size) = (output::bytes(info.total_size), output::bytes(info.file_size));
+    let (db_size, file_size) = (output::size(info.total_size), output::size(info.file_size));
     let (size, txid) = if is_rebuilt {
         (format!("{db_size} of rebuilt data"), "-".to_owned())
     } else {
@@ -161,7 +161,7 @@ fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
         ("Kind", format!("{kind}, format {}", found.format)),
         ("Path", escape(&found.path.display().to_string())),
         ("Encrypted", found.encrypted.to_string()),
-        ("Size", output::bytes(found.bytes)),
+        ("Size", output::size(found.bytes)),
         ("Bases", found.bases.to_string()),
         ("Pieces", found.pieces.to_string()),
         ("Gaps", found.spans.len().saturating_sub(1).to_string()),

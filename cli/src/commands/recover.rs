@@ -322,7 +322,7 @@ impl Recovering<'_> {
     /// Compares the db with its quota. Without `--verbose`, only if it takes more than half.
     fn quota(&self, restored: &Restored) -> Option<Fact<'static>> {
         let Recovery { quota_bytes, quota_assumed, .. } = *self.recovery;
-        let (size, quota) = (output::bytes(restored.db_bytes), output::bytes(quota_bytes));
+        let (size, quota) = (output::size(restored.db_bytes), output::size(quota_bytes));
         let assumed = match quota_assumed {
             true => ", assuming etcd's default of 2 GiB (--quota-backend-bytes)",
             false => "",

@@ -103,7 +103,7 @@ fn simple(redacted: &Redacted) -> String {
     format!(
         "wrote {} ({}); the values were redacted and the key names were {}\n{findings}.\n",
         escape(&redacted.output.path.display().to_string()),
-        output::bytes(redacted.bytes),
+        output::size(redacted.bytes),
         redacted.keys
     )
 }

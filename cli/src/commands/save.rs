@@ -339,7 +339,7 @@ pub(super) fn render_answer(
         Format::Simple => return Ok(Answer::judging(judge(saved, summary), Exit::Success)),
         Format::Table => {
             let mut table = Table::new(&["PATH", "SIZE", "SHA256"]);
-            table.row(vec![path, output::bytes(saved.bytes), sha256]);
+            table.row(vec![path, output::size(saved.bytes), sha256]);
             table.render()
         }
         Format::Fields => {
@@ -395,11 +395,11 @@ fn judge(saved: &Saved, mut summary: Summary<'_>) -> Judgement {
 
 fn describe_snapshot_file(saved: &Saved, elapsed: Option<Duration>) -> Vec<Fact<'static>> {
     let mut facts =
-        vec![("size", format!("{} ({} bytes)", output::bytes(saved.bytes), saved.bytes))];
+        vec![("size", format!("{} ({} bytes)", output::size(saved.bytes), saved.bytes))];
     if let Some(compression) = saved.packed {
         let kind = compression.kind.as_str();
         let level = compression.level;
-        let original_size = output::bytes(compression.snapshot_bytes);
+        let original_size = output::size(compression.snapshot_bytes);
         facts.push(("format", format!("{kind}, zstd level {level}, from {original_size}")));
     }
 

@@ -120,7 +120,7 @@ pub fn finish(
         _ => format!(
             "Snapshot saved at {}\nrevision: {revision}\nsize: {} ({bytes} bytes)\netcd's embedded SHA-256 checksum: {digest}\n",
             escape(&output.path.display().to_string()),
-            output::bytes(*bytes)
+            output::size(*bytes)
         ),
     }))
 }

@@ -33,7 +33,7 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
     for one in backups {
         let verified = one.verified.map(|time| time.whole());
         let verified = if one.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
-        let numbers = [or_dash(one.revision), or_dash(one.keys), output::bytes(one.bytes)];
+        let numbers = [or_dash(one.revision), or_dash(one.keys), output::size(one.bytes)];
         table.row([&cells(&args.dir, one)[..], &numbers, &[verified]].concat());
     }
     let text = match context.global.format {

@@ -49,7 +49,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
 
 fn render(format: Format, answered: &Answered<Status>) -> Result<String> {
     let status = &answered.answer;
-    let (hash, size) = (format!("{:x}", status.hash), output::bytes(status.total_size));
+    let (hash, size) = (format!("{:x}", status.hash), output::size(status.total_size));
     let (revision, keys) = (status.revision.to_string(), status.total_key.to_string());
     let version = output::escape(&status.version);
     Ok(match format {

@@ -21,7 +21,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, say},
     input,
-    output::{self, Table, bytes, shown_key},
+    output::{self, Table, shown_key},
 };
 
 /// The first keys of a list have a row each, even if their figures are equal.
@@ -113,7 +113,7 @@ pub(super) fn usage(
         if size > 0 || output::is_verbose() {
             let records =
                 records.map(|count| format!(" ({})", counted(count, "record", "records")));
-            text += &format!("{:>10}  {what}{}\n", bytes(size), records.unwrap_or_default());
+            text += &format!("{:>10}  {what}{}\n", output::size(size), records.unwrap_or_default());
         }
     }
     text.extend(predictions(prediction, is_data_dir).iter().map(|line| output::wrapped("", line)));
@@ -126,9 +126,9 @@ fn predictions(prediction: &Prediction, is_data_dir: bool) -> Vec<String> {
     let line = |what: &str, after: &After| {
         format!(
             "{what} would free {} and leave {} ({} with `etcdsnap {command}`).",
-            bytes(prediction.bytes.saturating_sub(after.defragmented_bytes)),
-            bytes(after.defragmented_bytes),
-            bytes(after.compacted_bytes)
+            output::size(prediction.bytes.saturating_sub(after.defragmented_bytes)),
+            output::size(after.defragmented_bytes),
+            output::size(after.compacted_bytes)
         )
     };
     let compaction = match &prediction.compaction {
@@ -137,7 +137,7 @@ fn predictions(prediction: &Prediction, is_data_dir: bool) -> Vec<String> {
                 "Compacting to revision {} would remove {} ({}). Defragmenting after that",
                 of.revision,
                 counted(of.records_removed, "record", "records"),
-                bytes(of.bytes_removed)
+                output::size(of.bytes_removed)
             ),
             &of.after,
         ),
@@ -164,7 +164,7 @@ fn prefixes(top: &Top, hex: bool) -> Vec<(String, &Sums)> {
 fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
     let total = format!(
         "{} in {}, {} at revision {}, {}",
-        bytes(top.bytes.total),
+        output::size(top.bytes.total),
         counted(top.pages.total, "page", "pages"),
         counted(top.keys, "key", "keys"),
         top.revision,
@@ -176,11 +176,11 @@ fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
     text += "\nSpace by prefix:\n     TOTAL       LIVE      KEYS  PREFIX\n";
     for (name, sums) in prefixes(top, hex) {
         let name = if name.is_empty() { "(no prefix)" } else { &name };
-        let (all, live) = (bytes(sums.bytes), bytes(sums.live_bytes));
+        let (all, live) = (output::size(sums.bytes), output::size(sums.live_bytes));
         text += &format!("{all:>10} {live:>10} {:>9}  {name}\n", sums.keys);
     }
 
-    let largest = key_rows(&top.largest, hex, |key| bytes(key.value_bytes));
+    let largest = key_rows(&top.largest, hex, |key| output::size(key.value_bytes));
     let rewritten = key_rows(&top.rewritten, hex, |key| key.version.to_string());
     text += &format!("\nLargest values:\n{}", largest.concat());
     text += &format!("\nKeys with the most writes since their creation:\n{}", rewritten.concat());

@@ -85,7 +85,7 @@ pub struct Summary<'l> {
 pub fn describe_speed(bytes: u64, elapsed: Option<Duration>) -> String {
     let Some(seconds) = elapsed.map(|it| it.as_secs_f64()) else { return String::new() };
     let decimals = if seconds < 1.0 { 3 } else { 1 };
-    let rate = output::bytes((bytes as f64 / seconds) as u64);
+    let rate = output::size((bytes as f64 / seconds) as u64);
     format!(" in {seconds:.decimals$} s, {rate}/s")
 }
 

@@ -91,7 +91,7 @@ impl fmt::Display for ProcessExit {
             Self::Signal { number: 9, memory_limit_bytes: Some(limit) } => write!(
                 f,
                 "was killed by signal 9, possibly for exceeding the unit's memory limit of {}",
-                output::bytes(limit)
+                output::size(limit)
             ),
             Self::Signal { number, .. } => write!(f, "was killed by signal {number}"),
             Self::OutOfMemory => f.write_str("was killed because it ran out of memory"),

@@ -18,7 +18,7 @@ mod wrap;
 
 pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use coverage::{covered_range, unexpected_gaps};
-pub use etcdsnap_engine::internal::text::{size as bytes, visible};
+pub use etcdsnap_engine::internal::text::{size, visible};
 pub use findings::{
     explanation, finding, finding_message, findings, main_findings, merged_findings, plain_message,
     unnamed, with_hints_and_code,

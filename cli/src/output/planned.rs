@@ -4,13 +4,13 @@ use std::path::Path;
 
 use etcdsnap_engine::jobs::Planned;
 
-use super::{bytes, escape, is_verbose};
+use super::{escape, is_verbose, size};
 
 /// Formats the files and the space, one per line.
 pub fn render_planned_files(planned: &Planned) -> String {
     let mut text = String::new();
     for (path, length) in &planned.files {
-        text += &format!("{:>10}  {}\n", bytes(*length), shown(path));
+        text += &format!("{:>10}  {}\n", size(*length), shown(path));
     }
     text + &render_space(planned)
 }
@@ -24,10 +24,10 @@ pub fn render_planned_space(planned: &Planned) -> String {
 fn render_space(planned: &Planned) -> String {
     let mut text = String::new();
     for space in &planned.space {
-        let available = space.available.map_or_else(|| "an unknown amount".to_owned(), bytes);
+        let available = space.available.map_or_else(|| "an unknown amount".to_owned(), size);
         text += &format!(
             "space: {} needed, {available} free on the filesystem containing {}\n",
-            bytes(space.needed),
+            size(space.needed),
             shown(&space.path)
         );
     }

@@ -102,7 +102,7 @@ fn render(defragmented: &Defragmented, format: Format) -> Result<String> {
         ("Revision", revision.to_string()),
         ("Consistent index", consistent_index.map(|index| index.to_string()).unwrap_or_default()),
     ];
-    let sizes = format!("from {} to {}", output::bytes(*source_bytes), output::bytes(*bytes));
+    let sizes = format!("from {} to {}", output::size(*source_bytes), output::size(*bytes));
     Ok(match format {
         Format::Simple if *dry_run => format!("would defragment {path} {sizes}\n{DRY_RUN}"),
         Format::Simple => format!("defragmented {path} {sizes}\n"),

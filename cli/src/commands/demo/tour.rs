@@ -116,7 +116,7 @@ fn tree(text: &mut String, root: &Path, directory: &Path) -> Result<()> {
             let shown = path.strip_prefix(root).unwrap_or(&path);
             *text += &format!(
                 "{:>10}  {}\n",
-                crate::output::bytes(entry.metadata()?.len()),
+                crate::output::size(entry.metadata()?.len()),
                 shown.display()
             );
         }

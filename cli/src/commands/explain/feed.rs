@@ -56,7 +56,7 @@ impl<'u> Feed<'u> {
         Ok(exceeded.map(|most_bytes| {
             format!(
                 "stopped at the limit of {}, because the log may be endless or a decompression bomb; {}",
-                output::bytes(most_bytes),
+                output::size(most_bytes),
                 hint::said(Hint::MostBytes)
             )
         }))

@@ -12,7 +12,7 @@ use crate::{
     args::{Format, kube},
     commands::top::{last_compaction, say_salvaged_sizes, usage},
     exit::Answer,
-    output::{self, bytes, escape, shown_key},
+    output::{self, escape, shown_key},
 };
 
 /// Prints how much space resources, namespaces and objects use.
@@ -33,7 +33,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
 
 fn text(top: &Top, state: &StateRead) -> String {
     let is_data_dir = state.report.is_some() && state.path.is_dir();
-    let (size, revision) = (bytes(top.bytes.total), top.revision);
+    let (size, revision) = (output::size(top.bytes.total), top.revision);
     let total =
         format!("{size} at revision {revision}, {}", last_compaction(state, top.compact_revision));
     let mut text = output::wrapped("", &total)
@@ -56,7 +56,10 @@ fn text(top: &Top, state: &StateRead) -> String {
     text += "\nWrites by client since the last compaction:\n   WRITTEN    WRITES  CLIENT\n";
     for Writer { manager, writes, bytes: written, resource, .. } in top.writers.iter().flatten() {
         let (manager, resource) = (escape(manager), escape(resource));
-        text += &format!("{:>10} {writes:>9}  {manager}, most often {resource}\n", bytes(*written));
+        text += &format!(
+            "{:>10} {writes:>9}  {manager}, most often {resource}\n",
+            output::size(*written)
+        );
     }
     text
 }
@@ -74,7 +77,8 @@ fn sums<'s>(
 }
 
 fn line(name: &str, sums: &Sums) -> String {
-    let (all, history) = (bytes(sums.bytes), bytes(sums.superseded_bytes + sums.deleted_bytes));
+    let (all, history) =
+        (output::size(sums.bytes), output::size(sums.superseded_bytes + sums.deleted_bytes));
     format!("{all:>10} {history:>10} {:>9}  {name}\n", sums.keys)
 }
 
@@ -84,7 +88,7 @@ fn object(of: &Object) -> String {
         (resource, "") => escape(&format!("{resource}/{}", of.name)),
         (resource, namespace) => escape(&format!("{resource}/{} -n {namespace}", of.name)),
     };
-    let managed = of.managed_fields_bytes.map_or_else(|| "?".to_owned(), bytes);
-    let (all, newest) = (bytes(of.bytes), bytes(of.value_bytes));
+    let managed = of.managed_fields_bytes.map_or_else(|| "?".to_owned(), output::size);
+    let (all, newest) = (output::size(of.bytes), output::size(of.value_bytes));
     format!("{all:>10} {:>9} {newest:>10} {managed:>10}  {name}\n", of.records)
 }

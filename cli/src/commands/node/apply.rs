@@ -288,8 +288,7 @@ impl Applying<'_> {
 
     fn show(&self, next: &NextData, assessment: &LossAssessment) {
         let (console, restored) = (self.console, &next.staged.restored);
-        let (keys, size) =
-            (counted(restored.keys, "key", "keys"), output::bytes(restored.db_bytes));
+        let (keys, size) = (counted(restored.keys, "key", "keys"), output::size(restored.db_bytes));
         console.say(
             "new data: ",
             &format!("revision {} of {}; {keys}, {size}", next.staged.revision, next.origin),

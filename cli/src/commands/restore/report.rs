@@ -175,7 +175,7 @@ fn describe_new_data_dirs(restored: &Restored, elapsed: Option<Duration>) -> Vec
 
     if elapsed.is_some() || output::is_verbose() {
         let speed = describe_speed(restored.db_bytes, elapsed);
-        facts.push(("db size", output::bytes(restored.db_bytes) + &speed));
+        facts.push(("db size", output::size(restored.db_bytes) + &speed));
     }
     if output::is_verbose() {
         facts.push(("cluster", restored.cluster_id.to_string()));

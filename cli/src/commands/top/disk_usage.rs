@@ -2,7 +2,7 @@
 
 use etcdsnap_engine::{finding::counted, jobs::top::DiskUsage};
 
-use crate::output::{Table, bytes, escape, wrapped};
+use crate::output::{Table, escape, size, wrapped};
 
 const LARGE_WAL: &str = "The WAL takes most of the space. etcd keeps every segment since its last raft snapshot, and the newest --max-wals segments. \
     To keep fewer, restart etcd with lower values for --snapshot-count and --max-wals. Never delete segments by hand.";
@@ -16,7 +16,7 @@ struct UsageRow {
 pub fn simple(disk: &DiskUsage) -> String {
     let mut text = "\nDisk space of the member's files:\n".to_owned();
     text.extend(
-        rows(disk).iter().map(|row| format!("{:>10}  {}\n", bytes(row.bytes), escape(&row.what))),
+        rows(disk).iter().map(|row| format!("{:>10}  {}\n", size(row.bytes), escape(&row.what))),
     );
     text + &advice(disk)
 }
