@@ -254,7 +254,7 @@ impl Recovering<'_> {
         let done = found
             .nodes(cluster, manifests, &context.ui)
             .inspect_err(restore::print_keys_with_missing_lease)?;
-        let next = self.others(&done.restored) + &nodes::render_remaining_steps(&done.nodes);
+        let next = self.others(&done.restored) + &nodes::render_remaining_steps(&done);
         let summary = self.summary_of_data_dirs(&done.restored, next);
         restore::render_answer(context, &done.restored, &self.json(&done), summary)
     }

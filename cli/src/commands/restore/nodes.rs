@@ -7,7 +7,7 @@ use anyhow::Result;
 use etcdsnap_engine::{
     jobs::{
         restore,
-        restore_nodes::{self, Given, Node, Nodes, Options, Step, VerifiedPlan},
+        restore_nodes::{self, Given, Node, Nodes, Options, RestoredNodes, Step, VerifiedPlan},
     },
     manifest::Change,
     staging::Owner,
@@ -75,7 +75,7 @@ pub fn restore_from_manifests(
     let result = restore_nodes::restore(&args.path, &options, &context.ui)
         .inspect_err(print_keys_with_missing_lease)?;
 
-    let next_steps = render_remaining_steps(&result.nodes);
+    let next_steps = render_remaining_steps(&result);
     let summary = summarize_restore(&result.restored, started, next_steps);
     render_answer(context, &result.restored, &result, summary)
 }
@@ -137,8 +137,16 @@ pub fn unit_or_manifest_path_on_node(cluster: &Nodes) -> String {
     }
 }
 
-pub fn render_remaining_steps(cluster: &Nodes) -> String {
-    let mut text = render_manifests(cluster);
+pub fn render_remaining_steps(result: &RestoredNodes) -> String {
+    let cluster = &result.nodes;
+    let mut text = String::new();
+    if result.restored.dry_run {
+        let paths = cluster.nodes.iter().flat_map(Node::new_files);
+        let paths = Vec::from_iter(paths.map(|path| escape(&path.display().to_string())));
+        text += &wrapped("would also write: ", &paths.join(", "));
+    }
+
+    text += &render_manifests(cluster);
     text += "What is left to do:\n";
     text += &render_numbered_steps(&cluster.next);
 

@@ -110,6 +110,26 @@ fn the_new_manifest_is_shown_only_if_a_step_installs_it() {
 }
 
 #[test]
+fn a_dry_run_names_the_copies_that_no_step_installs() {
+    let unit = "[Service]\nExecStart=/usr/bin/etcd --config-file @/etcd.yml\n";
+    let config = "name: db1\ndata-dir: '@/data'\ninitial-advertise-peer-urls: http://a:1\n";
+    let dir = node(&[("etcd.service", unit), ("etcd.yml", config)]);
+    let dir = dir.path();
+    let restore = "restore three.db --manifest etcd.service";
+    let copies = ["data-restored.service", "data-restored.yaml"];
+
+    let dry_run = format!("{restore} --dry-run");
+    let (told, files) = (shown(dir, &dry_run, 0), said(dir, &dry_run, 0)["files"].to_string());
+    for copy in copies {
+        assert!(told.contains(copy) && files.contains(copy), "{told}\n{files}");
+        assert!(!dir.join(copy).exists());
+    }
+
+    shown(dir, restore, 0);
+    assert!(copies.iter().all(|copy| dir.join(copy).exists()));
+}
+
+#[test]
 fn settings_that_cannot_be_followed_are_refused() {
     for (unit, cause) in [
         ("Environment=ETCD_DATA_DIR=@/a\nExecStart=/usr/bin/etcd --data-dir @/a", "both set"),

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::{
-    base::finding::{Code, Finding, Purpose},
+    base::finding::{Finding, Purpose},
     base::progress::Progress,
     error::Error,
     formats::bolt::{Db, Passes},
@@ -101,8 +101,7 @@ pub fn status(
                     (count(&db)?, findings)
                 }
             };
-        // The state reports a lost commit, and as damage.
-        findings.retain(|finding| finding.code != Code::TornMeta || input.lost_commit().is_none());
+        input.remove_duplicate_torn_meta(&mut findings);
         let status = Status {
             hash: numbers.hash,
             revision: numbers.revision,

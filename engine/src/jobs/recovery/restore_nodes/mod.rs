@@ -188,6 +188,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// The paths of the new manifest, and of the copies of the files that it names.
+    pub fn new_files(&self) -> impl Iterator<Item = PathBuf> {
+        self.files().map(|(path, _)| path)
+    }
+
     /// The copies, each with the path that it is written to.
     fn files(&self) -> impl Iterator<Item = (PathBuf, &Copied)> {
         let base = self.new_manifest.with_extension("");
@@ -397,6 +402,8 @@ pub(crate) fn restore_with(
     }
     let mut restored = restore(&restoring)?;
     nodes.update_from(&restored);
+    let copies = nodes.nodes.iter().flat_map(Node::files);
+    restored.planned.files.extend(copies.map(|(path, copy)| (path, copy.text.len() as u64)));
     if nodes.nodes.iter().all(|node| node.old_wal_dir.is_some()) {
         // The steps move it.
         restored.findings.retain(|finding| finding.code != Code::OldWalDir);
