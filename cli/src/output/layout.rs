@@ -3,10 +3,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use textwrap::core::display_width;
+
 use super::{
     notices::held_rows,
     terminal::{Tone, coloured, columns, error_columns},
-    wrap::{width, within, wrapped},
+    wrap::{within, wrapped},
 };
 
 /// The height of a usual terminal.
@@ -108,7 +110,7 @@ pub fn side_by_side(rows: &[(&str, [String; 2])]) -> String {
         for row in 0..height {
             let label = if row == 0 { label } else { "" };
             let (left, right) = (left.next().unwrap_or_default(), right.next().unwrap_or_default());
-            let padding = " ".repeat(cell_width.saturating_sub(width(left)) + GAP);
+            let padding = " ".repeat(cell_width.saturating_sub(display_width(left)) + GAP);
             text += format!("{label:label_width$}{left}{padding}{right}").trim_end();
             text.push('\n');
         }
@@ -144,14 +146,16 @@ pub fn command_line(first: &str, command: &str) -> String {
 
 /// Like [`command_line`], for a terminal with this number of `columns`.
 pub(super) fn command_within(first: &str, command: &str, columns: Option<usize>) -> String {
-    let Some(columns) = columns.filter(|columns| width(first) + width(command) > *columns) else {
+    let Some(columns) =
+        columns.filter(|columns| display_width(first) + display_width(command) > *columns)
+    else {
         return format!("{first}{command}\n");
     };
-    let indent = " ".repeat((width(first) + 2).min(columns / 4));
+    let indent = " ".repeat((display_width(first) + 2).min(columns / 4));
     let mut lines = first.to_owned();
-    let mut used = width(first);
+    let mut used = display_width(first);
     for (number, part) in split_before_flags(command).into_iter().enumerate() {
-        if number > 0 && used + width(part) + "  \\".len() > columns {
+        if number > 0 && used + display_width(part) + "  \\".len() > columns {
             lines += &format!(" \\\n{indent}");
             used = indent.len();
         } else if number > 0 {
@@ -159,7 +163,7 @@ pub(super) fn command_within(first: &str, command: &str, columns: Option<usize>)
             used += 1;
         }
         lines += part;
-        used += width(part);
+        used += display_width(part);
     }
     lines + "\n"
 }

@@ -1,6 +1,6 @@
 //! Wraps sentences to the width of the terminal.
 
-use unicode_width::UnicodeWidthStr as _;
+use textwrap::{Options, WordSplitter, core::display_width};
 
 use super::terminal::{Tone, coloured, columns, error_coloured, error_columns};
 
@@ -46,37 +46,18 @@ fn parts(line: &str) -> (&str, Tone, &str) {
 
 /// Like [`wrapped`], with a given width.
 pub fn within(first: &str, text: &str, columns: Option<usize>) -> String {
-    let Some(columns) = columns else { return format!("{first}{text}\n") };
-    let indent = width(first).min(columns / 2);
-    let mut out = first.to_owned();
-    let mut used = width(first);
-    let mut empty = true;
-    for word in text.split(' ') {
-        let wide = width(word);
-        if !empty && used + 1 + wide > columns {
-            out.push('\n');
-            out.push_str(&" ".repeat(indent));
-            used = indent;
-            empty = true;
-        }
-        if !empty {
-            out.push(' ');
-            used += 1;
-        }
-        out.push_str(word);
-        used += wide;
-        empty = false;
-    }
-    out.push('\n');
-    out
-}
-
-/// Returns the width of `text` in columns, without the escape sequences of colours.
-pub(super) fn width(text: &str) -> usize {
-    let mut parts = text.split('\x1b');
-    let plain = parts.next().unwrap_or_default().width();
-    plain
-        + parts.map(|part| part.split_once('m').map_or(0, |(_, rest)| rest.width())).sum::<usize>()
+    // `textwrap` would drop `first` before an empty text.
+    let Some(columns) = columns.filter(|_| !text.is_empty()) else {
+        return format!("{first}{text}\n");
+    };
+    let indent = " ".repeat(display_width(first).min(columns / 2));
+    // A word is never split, because it may be a path or a flag.
+    let options = Options::new(columns)
+        .initial_indent(first)
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation);
+    textwrap::fill(text, options) + "\n"
 }
 
 #[cfg(test)]
@@ -90,6 +71,8 @@ mod tests {
         let expected =
             "  note: entry 19 is\n        included: a\n        client may know\n        it\n";
         assert_eq!(within("  note: ", text, Some(24)), expected);
+        assert_eq!(within("  note: ", "", Some(24)), "  note: \n");
+        assert_eq!(within("", "use --data-dir", Some(12)), "use\n--data-dir\n");
         // A word that is wider than the terminal is not broken, because it may be a path.
         assert_eq!(within("", "a /var/lib/etcd/member b", Some(6)), "a\n/var/lib/etcd/member\nb\n");
         assert_eq!(
