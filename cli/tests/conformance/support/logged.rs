@@ -13,6 +13,7 @@ use etcdsnap_engine::pb::requestpb::InternalRaftRequest;
 use etcdsnap_engine::schema::{MetaRecords, Store};
 use etcdsnap_engine::wal::{Log, Segment, SegmentName};
 use prost::Message as _;
+use prost::encoding::decode_varint;
 
 use crate::support::peers::Line;
 
@@ -176,14 +177,14 @@ fn request(fields: impl Iterator<Item = u64>) -> Vec<u64> {
 fn fields(mut bytes: &[u8]) -> Result<Vec<(u64, u64)>> {
     let mut found = Vec::new();
     while !bytes.is_empty() {
-        let key = varint(&mut bytes)?;
+        let key = decode_varint(&mut bytes)?;
         let value = match key & 7 {
-            0 => varint(&mut bytes)?,
+            0 => decode_varint(&mut bytes)?,
             kind @ (1 | 2 | 5) => {
                 let len = match kind {
                     1 => 8,
                     5 => 4,
-                    _ => usize::try_from(varint(&mut bytes)?)?,
+                    _ => usize::try_from(decode_varint(&mut bytes)?)?,
                 };
                 bytes = bytes.get(len..).context("a field that is cut short")?;
                 0
@@ -193,17 +194,4 @@ fn fields(mut bytes: &[u8]) -> Result<Vec<(u64, u64)>> {
         found.push((key >> 3, value));
     }
     Ok(found)
-}
-
-fn varint(bytes: &mut &[u8]) -> Result<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (first, rest) = bytes.split_first().context("a varint that is cut short")?;
-        *bytes = rest;
-        value |= u64::from(first & 0x7f) << shift;
-        if first & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    anyhow::bail!("a varint of more than ten bytes")
 }

@@ -2,7 +2,7 @@
 
 use super::record::{agrees, offset_of, revision};
 use crate::{
-    formats::pb::wire::KeyValueRef,
+    formats::{pb::wire::KeyValueRef, protobuf},
     keyspace::schema::{RecordKey, revision::REVISION_LEN},
 };
 
@@ -28,10 +28,10 @@ pub(super) fn partial(bytes: &[u8]) -> Option<Partial<'_>> {
         if field <= last || !(varint || matches!(tag, 0x0a | 0x2a)) || last == 0 && tag != 0x0a {
             return if last == 0 { None } else { done(true) };
         }
-        let Some((number, len)) = number(bytes.get(at + 1..).unwrap_or_default()) else {
+        let Some((number, rest)) = protobuf::varint(bytes.get(at + 1..).unwrap_or_default()) else {
             return if last == 0 { None } else { done(false) };
         };
-        let next = at + 1 + len;
+        let next = bytes.len() - rest.len();
         if varint {
             match field {
                 2 => kv.create_revision = number.cast_signed(),
@@ -42,7 +42,6 @@ pub(super) fn partial(bytes: &[u8]) -> Option<Partial<'_>> {
             at = next;
         } else {
             let wanted = usize::try_from(number).ok()?;
-            let rest = bytes.get(next..).unwrap_or_default();
             let there = rest.get(..wanted.min(rest.len())).unwrap_or_default();
             if field == 1 {
                 if there.len() < wanted || wanted == 0 {
@@ -59,17 +58,6 @@ pub(super) fn partial(bytes: &[u8]) -> Option<Partial<'_>> {
         }
         last = field;
     }
-}
-
-fn number(bytes: &[u8]) -> Option<(u64, usize)> {
-    let mut value = 0_u64;
-    for (place, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f).checked_shl(7 * place as u32)?;
-        if *byte < 0x80 {
-            return Some((value, place + 1));
-        }
-    }
-    None
 }
 
 /// Returns all records in `bytes`: the offset of each, followed by the result of [`fragment`].

@@ -1,7 +1,7 @@
 //! Checks whether bytes are a record of the bucket `key`, wherever they were found.
 
 use crate::{
-    formats::{bolt::Item, pb::wire::KeyValueRef},
+    formats::{bolt::Item, pb::wire::KeyValueRef, protobuf},
     keyspace::schema::{RecordKey, Revision},
 };
 
@@ -90,16 +90,9 @@ pub(super) fn user_key(value: &[u8]) -> Option<Vec<u8>> {
 pub(super) fn stored_key(value: &[u8]) -> Option<&[u8]> {
     let kv = KeyValueRef::decode(value).map(|kv| kv.key).ok();
     let kv = kv.or_else(|| {
-        let (tag, rest) = value.split_first()?;
-        let (len, rest) = rest.split_first()?;
-        // The length of a key with 128 bytes or more takes two bytes.
-        let (len, rest) = match (len, rest.split_first()) {
-            (low, Some((high, rest))) if *low >= 0x80 && *high < 0x80 => {
-                (usize::from(low & 0x7f) | usize::from(*high) << 7, rest)
-            }
-            (len, _) => (usize::from(*len), rest),
-        };
-        (*tag == 0x0a).then(|| rest.get(..len)).flatten()
+        // The key is field 1, so the message begins with its tag.
+        let (len, rest) = protobuf::varint(value.strip_prefix(&[0x0a])?)?;
+        rest.get(..usize::try_from(len).ok()?)
     });
     kv.filter(|key| !key.is_empty())
 }
@@ -111,7 +104,20 @@ pub(super) fn offset_of(file: &[u8], slice: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::has_hole;
+    use super::{has_hole, stored_key};
+
+    #[test]
+    fn a_key_of_any_length_is_read_from_a_cut_record() {
+        for len in [1, 128, 20_000] {
+            let key = vec![b'k'; len];
+            let mut value = vec![0x0a];
+            prost::encoding::encode_varint(len as u64, &mut value);
+            value.extend(&key);
+            // The record ends after the tag of the next field.
+            value.push(0x10);
+            assert_eq!(stored_key(&value), Some(key.as_slice()), "{len}");
+        }
+    }
 
     #[test]
     fn a_hole_may_end_after_the_value() {
