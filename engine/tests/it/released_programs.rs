@@ -39,7 +39,7 @@ fn every_documented_program_of_the_last_release_is_compiled_unchanged() {
     assert!(this_file.contains(&format!("/testdata/{PROGRAMS}\"]")));
     for (checksum, name) in recorded {
         let digest = Sha256::digest(fs::read(testdata.join(PROGRAMS).join(name)).unwrap());
-        let digest = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
+        let digest = hex::encode(digest);
         assert_eq!(digest, checksum, "{name} was edited");
         let module = format!("mod {};", name.strip_suffix(".rs").unwrap());
         assert!(this_file.contains(&module), "{name} is not compiled");

@@ -140,15 +140,14 @@ fn page_is_bbolts(file: &Path, id: &str) -> Result<()> {
     let overflow: i64 = field("Overflow pages:")?.parse()?;
     ensure!(overflow == int(&is["header"]["overflow"])?, "{is}\n{theirs}");
     ensure!(field("Item Count:")? == list(&is["elements"]).len().to_string(), "{is}\n{theirs}");
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     for element in list(&is["elements"]) {
         let key = bytes(&text(&element["keyBase64"]))?;
         // bbolt prints keys that are text without changes.
-        let shown = [hex(&key), String::from_utf8_lossy(&key).into_owned()];
+        let shown = [hex::encode(&key), String::from_utf8_lossy(&key).into_owned()];
         let value = match (&element["child"], &element["bucketRoot"]) {
             (child, _) if !child.is_null() => format!("<pgid={}>", int(child)?),
             (_, root) if !root.is_null() => format!("<pgid={},seq=0>", int(root)?),
-            _ => hex(&bytes(&text(&element["valueBase64"]))?),
+            _ => hex::encode(bytes(&text(&element["valueBase64"]))?),
         };
         let found = theirs.lines().any(|line| {
             line.split_once(": ").is_some_and(|(key, rest)| {

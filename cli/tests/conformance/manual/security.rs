@@ -133,11 +133,11 @@ fn shows(desk: &Desk, script: &str, secret: &str) -> Result<(i32, bool)> {
     let ran = desk.run(script)?;
     let said = (ran.stdout_text() + &ran.stderr_text()).to_lowercase();
     ensure!(!said.contains("usage:"), "{ran}");
-    let hex = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     let base64 =
         (0..3).map(|skip| STANDARD.encode(&secret[skip..][..(secret.len() - skip) / 3 * 3]));
-    let is_shown =
-        base64.chain([secret.to_owned(), hex]).any(|form| said.contains(&form.to_lowercase()));
+    let is_shown = base64
+        .chain([secret.to_owned(), hex::encode(secret)])
+        .any(|form| said.contains(&form.to_lowercase()));
     Ok((ran.code.context("it was killed")?, is_shown))
 }
 

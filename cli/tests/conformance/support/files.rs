@@ -111,7 +111,7 @@ fn each_piece(path: &Path, mut read: impl FnMut(&[u8])) -> Result<()> {
 pub fn sha256(path: &Path) -> Result<String> {
     let mut hasher = Sha256::new();
     each_piece(path, |piece| hasher.update(piece))?;
-    Ok(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(hasher.finalize()))
 }
 
 /// Returns the names in `dir`, sorted.

@@ -481,8 +481,7 @@ fn every_type_of_page_can_be_shown() {
     assert!(!unused["elements"].as_array().unwrap().is_empty(), "what it held before is shown");
     for shown in [&meta, &first, &rest, &unused] {
         let at = shown["offset"].as_u64().unwrap() as usize;
-        let hex: String = bytes[at..at + PAGE].iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(shown["hex"], hex);
+        assert_eq!(shown["hex"], hex::encode(&bytes[at..at + PAGE]));
     }
     let (code, _) = page(&snapshot, bytes.len() as u64 / PAGE as u64);
     assert_eq!(code, Some(2), "there is no such page");

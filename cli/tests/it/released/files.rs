@@ -56,7 +56,7 @@ impl Stored {
     fn assert_unpacks(&self, input: &str, plain: &str) {
         self.run(0, &format!("convert {input} unpacked.db"));
         let digest = Sha256::digest(self.read("unpacked.db"));
-        let digest = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
+        let digest = hex::encode(digest);
         let recorded = String::from_utf8(self.read("plain.sha256")).unwrap();
         assert!(recorded.contains(&format!("{digest}  {plain}\n")), "{input}: {digest}");
     }

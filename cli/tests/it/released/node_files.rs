@@ -28,11 +28,7 @@ fn stored_node_files_fit_their_backup_and_give_the_files_of_the_node() {
         for line in release.lines("node-files/files.sha256") {
             let (recorded, name) = line.split_once("  ").unwrap();
             let digest = Sha256::digest(fs::read(blank.path().join(name)).unwrap());
-            assert_eq!(
-                String::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))),
-                recorded,
-                "{name}"
-            );
+            assert_eq!(hex::encode(digest), recorded, "{name}");
         }
     }
 }

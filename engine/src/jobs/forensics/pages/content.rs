@@ -50,7 +50,7 @@ pub struct PageContent {
     /// The elements. A free page still has its old ones.
     pub elements: Vec<Element>,
     /// The raw bytes, without those of overflow pages. JSON has them in hex.
-    #[serde(rename = "hex", serialize_with = "hex")]
+    #[serde(rename = "hex", serialize_with = "in_hex")]
     pub bytes: Vec<u8>,
     /// Totals of the file's pages.
     #[serde(skip)]
@@ -80,9 +80,8 @@ fn usage<S: Serializer>(usage: &Option<PageUse>, serializer: S) -> Result<S::Ok,
     serializer.serialize_str(usage.map_or("unallocated", PageUse::word))
 }
 
-fn hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    serializer.serialize_str(&hex)
+fn in_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&hex::encode(bytes))
 }
 
 impl PageContent {

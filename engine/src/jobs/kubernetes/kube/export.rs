@@ -201,7 +201,7 @@ fn part(name: &str) -> String {
         let digest = Sha256::digest(name);
         part.truncate(LONGEST_NAME);
         part.push('~');
-        digest.iter().take(8).for_each(|byte| part.push_str(&format!("{byte:02x}")));
+        part.push_str(&hex::encode(&digest[..8]));
     }
     part
 }
