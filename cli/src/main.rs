@@ -9,6 +9,8 @@ mod context;
 mod exit;
 mod hint;
 mod host_guard;
+#[cfg(feature = "grpc")]
+mod http1;
 mod input;
 #[cfg(feature = "live")]
 mod live;

@@ -3,8 +3,8 @@
 use std::{
     fmt,
     fs::{self, File},
-    io::{self, Read as _, Write as _},
-    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    io,
+    os::fd::AsRawFd as _,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
@@ -13,6 +13,10 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::progress::Progress;
+use http_body_util::BodyExt as _;
+use hyper::{Method, Request, client::conn::http1::handshake};
+use hyper_util::rt::TokioIo;
+use tokio::{net::UnixStream, runtime, time::timeout};
 
 use super::peers::Peer;
 use crate::etcd::Etcd;
@@ -65,14 +69,22 @@ impl Member {
         }))
     }
 
-    /// Sends one HTTP request. etcdctl would distort the time, because it waits for a second after a refused connection.
-    fn ask(&self, request: &str, body: &str) -> io::Result<String> {
-        let mut stream = UnixStream::connect(self.socket())?;
-        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-        let head = format!("Host: localhost\r\nContent-Length: {}", body.len());
-        stream.write_all(format!("{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).map(|_| answer)
+    /// Sends one HTTP request, and returns the body of the response. etcdctl would distort the
+    /// time, because it waits for a second after a refused connection.
+    fn ask(&self, method: Method, path: &str, body: &str) -> Result<String> {
+        const PATIENCE: Duration = Duration::from_secs(2);
+
+        let request = Request::builder().method(method).uri(path).header("host", "localhost");
+        let request = request.body(body.to_owned())?;
+        let exchange = async {
+            let stream = UnixStream::connect(self.socket()).await?;
+            let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
+            tokio::spawn(connection);
+            let body = sender.send_request(request).await?.into_body().collect().await?;
+            anyhow::Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
+        };
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async { timeout(PATIENCE, exchange).await })?
     }
 
     /// etcd requires a name in the form of a host and a port.
@@ -114,7 +126,7 @@ impl Server {
     /// Waits for `/health`, which needs a leader and a read through raft.
     pub fn wait_for_health(&mut self, progress: &dyn Progress) -> Result<()> {
         self.wait(progress, |member, _| {
-            let health = member.ask("GET /health", "").unwrap_or_default();
+            let health = member.ask(Method::GET, "/health", "").unwrap_or_default();
             ensure!(!health.contains("ALARM"), "the data has an active alarm");
             Ok(health.contains(r#""health":"true""#))
         })
@@ -123,7 +135,8 @@ impl Server {
     /// Waits until the server has acknowledged a write.
     pub fn wait_for_write(&mut self, progress: &dyn Progress) -> Result<()> {
         self.wait(progress, |member, _| {
-            let answer = member.ask("POST /v3/kv/put", r#"{"key":"YmVuY2g="}"#).unwrap_or_default();
+            let answer =
+                member.ask(Method::POST, "/v3/kv/put", r#"{"key":"YmVuY2g="}"#).unwrap_or_default();
             ensure!(
                 !answer.contains("user name"),
                 "the data has auth enabled, so a write needs a password"

@@ -2,15 +2,12 @@
 
 use std::{fmt, time::Duration};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use etcdsnap_engine::{internal::node::Certificates, kube::certs::Certificate};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use hyper::Request;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::{net::TcpStream, runtime::Runtime, time::timeout};
-use tonic::{body::Body, codegen::http};
 
 use super::{
     Credential,
@@ -20,7 +17,7 @@ use super::{
     settings::Settings,
     trust::Trust,
 };
-use crate::{args::Connection, context::Context};
+use crate::{args::Connection, context::Context, http1};
 
 /// Opens connections.
 pub struct Dialer {
@@ -211,18 +208,9 @@ impl Dialer {
         self.within(Duration::from_secs(8), async {
             let stream = TcpStream::connect(address).await?;
             let connector = Trust::blind(client.map(|it| it.0.clone())).connector("http/1.1")?;
-            let (mut requests, connection) = http1::handshake(TokioIo::new(
-                connector.connect("kubernetes".try_into()?, stream).await?,
-            ))
-            .await?;
-            tokio::spawn(connection);
-            let (head, body) = requests
-                .send_request(http::Request::get(page).header("host", address).body(Body::empty())?)
-                .await?
-                .into_parts();
-            let body =
-                Limited::new(body, 1 << 20).collect().await.map_err(|error| anyhow!(error))?;
-            Ok((head.status.as_u16(), String::from_utf8_lossy(&body.to_bytes()).into_owned()))
+            let stream = connector.connect("kubernetes".try_into()?, stream).await?;
+            http1::send(stream, Request::get(page).header("host", address).body(String::new())?)
+                .await
         })
     }
 

@@ -1,19 +1,19 @@
 //! Asks an API server whether it is ready.
 
-use std::{
-    io::{BufRead as _, BufReader, Write as _},
-    net::{SocketAddr, TcpStream},
-    path::Path,
-    sync::Arc,
-    time::Duration,
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use hyper::Request;
+use tokio::{net::TcpStream, runtime, time::timeout};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{ClientConfig, RootCertStore, pki_types::ServerName},
 };
 
-use anyhow::{Context as _, Result};
-use tokio_rustls::rustls::{
-    ClientConfig, ClientConnection, RootCertStore, StreamOwned, pki_types::ServerName,
+use crate::{
+    http1,
+    tls::{certificates, provider},
 };
-
-use crate::tls::{certificates, provider};
 
 /// How long the server may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -32,15 +32,17 @@ pub fn https_status(
         .with_root_certificates(roots)
         .with_no_client_auth();
     let name = ServerName::IpAddress(address.ip().into());
-    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    let mut stream = StreamOwned::new(ClientConnection::new(Arc::new(config), name)?, stream);
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
-    )?;
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line)?;
-    let status = line.split(' ').nth(1).context("no status")?;
-    Ok(status.parse()?)
+    let request = Request::get(path)
+        .header("host", address.to_string())
+        .header("authorization", format!("Bearer {token}"))
+        .body(String::new())?;
+
+    let exchange = async {
+        let stream = TcpStream::connect(address).await?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+        http1::send(stream, request).await
+    };
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let (status, _body) = runtime.block_on(async { timeout(PATIENCE, exchange).await })??;
+    Ok(status)
 }
