@@ -5,6 +5,7 @@
 use std::{cmp::Ordering, io, net::Ipv6Addr};
 
 use anyhow::{Result, bail, ensure};
+use etcdsnap_engine::internal::url::HostPort;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpStream, UnixStream},
@@ -50,16 +51,17 @@ impl Endpoint {
             _ => bail!("endpoint {given}: the scheme must be http, https, unix or unixs"),
         };
         let is_unix = scheme.starts_with("unix");
-        let has_port =
-            address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let parts = HostPort::split(address).filter(|_| !is_unix);
         ensure!(
-            is_unix || has_port,
+            is_unix || parts.and_then(HostPort::port_number).is_some(),
             "endpoint {given:?} is missing a port (etcd's default client port is 2379)"
         );
-        let address = match address.rsplit_once(':').filter(|_| !is_unix) {
-            Some(("", port)) => format!("localhost:{port}"),
+        let address = match parts {
+            Some(HostPort { host: "", port }) => format!("localhost:{port}"),
             // Go allows brackets around any host. The system's resolver allows them only around an IPv6 address.
-            Some((host, port)) if !host.contains(':') => format!("{}:{port}", unwrapped(host)),
+            Some(HostPort { host, port }) if !host.contains(':') => {
+                format!("{}:{port}", unwrapped(host))
+            }
             _ => address.to_owned(),
         };
         Ok(Self { given: given.to_owned(), address, is_unix, has_tls })
@@ -68,7 +70,7 @@ impl Endpoint {
     /// The name that the server's certificate must have. For a unix socket, it comes from the name of the file.
     pub fn host(&self) -> &str {
         let last = self.address.rsplit('/').next().unwrap_or_default();
-        last.rsplit_once(':').map_or(last, |(host, _)| host).trim_matches(['[', ']'])
+        HostPort::split(last).unwrap_or(HostPort { host: last, port: "" }).bare_host()
     }
 
     /// Connects, without TLS.

@@ -9,6 +9,7 @@ use etcdsnap_engine::{
     internal::{
         node::{Data, Founding, LastRestore, Layout, OldDir, Voter},
         receive::Reading,
+        url::HostPort,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -657,7 +658,5 @@ pub fn have_common_url(one: &[String], other: &[String]) -> bool {
 
 /// The host in a URL, with the brackets of an IPv6 address.
 pub fn host_of(url: &str) -> Option<&str> {
-    let (_scheme, address) = url.split_once("://")?;
-    let (host, _port) = address.rsplit_once(':')?;
-    Some(host)
+    HostPort::of_url(url).map(|address| address.host)
 }

@@ -7,7 +7,10 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use super::escape::{self, Part};
+use super::{
+    HostPort,
+    escape::{self, Part},
+};
 use crate::base::collections::StableSort;
 
 /// A peer URL. Compared and sorted by its text, as etcd does.
@@ -109,10 +112,10 @@ impl PeerUrl {
 
     /// Scheme, host without brackets, and port. `None` for a Unix socket, or if the port is not a number.
     pub(crate) fn over_ip(&self) -> Option<(&str, &str, u16)> {
-        let (host, port) =
-            split_host_port(&self.host).filter(|_| self.scheme.starts_with("http"))?;
-        let text = |bytes| std::str::from_utf8(bytes).ok();
-        Some((&self.scheme, text(host)?, text(port)?.parse().ok()?))
+        let host =
+            std::str::from_utf8(&self.host).ok().filter(|_| self.scheme.starts_with("http"))?;
+        let address = HostPort::split_strictly(host)?;
+        Some((&self.scheme, address.bare_host(), address.port_number()?))
     }
 }
 
@@ -194,7 +197,9 @@ fn parse(text: &str) -> Result<PeerUrl, UrlReason> {
     }
 
     match scheme.as_str() {
-        "http" | "https" if split_host_port(&host).is_none() => Err(UrlReason::HostPort),
+        "http" | "https" if HostPort::split_strictly(&String::from_utf8_lossy(&host)).is_none() => {
+            Err(UrlReason::HostPort)
+        }
         "http" | "https" if !path.is_empty() => Err(UrlReason::Path),
         "http" | "https" | "unix" | "unixs" => {
             Ok(PeerUrl { text: printed, scheme, host, path: decoded_path })
@@ -275,30 +280,13 @@ fn is_ipv6(literal: &[u8]) -> bool {
         && parts.next().is_none_or(|zone| !zone.is_empty())
 }
 
-/// Splits `host:port` or `[host]:port` as Go's `net.SplitHostPort` does.
-fn split_host_port(host: &[u8]) -> Option<(&[u8], &[u8])> {
-    let colon = host.iter().rposition(|&byte| byte == b':')?;
-    let (name, port) = (&host[..colon], &host[colon + 1..]);
-    let name = match name.strip_prefix(b"[") {
-        Some(bracketed) => bracketed.strip_suffix(b"]")?,
-        None if name.contains(&b':') => return None,
-        None => name,
-    };
-    let is_bracket = |byte: &u8| matches!(byte, b'[' | b']');
-    if name.iter().any(is_bracket) || port.iter().any(is_bracket) {
-        return None;
-    }
-    Some((name, port))
-}
-
 /// `host:port` with the IP address in canonical form, or `None` if the host is a name. Leading zeros of a TCP port are
 /// removed.
 fn canonical_ip(host: &[u8], over_ip: bool) -> Option<String> {
-    let (name, port) = split_host_port(host).unwrap_or((host, b""));
-    let name = std::str::from_utf8(name).ok()?;
-    let address = name.trim_matches(['[', ']']).parse::<IpAddr>().ok()?.to_canonical();
-    let port = std::str::from_utf8(port).ok()?;
-    let port = if over_ip { port.trim_start_matches('0') } else { port };
+    let host = std::str::from_utf8(host).ok()?;
+    let parts = HostPort::split_strictly(host).unwrap_or(HostPort { host, port: "" });
+    let address = parts.bare_host().parse::<IpAddr>().ok()?.to_canonical();
+    let port = if over_ip { parts.port.trim_start_matches('0') } else { parts.port };
     Some(format!("[{address}]:{port}"))
 }
 
