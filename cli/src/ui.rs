@@ -151,11 +151,9 @@ impl Ui {
     /// Treats a closed terminal like Ctrl-C, unless `nohup` has started the program.
     #[cfg(feature = "serve")]
     pub fn catch_hangup(&self) -> io::Result<()> {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
+        let status = procfs::process::Process::myself().and_then(|process| process.status());
         // SIGHUP is the lowest bit.
-        if ignored.is_some_and(|mask| u64::from_str_radix(mask, 16).is_ok_and(|mask| mask & 1 == 0))
-        {
+        if status.is_ok_and(|status| status.sigign & 1 == 0) {
             signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::clone(&self.interrupt))?;
         }
         Ok(())

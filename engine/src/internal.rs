@@ -60,6 +60,10 @@ pub mod node_files {
     pub use crate::jobs::node_files::{Change, NodeFiles, Placement, Step};
 }
 
+pub mod proc {
+    pub use crate::base::os::proc::{Process, mounts};
+}
+
 pub mod receive {
     pub use crate::jobs::receive::{
         Disagreement, Expected, Reading, Received, Receiver, Sender, Transfer,
@@ -94,6 +98,10 @@ pub mod synthetic {
 
 pub mod text {
     pub use crate::base::text::{size, visible};
+}
+
+pub mod url {
+    pub use crate::base::url::HostPort;
 }
 
 pub mod writing {

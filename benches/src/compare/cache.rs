@@ -1,13 +1,9 @@
 //! Loads a file into the page cache, or evicts it. Other files stay as they are, so this needs no privileges.
 
-use std::{
-    fs::{self, File},
-    io,
-    os::unix::fs::FileExt as _,
-    path::Path,
-};
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use anyhow::{Context as _, Result, bail};
+use procfs::{FromRead as _, process::Io};
 use rustix::fs::{Advice, SeekFrom, fadvise, seek};
 use serde::{Deserialize, Serialize};
 
@@ -76,8 +72,8 @@ fn samples_come_from_disk(file: &File) -> Result<bool> {
 
 /// Returns how many bytes this thread has read from disks.
 fn bytes_from_disk() -> Result<u64> {
-    let counters = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
-    let bytes = counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok());
-    bytes
+    let counters = Io::from_file("/proc/thread-self/io").ok();
+    counters
+        .map(|counters| counters.read_bytes)
         .context("this kernel does not count reads from the disk, so a cold run cannot be verified")
 }

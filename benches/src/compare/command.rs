@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     fmt,
-    fs::{self, File},
+    fs::File,
     io::{BufRead as _, BufReader, Seek as _},
     os::unix::process::CommandExt as _,
     process::{Command, Stdio},
@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 use etcdsnap_engine::progress::Progress;
+use procfs::process::Process;
 use rustix::{
     io::retry_on_intr,
     process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid},
@@ -119,9 +120,8 @@ fn watch(pid: Pid, peak: &AtomicU64, done: &AtomicBool, progress: &dyn Progress)
 
 /// Returns the memory of a process in bytes, without mapped files, or 0 if the process has ended.
 pub fn anonymous(pid: Pid) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    let status = Process::new(pid.as_raw_nonzero().get()).and_then(|process| process.status());
+    let kib = status.ok().and_then(|status| status.rssanon);
     kib.unwrap_or_default() * 1024
 }
 

@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
+use etcdsnap_engine::internal::proc;
+use procfs::{CpuInfo, Current as _, Meminfo};
 use serde::Serialize;
 
 use super::peers::{Peers, first_line};
@@ -39,19 +41,13 @@ pub struct Machine {
 impl Machine {
     /// Describes this machine. `directory` is the working directory, and `peers` are the other programs.
     pub(super) fn here(directory: &Path, program: &Path, peers: &Peers) -> Self {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let field = |text: &str, name: &str| {
-            let line = text.lines().find(|line| line.starts_with(name))?;
-            Some(line.split_once(':')?.1.trim().to_owned())
-        };
-        let memory = field(&read("/proc/meminfo"), "MemTotal")
-            .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok());
+        let cpu = CpuInfo::current().ok().and_then(|info| info.model_name(0).map(str::to_owned));
         Self {
-            cpu: field(&read("/proc/cpuinfo"), "model name").unwrap_or_default(),
+            cpu: cpu.unwrap_or_default(),
             arch: std::env::consts::ARCH,
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            memory_bytes: memory.unwrap_or_default() * 1024,
-            kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
+            memory_bytes: Meminfo::current().map_or(0, |info| info.mem_total),
+            kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
             filesystem: filesystem(directory).unwrap_or_default(),
             disk: disk(directory),
             load_average: load_average(),
@@ -69,6 +65,7 @@ impl Machine {
 
 /// Load averages of 1, 5 and 15 minutes.
 pub fn load_average() -> Vec<f64> {
+    // `procfs` has them as `f32`, which would add digits to the JSON.
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_whitespace().take(3).filter_map(|load| load.parse().ok()).collect()
 }
@@ -76,13 +73,9 @@ pub fn load_average() -> Vec<f64> {
 /// Returns the type of the filesystem that contains `directory`: that of the longest mount point above it.
 fn filesystem(directory: &Path) -> Option<String> {
     let directory = directory.canonicalize().ok()?;
-    let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
-    let mounted = mounts.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        let (at, kind) = (words.nth(1)?, words.next()?);
-        directory.starts_with(at).then(|| (at.len(), kind.to_owned()))
-    });
-    mounted.max_by_key(|(len, _)| *len).map(|(_, kind)| kind)
+    let containing =
+        proc::mounts().into_iter().filter(|mount| directory.starts_with(&mount.mount_point));
+    containing.max_by_key(|mount| mount.mount_point.as_os_str().len()).map(|mount| mount.fs_type)
 }
 
 /// Returns the model or the name of the disk that contains `directory`.

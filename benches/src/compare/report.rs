@@ -1,9 +1,8 @@
 //! The results together with the conditions under which they hold.
 
-use std::fs;
-
 use anyhow::Result;
 use etcdsnap_engine::{progress::Progress, snapshot::Instructions};
+use procfs::{CurrentSI as _, KernelStats, process::Process};
 use serde::Serialize;
 
 use super::{Answer, Block, Options, Subject, compare, tables::Detail};
@@ -85,29 +84,14 @@ struct Ticks {
 
 impl Ticks {
     fn now() -> Option<Self> {
-        Self::parse(
-            &fs::read_to_string("/proc/stat").ok()?,
-            &fs::read_to_string("/proc/self/stat").ok()?,
-        )
-    }
-
-    /// The fields are those of proc(5).
-    fn parse(machine: &str, process: &str) -> Option<Self> {
-        let numbers = |text: &str, skipped, count| -> Option<Vec<u64>> {
-            text.split_whitespace()
-                .skip(skipped)
-                .take(count)
-                .map(|word| word.parse().ok())
-                .collect()
-        };
-        let (machine, process) =
-            (numbers(machine, 1, 8)?, numbers(process.rsplit_once(')')?.1, 11, 3)?);
-        let (&[user, nice, _, _, _, _, _, stolen], &[own, _, children]) =
-            (&machine[..], &process[..])
-        else {
-            return None;
-        };
-        Some(Self { all: machine.iter().sum(), used: user + nice + stolen, own: own + children })
+        let cpu = KernelStats::current().ok()?.total;
+        let process = Process::myself().ok()?.stat().ok()?;
+        let used = cpu.user + cpu.nice + cpu.steal?;
+        Some(Self {
+            all: used + cpu.system + cpu.idle + cpu.iowait? + cpu.irq? + cpu.softirq?,
+            used,
+            own: process.utime.checked_add_signed(process.cutime)?,
+        })
     }
 
     fn other_work_since(self, before: Self) -> Option<f64> {
@@ -124,19 +108,11 @@ mod tests {
 
     #[test]
     fn only_the_work_of_others_makes_a_machine_busy() {
-        let ticks = |machine: &str, own: &str| {
-            Ticks::parse(
-                &format!("cpu  {machine} 0 0\ncpu0 1"),
-                &format!("7 (a) b) S 1 7 7 0 -1 0 9 9 0 0 {own} 20"),
-            )
-            .unwrap()
-        };
-        let share = |machine, own| {
-            ticks(machine, own).other_work_since(ticks("0 0 0 0 0 0 0 0", "0 0 0 0"))
-        };
-        assert_eq!(share("700 0 300 0 0 0 0 0", "100 5 600 50"), Some(0.0));
-        assert_eq!(share("500 100 0 350 0 0 0 50", "100 5 300 50"), Some(0.25));
-        assert_eq!(share("9 0 0 0 0 0 0 0", "0 0 0 0"), None);
+        let boot = Ticks { all: 0, used: 0, own: 0 };
+        let share = |all, used, own| Ticks { all, used, own }.other_work_since(boot);
+        assert_eq!(share(1000, 700, 700), Some(0.0));
+        assert_eq!(share(1000, 650, 400), Some(0.25));
+        assert_eq!(share(9, 9, 0), None);
         assert!(busy_warning(0.03).is_none() && busy_warning(0.25).unwrap().contains("25%"));
         assert!(Ticks::now().is_some());
     }

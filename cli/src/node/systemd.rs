@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::time::Time;
+use procfs::{Current as _, ProcError, Uptime, process::Process};
 
 use super::{files, journal, process_exit::ProcessExit};
 
@@ -56,30 +57,20 @@ pub fn started_at(unit: &str) -> Result<Option<Time>> {
     if process.is_empty() || process == "0" {
         return Ok(None);
     }
-    let stat = match fs::read_to_string(format!("/proc/{process}/stat")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+    let stat = match Process::new(process.parse()?).and_then(|process| process.stat()) {
+        Err(ProcError::NotFound(_)) => return Ok(None),
         stat => stat?,
     };
-    let ticks = start_ticks(&stat).with_context(|| format!("/proc/{process}/stat has no start"))?;
-    let after_boot = ticks / rustix::param::clock_ticks_per_second() as f64;
-    let age = Duration::try_from_secs_f64(uptime_seconds()? - after_boot).unwrap_or_default();
+    let after_boot = stat.starttime as f64 / procfs::ticks_per_second() as f64;
+    let age =
+        Duration::try_from_secs_f64(Uptime::current()?.uptime - after_boot).unwrap_or_default();
     Ok(SystemTime::now().checked_sub(age).map(Time::from))
-}
-
-/// The 22nd field of `/proc/PID/stat`. The second is the program's name in parentheses, which may contain anything.
-fn start_ticks(stat: &str) -> Option<f64> {
-    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
-}
-
-fn uptime_seconds() -> Result<f64> {
-    let text = fs::read_to_string("/proc/uptime")?;
-    text.split(' ').next().unwrap_or_default().parse().context("/proc/uptime")
 }
 
 /// Whether the program of `unit` ends with an error of its own. One that systemd has just restarted gets a moment to do so.
 pub fn keeps_failing(unit: &str) -> Result<bool> {
     let micros: f64 = show(unit, "ExecMainStartTimestampMonotonic")?.parse().unwrap_or_default();
-    let age = uptime_seconds()? - micros / 1e6;
+    let age = Uptime::current()?.uptime - micros / 1e6;
     if age < 3.0 && show(unit, "NRestarts")? != "0" {
         std::thread::sleep(Duration::from_secs(2));
     }
@@ -247,16 +238,4 @@ fn run(program: &str, arguments: &[&str]) -> Result<String> {
         [ran.stdout, ran.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
     ensure!(ran.status.success(), "{program} {}: {}", arguments.join(" "), said.replace('\n', " "));
     Ok(out)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_start_of_a_process_is_found_after_any_name() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 95 0 0 0 3 4 0 0 20 0 1 0 123456 5939200 218";
-        assert_eq!(start_ticks(stat), Some(123_456.0));
-        assert_eq!(start_ticks("7 (a) S 1"), None);
-    }
 }

@@ -2,10 +2,7 @@
 
 use std::{fs, net::SocketAddr, time::Instant};
 
-use procfs_core::{
-    ExplicitSystemInfo, FromReadSI as _,
-    net::{TcpNetEntries, TcpNetEntry, TcpState},
-};
+use procfs::net::{TcpNetEntry, TcpState, tcp, tcp6};
 use tokio::sync::Mutex;
 
 use super::call::blocking;
@@ -54,22 +51,10 @@ async fn current_owner(peer: SocketAddr, own: SocketAddr) -> Option<u32> {
     owner(table, peer, own)
 }
 
+/// A table that cannot be read has no sockets.
 fn all_sockets() -> Vec<TcpNetEntry> {
     // A client's IPv6 socket can connect to an IPv4 address.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(fs::read);
-    tables.flat_map(|table| sockets(&table)).collect()
-}
-
-/// A table that cannot be parsed has no sockets.
-fn sockets(table: &[u8]) -> Vec<TcpNetEntry> {
-    // Only the byte order matters for this table.
-    let system = ExplicitSystemInfo {
-        boot_time_secs: 0,
-        ticks_per_second: 0,
-        page_size: 0,
-        is_little_endian: cfg!(target_endian = "little"),
-    };
-    TcpNetEntries::from_read(table, &system).map(|entries| entries.0).unwrap_or_default()
+    [tcp(), tcp6()].into_iter().flatten().flatten().collect()
 }
 
 fn owner(sockets: &[TcpNetEntry], peer: SocketAddr, own: SocketAddr) -> Option<u32> {
@@ -102,6 +87,8 @@ fn unmapped_uid() -> Option<u32> {
 mod tests {
     use std::net::{TcpListener, TcpStream};
 
+    use procfs::{FromReadSI as _, current_system_info, net::TcpNetEntries};
+
     use super::*;
 
     #[test]
@@ -112,7 +99,8 @@ mod tests {
             });
             let table = "header\n".to_owned() + &String::from_iter(lines);
             let [peer, own] = ["127.0.0.1:16", "127.0.0.1:32"].map(|it| it.parse().unwrap());
-            owner(&sockets(table.as_bytes()), peer, own)
+            let sockets = TcpNetEntries::from_read(table.as_bytes(), current_system_info());
+            owner(&sockets.unwrap().0, peer, own)
         };
         let (client, server) = ("0100007F:0010", "0100007F:0020");
         let mapped = |address: &str| format!("0000000000000000FFFF0000{address}");

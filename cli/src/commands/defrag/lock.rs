@@ -107,6 +107,6 @@ pub fn try_lock(file: &File) -> io::Result<bool> {
     }
 }
 
-pub fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
+fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     one.dev() == other.dev() && one.ino() == other.ino()
 }

@@ -1,10 +1,8 @@
 //! Finds out whether another process has a file open.
 
-use std::{fs, fs::File, io};
+use std::{fs, fs::File, io, path::Path};
 
-use etcdsnap_engine::internal::source::is_open_elsewhere;
-
-use super::lock::is_same_file;
+use etcdsnap_engine::internal::{proc::Process, source::is_open_elsewhere};
 
 /// A way to find other processes that have a file open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,17 +34,7 @@ impl Openers {
 fn is_open_in_proc(file: &File) -> io::Result<bool> {
     let wanted = file.metadata()?;
     let own_id = fs::read_link("/proc/self")?;
-    for process in fs::read_dir("/proc")?.flatten() {
-        let id = process.file_name();
-        if id == own_id.as_os_str() || !id.as_encoded_bytes().iter().all(u8::is_ascii_digit) {
-            continue;
-        }
-        // The process may have exited, or belong to another user.
-        let Ok(descriptors) = fs::read_dir(process.path().join("fd")) else { continue };
-        let mut open_files = descriptors.flatten().filter_map(|fd| fs::metadata(fd.path()).ok());
-        if open_files.any(|open_file| is_same_file(&open_file, &wanted)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let mut others = Process::all()?.filter(|process| Path::new(&process.id.to_string()) != own_id);
+    // A process that shows no files has exited, or belongs to another user.
+    Ok(others.any(|process| process.has_open(&wanted) == Some(true)))
 }

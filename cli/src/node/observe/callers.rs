@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
-    net::{IpAddr, Ipv6Addr},
+    net::{IpAddr, SocketAddr},
 };
 
-use etcdsnap_engine::ids::ClusterId;
+use etcdsnap_engine::{ids::ClusterId, internal::url::HostPort};
+use procfs::net::{tcp, tcp6};
 
 use crate::node::{
     Host,
@@ -38,13 +38,12 @@ pub(super) fn callers(host: &Host<'_>, log: &str) -> Vec<String> {
     /// More than any cluster has. A scanner may have called too.
     const MOST: usize = 9;
     let ports = Vec::from_iter(
-        host.node.peer_urls.iter().filter_map(|url| url.rsplit_once(':')?.1.parse().ok()),
+        host.node.peer_urls.iter().filter_map(|url| HostPort::split(url)?.port_number()),
     );
-    let sockets = ["tcp", "tcp6"]
-        .map(|table| fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default())
-        .concat();
-    let calling =
-        sockets.lines().filter_map(|line| caller(line, &ports)).map(|address| match address {
+    let sockets = [tcp(), tcp6()].into_iter().flatten().flatten();
+    let calling = sockets
+        .filter_map(|socket| caller(socket.local_address, socket.remote_address, &ports))
+        .map(|address| match address {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("[{address}]"),
         });
@@ -57,43 +56,28 @@ pub(super) fn callers(host: &Host<'_>, log: &str) -> Vec<String> {
     hosts.iter().filter_map(|name| host.client_url_at(name)).take(MOST).collect()
 }
 
-/// The other machine in a line of the kernel's table of sockets, if it has called one of `ports`.
-fn caller(line: &str, ports: &[u16]) -> Option<IpAddr> {
-    let mut ends = line.split_whitespace().skip(1).map(|end| end.split_once(':'));
-    let ((own, port), (other, _)) = (ends.next()??, ends.next()??);
-    if own == other || !ports.contains(&u16::from_str_radix(port, 16).ok()?) {
-        return None;
-    }
-    let words =
-        (0..other.len()).step_by(8).map(|at| u32::from_str_radix(other.get(at..at + 8)?, 16).ok());
-    let bytes = words.map(|word| word.map(u32::to_ne_bytes)).collect::<Option<Vec<_>>>()?.concat();
-    let address = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(four) => four.into(),
-        Err(_) => Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
-    };
-    (!address.is_unspecified()).then_some(address)
+/// The `remote` machine of a socket, if it has called one of `ports`.
+fn caller(local: SocketAddr, remote: SocketAddr, ports: &[u16]) -> Option<IpAddr> {
+    let address = remote.ip().to_canonical();
+    let is_other_machine = remote.ip() != local.ip() && !address.is_unspecified();
+    (is_other_machine && ports.contains(&local.port())).then_some(address)
 }
 
-#[cfg(all(test, target_endian = "little"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_another_machine_at_the_peer_port_is_a_caller() {
-        let mapped = "0000000000000000FFFF0000";
-        for (line, expected) in [
-            ("0: 0100007F:094C 0200007F:A001 06".to_owned(), Some("127.0.0.2")),
-            (format!("0: {mapped}0100007F:094C {mapped}0300007F:A001 01"), Some("127.0.0.3")),
-            ("0: 0100007F:094C 00000000:0000 0A".to_owned(), None),
-            ("0: 0100007F:094C 0100007F:A001 01".to_owned(), None),
-            ("0: 0100007F:094B 0200007F:A001 01".to_owned(), None),
-            ("sl local_address rem_address st".to_owned(), None),
+        for (local, remote, expected) in [
+            ("127.0.0.1:2380", "127.0.0.2:40961", Some("127.0.0.2")),
+            ("[::ffff:127.0.0.1]:2380", "[::ffff:127.0.0.3]:40961", Some("127.0.0.3")),
+            ("127.0.0.1:2380", "0.0.0.0:0", None),
+            ("127.0.0.1:2380", "127.0.0.1:40961", None),
+            ("127.0.0.1:2379", "127.0.0.2:40961", None),
         ] {
-            assert_eq!(
-                caller(&line, &[2380]).map(|it| it.to_string()).as_deref(),
-                expected,
-                "{line}"
-            );
+            let found = caller(local.parse().unwrap(), remote.parse().unwrap(), &[2380]);
+            assert_eq!(found.map(|it| it.to_string()).as_deref(), expected, "{local} {remote}");
         }
     }
 }

@@ -20,7 +20,9 @@ use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
     internal::{
         node::{Goal, Node, Phase},
+        proc::Process,
         shell,
+        url::HostPort,
     },
     time::Time,
 };
@@ -31,7 +33,7 @@ use super::{
     members::Member,
     observation::{
         ClientEnvironment, ControlPlane, ControlPlaneTroubleKind, EtcdLogFindings, LastRefusal,
-        NodeSettings, Observation, Probed, RejectedSetting, Reply, ServedDb, host_of,
+        NodeSettings, Observation, Probed, RejectedSetting, Reply, ServedDb,
     },
     plan::PLAYBOOK_PATH,
     requests::Verb,
@@ -212,33 +214,18 @@ fn has_newer_settings(node: &Node) -> bool {
 
 /// A host name is not resolved, so it counts as an address of this machine.
 fn lacks_every_address(urls: &[String]) -> bool {
-    let address = |url: &String| host_of(url)?.trim_matches(['[', ']']).parse().ok();
+    let address = |url: &String| HostPort::of_url(url)?.bare_host().parse().ok();
     !urls.is_empty() && urls.iter().all(|url| address(url).is_some_and(lacks_address))
 }
 
 /// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.
 fn etcdctl(node: &Node) -> Option<PathBuf> {
-    use std::os::unix::fs::MetadataExt as _;
-
     let in_image = || {
-        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-        let db = inode(&node.member_dir().join("snap/db")).filter(|_| node.unit.is_none())?;
-        let has_db = |process: &PathBuf| {
-            fs::read(process.join("comm")).is_ok_and(|name| name == b"etcd\n")
-                && fs::read_dir(process.join("fd"))
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .any(|it| inode(&it.path()) == Some(db))
-        };
-        Some(
-            fs::read_dir("/proc")
-                .ok()?
-                .flatten()
-                .map(|it| it.path())
-                .find(has_db)?
-                .join("root/usr/local/bin/etcdctl"),
-        )
+        let db =
+            node.member_dir().join("snap/db").metadata().ok().filter(|_| node.unit.is_none())?;
+        let etcd =
+            Process::named("etcd").into_iter().find(|etcd| etcd.has_open(&db) == Some(true))?;
+        Some(etcd.path("root/usr/local/bin/etcdctl"))
     };
     let installed =
         ["/usr/local/bin/etcdctl", "/usr/bin/etcdctl", "/opt/bin/etcdctl"].map(PathBuf::from);

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use etcdsnap_engine::internal::node::revision_in;
+use etcdsnap_engine::internal::{node::revision_in, proc};
 use rustix::fs::{Access, FsWord, access, statfs, statvfs};
 
 use crate::node::{
@@ -53,10 +53,11 @@ fn places(host: &Host<'_>) -> Vec<Place> {
     const USUAL: [&str; 5] = [".", "/var/tmp", "/root", "/tmp", "/run"];
     const OF_OTHER_PROGRAMS: [&str; 5] = ["/boot", "/etc", "/run", "/snap", "/var/lib"];
 
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let disks = mounts.lines().filter(|line| line.starts_with("/dev/"));
-    let points = disks
-        .filter_map(|line| line.split(' ').nth(1).map(Path::new))
+    let mounts = proc::mounts();
+    let points = mounts
+        .iter()
+        .filter(|mount| mount.mount_source.as_ref().is_some_and(|disk| disk.starts_with("/dev/")))
+        .map(|mount| mount.mount_point.as_path())
         .filter(|point| !OF_OTHER_PROGRAMS.iter().any(|other| point.starts_with(other)));
 
     let is_usable = |dir: &&Path| {

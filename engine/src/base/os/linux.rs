@@ -90,9 +90,9 @@ pub fn own_ids() -> (u32, u32) {
     (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw())
 }
 
-/// The name of a file in `/proc/locks`.
-pub fn name_in_locks(file: &Metadata) -> String {
-    format!("{:02x}:{:02x}:{}", fs::major(file.dev()), fs::minor(file.dev()), file.ino())
+/// The device of a file as `major:minor`.
+pub fn device_name(file: &Metadata) -> String {
+    format!("{}:{}", fs::major(file.dev()), fs::minor(file.dev()))
 }
 
 /// Creates a file in memory.

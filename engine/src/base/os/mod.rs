@@ -10,6 +10,7 @@ mod calls;
 mod fault;
 #[cfg(target_os = "linux")]
 mod memory;
+pub(crate) mod proc;
 #[cfg(windows)]
 mod windows;
 

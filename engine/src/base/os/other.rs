@@ -54,7 +54,7 @@ pub fn own_ids() -> (u32, u32) {
     (u32::MAX, u32::MAX)
 }
 
-pub fn name_in_locks(_: &Metadata) -> String {
+pub fn device_name(_: &Metadata) -> String {
     String::new()
 }
 

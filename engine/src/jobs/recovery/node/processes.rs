@@ -6,41 +6,30 @@ use std::{
 };
 
 use super::Node;
-use crate::base::{os::MetadataExt as _, staging::parent};
+use crate::base::{
+    os::{MetadataExt as _, proc::Process},
+    staging::parent,
+    url::HostPort,
+};
 
 /// A running program.
-pub(super) struct Process {
+pub(super) struct ServiceProcess {
     pub arguments: Vec<String>,
     /// The service that it belongs to, with `.service`.
     pub unit: Option<String>,
 }
 
 /// The processes of `program` that systemd has started. Any user or Pod may run a program of that name.
-pub(super) fn services(program: &str) -> Vec<Process> {
-    let read = |directory: &Path| {
-        // The kernel shortens the name.
-        let name = fs::read_to_string(directory.join("comm")).ok()?;
-        if name.trim_end() != program.get(..15).unwrap_or(program) {
-            return None;
-        }
-        let groups = fs::read_to_string(directory.join("cgroup")).ok()?;
-        let of_system = groups.lines().filter(|line| !line.contains("/user.slice/"));
-        Some(Process {
-            arguments: arguments_of(directory)?,
-            unit: of_system
-                .filter_map(|line| line.rsplit('/').next())
-                .find(|name| name.ends_with(".service"))
-                .map(str::to_owned),
-        })
+pub(super) fn services(program: &str) -> Vec<ServiceProcess> {
+    let read = |process: Process| {
+        let groups = process.cgroups();
+        let of_system = groups.iter().filter(|group| !group.contains("/user.slice/"));
+        let unit = of_system
+            .filter_map(|group| group.rsplit('/').next())
+            .find(|name| name.ends_with(".service"))?;
+        Some(ServiceProcess { arguments: process.arguments()?, unit: Some(unit.to_owned()) })
     };
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    all.filter_map(|entry| read(&entry.path())).filter(|process| process.unit.is_some()).collect()
-}
-
-/// The arguments of the process that has this `directory` in `/proc`.
-fn arguments_of(directory: &Path) -> Option<Vec<String>> {
-    let line = fs::read_to_string(directory.join("cmdline")).ok()?;
-    Some(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
+    Process::named(program).into_iter().filter_map(read).collect()
 }
 
 /// Whether a service of this machine runs `program`.
@@ -56,30 +45,26 @@ pub(super) struct OpenDb {
     /// The link in `/proc` through which it can be read.
     link: PathBuf,
     /// The control groups of the process.
-    groups: String,
+    groups: Vec<String>,
     /// The arguments of the process.
     arguments: Vec<String>,
 }
 
 impl OpenDb {
     pub fn is_of_unit(&self, unit: &str) -> bool {
-        self.groups.lines().any(|line| line.ends_with(&format!("/{unit}.service")))
+        self.groups.iter().any(|group| group.ends_with(&format!("/{unit}.service")))
     }
 }
 
 pub(super) fn open_dbs() -> Vec<OpenDb> {
     let mut all = Vec::new();
-    for process in fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path()) {
-        if !fs::read(process.join("comm")).is_ok_and(|name| name == b"etcd\n") {
-            continue;
-        }
-        let links = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-        for link in links.map(|entry| entry.path()) {
+    for process in Process::named("etcd") {
+        for link in process.descriptors() {
             let Ok(target) = fs::read_link(&link) else { continue };
             let is_deleted = target.ends_with("snap/db (deleted)");
             if is_deleted || target.ends_with("snap/db") {
-                let groups = fs::read_to_string(process.join("cgroup")).unwrap_or_default();
-                let arguments = arguments_of(&process).unwrap_or_default();
+                let groups = process.cgroups();
+                let arguments = process.arguments().unwrap_or_default();
                 let path = target.with_file_name("db");
                 all.push(OpenDb { path, is_deleted, link, groups, arguments });
             }
@@ -125,7 +110,7 @@ impl Node {
                 && db.path.ends_with("member/snap/db")
                 && identity(&db.link).is_some_and(|(on, _)| on == device);
             (db.path == own_path || was_on_own_disk)
-                && !db.groups.contains("/user.slice/")
+                && !db.groups.iter().any(|group| group.contains("/user.slice/"))
                 && !names_other_member(&db.arguments, &self.name, &self.peer_urls)
         };
 
@@ -146,8 +131,10 @@ impl Node {
 /// a node, such as the one for events, often has the same name, but another port. The hosts are not compared, because a manifest may
 /// give them as variables.
 fn names_other_member(arguments: &[String], name: &str, peer_urls: &[String]) -> bool {
-    let has_own_port =
-        |url: &str| peer_urls.iter().any(|own| own.rsplit(':').next() == url.rsplit(':').next());
+    let has_own_port = |url: &str| {
+        let port = HostPort::split(url).map(|address| address.port);
+        peer_urls.iter().any(|own| HostPort::split(own).map(|address| address.port) == port)
+    };
     let advertised = value(arguments, "--initial-advertise-peer-urls");
     value(arguments, "--name").is_some_and(|running| running != name)
         || advertised.is_some_and(|urls| !urls.split(',').any(has_own_port))
