@@ -33,11 +33,11 @@ impl LostData {
 
     /// Whether `request` may have changed other keys on the member than it does on the salvaged db.
     pub fn may_decide(&self, request: &InternalRaftRequest) -> bool {
-        let revokes_lease = request.lease_revoke.is_some();
-        if !revokes_lease && request.writes().next().is_none() {
+        if !request.may_create_revision() {
             return false;
         }
 
+        let revokes_lease = request.lease_revoke.is_some();
         let reads_key = |write: KeyWrite<'_>| match write {
             KeyWrite::Put(put) => put.ignore_value || put.ignore_lease,
             KeyWrite::Delete(_) => true,

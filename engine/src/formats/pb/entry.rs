@@ -3,9 +3,11 @@
 use prost::Message as _;
 
 use super::{
-    raftpb::{ConfChange, EntryType},
+    raftpb::{ConfChange, ConfChangeType, EntryType},
     requestpb::{InternalRaftRequest, V2Request},
+    wire::EntryRef,
 };
+use crate::base::ids::MemberId;
 
 /// The decoded data of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub enum Decoded {
 
 impl Decoded {
     /// An entry without a type is a normal entry, which is the default in protobuf.
-    pub(crate) fn from_entry(entry: &super::wire::EntryRef<'_>) -> Self {
+    pub(crate) fn from_entry(entry: &EntryRef<'_>) -> Self {
         Self::new(entry.r#type.unwrap_or_default(), entry.data)
     }
 
@@ -53,6 +55,46 @@ impl Decoded {
     }
 }
 
+/// The removal of a member from its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Removal {
+    pub member: MemberId,
+    /// Whether a start with `--force-new-cluster` wrote it.
+    pub is_forced: bool,
+}
+
+impl EntryRef<'_> {
+    /// Whether the entry has raft's type `EntryNormal`, and so is no change of the membership.
+    pub(crate) fn is_normal(&self) -> bool {
+        self.r#type.unwrap_or_default() == EntryType::Normal as i32
+    }
+
+    /// The v3 request in the entry, or `None` if it has something else or cannot be decoded.
+    pub(crate) fn request(&self) -> Option<InternalRaftRequest> {
+        match Decoded::from_entry(self) {
+            Decoded::Request(request) => Some(*request),
+            _ => None,
+        }
+    }
+
+    /// The removal that the entry asks for. A normal entry is not decoded.
+    pub(crate) fn removal(&self) -> Option<Removal> {
+        if self.is_normal() {
+            return None;
+        }
+
+        let Decoded::ConfChange(change) = Decoded::from_entry(self) else { return None };
+        // Only the request of a client has an id. Source: etcd `createConfChangeEnts`.
+        let removal = Removal { member: MemberId(change.node_id()), is_forced: change.id() == 0 };
+        (change.r#type() == ConfChangeType::RemoveNode).then_some(removal)
+    }
+
+    /// Whether the entry is a removal that a start with `--force-new-cluster` wrote.
+    pub(crate) fn is_forced_removal(&self) -> bool {
+        self.removal().is_some_and(|removal| removal.is_forced)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,6 +117,33 @@ mod tests {
         assert_eq!(Decoded::new(1, &change.encode_to_vec()), Decoded::ConfChange(change));
         assert_eq!(normal(&[0xff; 3]), Decoded::Unknown);
         assert_eq!(Decoded::new(2, &[]), Decoded::Unknown);
+    }
+
+    #[test]
+    fn a_removal_without_a_request_id_is_forced() {
+        let removal = |entry_type: EntryType, change_type: ConfChangeType, id: Option<u64>| {
+            let change = ConfChange {
+                id,
+                r#type: Some(change_type as i32),
+                node_id: Some(7),
+                ..ConfChange::default()
+            };
+            let data = change.encode_to_vec();
+            EntryRef { r#type: Some(entry_type as i32), term: 2, index: 9, data: &data }.removal()
+        };
+        let removed = |is_forced| Some(Removal { member: MemberId(7), is_forced });
+
+        assert_eq!(removal(EntryType::ConfChange, ConfChangeType::RemoveNode, None), removed(true));
+        assert_eq!(
+            removal(EntryType::ConfChange, ConfChangeType::RemoveNode, Some(0)),
+            removed(true)
+        );
+        assert_eq!(
+            removal(EntryType::ConfChange, ConfChangeType::RemoveNode, Some(5)),
+            removed(false)
+        );
+        assert_eq!(removal(EntryType::ConfChange, ConfChangeType::AddNode, None), None);
+        assert_eq!(removal(EntryType::Normal, ConfChangeType::RemoveNode, None), None);
     }
 
     /// Real servers of 3.4 to 3.6 apply these entries.

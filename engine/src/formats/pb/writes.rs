@@ -44,6 +44,12 @@ impl InternalRaftRequest {
         self.operations().map(|operation| operation.change)
     }
 
+    /// Whether the request can change a key. Both branches of a transaction count, and so does the
+    /// revocation of a lease, which deletes its keys.
+    pub(crate) fn may_create_revision(&self) -> bool {
+        self.lease_revoke.is_some() || self.writes().next().is_some()
+    }
+
     /// Whether some of its operations may not run although etcd accepts the request.
     pub(crate) fn has_branches(&self) -> bool {
         let mut txns = self.txn.iter().flat_map(TxnRequest::iter);

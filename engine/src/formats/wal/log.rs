@@ -14,9 +14,8 @@ use crate::{
     base::parallel,
     base::raw::Raw,
     formats::pb::{
-        entry::Decoded,
         etcdserverpb::Metadata,
-        raftpb::{EntryType, HardState},
+        raftpb::HardState,
         requestpb::InternalRaftRequest,
         walpb::Snapshot,
         wire::{EntryRef, spans},
@@ -61,10 +60,7 @@ pub struct LoggedEntry<'a> {
 impl LoggedEntry<'_> {
     /// The request of the v3 API in this entry, or `None` if the entry contains something else.
     pub fn request(&self) -> Option<InternalRaftRequest> {
-        match Decoded::new(self.entry.r#type.unwrap_or_default(), self.entry.data) {
-            Decoded::Request(request) => Some(*request),
-            _ => None,
-        }
+        self.entry.request()
     }
 
     pub(crate) fn is_compaction(&self) -> bool {
@@ -75,7 +71,7 @@ impl LoggedEntry<'_> {
     pub(crate) fn may_concern_cluster(&self) -> bool {
         // A v2 request, or its method if it is not wrapped; the version, a member's name, a downgrade and its test.
         const FIELDS: [u32; 5] = [2, 1300, 1301, 1302, 9900];
-        self.entry.r#type.unwrap_or_default() != EntryType::Normal as i32
+        !self.entry.is_normal()
             || spans(self.entry.data).any(|span| span.map_or(true, |it| FIELDS.contains(&it.field)))
     }
 }

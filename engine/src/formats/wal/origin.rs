@@ -3,7 +3,6 @@
 use super::{Log, LoggedEntry};
 use crate::formats::pb::{
     entry::Decoded,
-    raftpb::{ConfChangeType, EntryType},
     requestpb::{InternalRaftRequest, KeyWrite},
     txnpb::TxnRequest,
 };
@@ -33,12 +32,11 @@ impl Log<'_> {
         let count = usize::try_from(last).ok().filter(|count| *count <= self.entries.len())?;
         let mut smallest = u64::MAX;
         for (expected, logged) in (1..).zip(self.entries.iter().take(count)) {
-            let kind = logged.entry.r#type.unwrap_or_default();
             let in_place = (logged.entry.index, logged.entry.term) == (expected, 1);
-            if !in_place || kind == EntryType::Normal as i32 {
+            if !in_place || logged.entry.is_normal() {
                 return None;
             }
-            let Decoded::ConfChange(change) = Decoded::new(kind, logged.entry.data) else {
+            let Decoded::ConfChange(change) = Decoded::from_entry(&logged.entry) else {
                 return None;
             };
             smallest = smallest.min(change.node_id());
@@ -55,10 +53,8 @@ impl Log<'_> {
         let mut is_alone = is_only_voter;
         let pairs = self.entries.iter().zip(self.entries.iter().enumerate().skip(1));
         for (before, (at, LoggedEntry { entry, .. })) in pairs.rev() {
-            let kind = entry.r#type.unwrap_or_default();
-            is_alone &= kind == EntryType::Normal as i32;
-            let removes = || matches!(Decoded::new(kind, entry.data), Decoded::ConfChange(it) if it.id() == 0 && it.r#type() == ConfChangeType::RemoveNode);
-            if entry.index <= before.entry.index && (is_alone || removes()) {
+            is_alone &= entry.is_normal();
+            if entry.index <= before.entry.index && (is_alone || entry.is_forced_removal()) {
                 return Some(at);
             }
         }

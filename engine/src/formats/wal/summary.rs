@@ -33,7 +33,7 @@ impl Summary {
         self.first_index = self.first_index.or(Some(entry.index));
         self.last_index = Some(entry.index);
         self.entries += 1;
-        match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+        match Decoded::from_entry(entry) {
             Decoded::Empty => self.empty += 1,
             Decoded::Request(_) => self.v3_requests += 1,
             Decoded::V2(request) => {

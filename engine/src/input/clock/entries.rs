@@ -64,7 +64,7 @@ impl Entries {
             return Ok(Self { applied: Vec::new(), first_proven: 0, processes });
         };
         let read = |logged: &LoggedEntry<'_>| {
-            let decoded = Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data);
+            let decoded = Decoded::from_entry(&logged.entry);
             Entry {
                 index: logged.entry.index,
                 signed: Signed::of(&decoded),

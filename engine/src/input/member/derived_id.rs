@@ -55,11 +55,9 @@ impl Opened {
 pub(crate) fn restored_cluster(log: &Log<'_>) -> Option<(ClusterId, Vec<MemberId>)> {
     let last = log.restored()?;
     let first_entries = log.entries.iter().take_while(|logged| logged.entry.index <= last);
-    let members = first_entries.filter_map(|logged| {
-        match Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data) {
-            Decoded::ConfChange(change) => Some(MemberId(change.node_id())),
-            _ => None,
-        }
+    let members = first_entries.filter_map(|logged| match Decoded::from_entry(&logged.entry) {
+        Decoded::ConfChange(change) => Some(MemberId(change.node_id())),
+        _ => None,
     });
     Some((ClusterId(log.metadata?.cluster_id()), members.collect()))
 }

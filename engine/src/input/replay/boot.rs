@@ -419,9 +419,8 @@ impl<'a> Boot<'a> {
         members.begin(None, &self.start_conf);
         let within = self.snapshot.saturating_add(1)..=index;
         for logged in self.entries.iter().filter(|logged| within.contains(&logged.entry.index)) {
-            let kind = logged.entry.r#type.unwrap_or_default();
-            if kind != raftpb::EntryType::Normal as i32
-                && let Decoded::ConfChange(change) = Decoded::new(kind, logged.entry.data)
+            if !logged.entry.is_normal()
+                && let Decoded::ConfChange(change) = Decoded::from_entry(&logged.entry)
             {
                 members.note_applied(self.line, &change);
             }

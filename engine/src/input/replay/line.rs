@@ -5,7 +5,7 @@ use std::fmt;
 use super::membership::v2;
 use crate::{
     base::parallel,
-    formats::pb::{entry::Decoded, raftpb::EntryType},
+    formats::pb::entry::Decoded,
     formats::wal::{Log, LoggedEntry},
     keyspace::schema::{MetaRecords, meta::Version},
 };
@@ -48,10 +48,7 @@ impl Line {
     ///
     /// If the log gives no answer, the versions in the db decide.
     pub fn detect(meta: &MetaRecords, log: &Log<'_>) -> Line {
-        let normal = |logged: &&LoggedEntry<'_>| {
-            logged.entry.r#type.unwrap_or_default() == EntryType::Normal as i32
-        };
-        let last = log.entries.iter().rev().find(normal);
+        let last = log.entries.iter().rev().find(|logged| logged.entry.is_normal());
         if last.is_some_and(|logged| logged.entry.r#type.is_none()) {
             return Line::V3_7;
         }
@@ -156,7 +153,7 @@ fn hints(log: &Log<'_>) -> impl DoubleEndedIterator<Item = (u64, Hint)> {
     let published = move |id, how| (Some(id) == own).then_some(Hint::Published(how));
     let few = parallel::filter_map(&log.entries, |it| it.may_concern_cluster().then_some(it));
     few.into_iter().filter_map(move |LoggedEntry { entry, .. }| {
-        let hint = match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+        let hint = match Decoded::from_entry(entry) {
             Decoded::V2(request) => match v2::effect(&request)? {
                 v2::Effect::Version(version) => Hint::Version(Line::of(&version)?),
                 v2::Effect::Attributes(id, ..) => published(id.0, Published::V2)?,

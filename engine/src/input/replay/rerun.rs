@@ -61,9 +61,7 @@ impl<'r> InMemoryReplay<'r> {
             while let Some((_, line)) = starts.next_if(|(at, _)| *at <= entry.index) {
                 state.start(line, starts.peek().map(|(_, next)| *next));
             }
-            let Decoded::Request(request) =
-                Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
-            else {
+            let Decoded::Request(request) = Decoded::from_entry(entry) else {
                 continue;
             };
             let (index, revision) = (entry.index, state.keys().revision());

@@ -191,7 +191,7 @@ pub(crate) fn replay_to(
         if entry.index <= consistent_index && !logged.may_concern_cluster() {
             continue;
         }
-        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
+        let decoded = Decoded::from_entry(entry);
         if entry.index <= consistent_index {
             state.membership_mut().note(boot.line, &decoded);
             continue;

@@ -67,11 +67,10 @@ impl Requests {
             while asks.last().is_some_and(|(index, _)| *index >= entry.index) {
                 asks.pop();
             }
-            let kind = entry.r#type.unwrap_or_default();
             // No server applies the entries before its snapshot again.
             if entry.index > mark.min(snapfile.index)
                 && logged.may_concern_cluster()
-                && let Some(ask) = asks_for(&Decoded::new(kind, entry.data))
+                && let Some(ask) = asks_for(&Decoded::from_entry(entry))
             {
                 asks.push((entry.index, ask));
             }

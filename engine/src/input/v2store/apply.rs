@@ -28,11 +28,10 @@ pub(super) struct Applying {
 
 impl Applying {
     pub(super) fn apply(&mut self, logged: &LoggedEntry<'_>) {
-        let kind = logged.entry.r#type.unwrap_or_default();
         if !logged.may_concern_cluster() {
             return;
         }
-        match Decoded::new(kind, logged.entry.data) {
+        match Decoded::from_entry(&logged.entry) {
             Decoded::V2(v2) => self.request(&v2),
             Decoded::ConfChange(change) => self.conf_change(&change),
             Decoded::Request(request) => self.of_cluster(&request),

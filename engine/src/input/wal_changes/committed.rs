@@ -5,10 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use super::{Outcome, stored::StoredState};
 use crate::base::collections::{CollectTree, set_of};
 use crate::formats::{
-    pb::{
-        entry::Decoded,
-        raftpb::{ConfChangeType, EntryType},
-    },
+    pb::{entry::Decoded, raftpb::ConfChangeType},
     wal::{Kind, Log, LoggedEntry, Payload, Segment},
 };
 
@@ -200,11 +197,10 @@ pub(crate) fn is_only_voter(log: &Log<'_>) -> bool {
     };
     let Ok(entries) = log.entries_behind(start) else { return false };
     for LoggedEntry { entry, .. } in entries {
-        let kind = entry.r#type.unwrap_or_default();
-        if kind == EntryType::Normal as i32 {
+        if entry.is_normal() {
             continue;
         }
-        let Decoded::ConfChange(change) = Decoded::new(kind, entry.data) else { return false };
+        let Decoded::ConfChange(change) = Decoded::from_entry(&entry) else { return false };
         if change.r#type() == ConfChangeType::AddNode {
             voters.insert(change.node_id());
         } else if change.r#type() == ConfChangeType::RemoveNode

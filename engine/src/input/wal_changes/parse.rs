@@ -10,7 +10,6 @@ use crate::formats::{
     pb::{
         etcdserverpb::AlarmType,
         kvpb::{CompareResult, CompareTarget},
-        raftpb::EntryType,
         requestpb::AlarmAction,
         wire::EntryRef,
     },
@@ -141,7 +140,7 @@ impl Operation<'_> {
 impl<'a> Parsed<'a> {
     /// Decodes `entry`. Data that is not a valid request has [`Kind::Other`].
     pub fn of(entry: &EntryRef<'a>) -> Self {
-        if entry.r#type.unwrap_or_default() != EntryType::Normal as i32 {
+        if !entry.is_normal() {
             return Self::default();
         }
         if entry.data.is_empty() {

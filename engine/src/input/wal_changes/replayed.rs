@@ -68,7 +68,7 @@ pub(super) fn prove<'a>(
         progress.go_on()?;
         let decode = |position: &usize| {
             let entry = entries.all[*position].entry;
-            (entry, Decoded::new(entry.r#type.unwrap_or_default(), entry.data))
+            (entry, Decoded::from_entry(&entry))
         };
         let decoded = parallel::map(batch, decode);
         for (position, (entry, decoded)) in batch.iter().zip(&decoded) {

@@ -11,7 +11,6 @@ use hashbrown::HashMap;
 use super::{
     chain::JoinedWal,
     prediction::{NewRevisionPredictor, WritePrediction},
-    requests::{can_create_revision, can_have_written, decode_request},
     slot::{FIRST_WRITE_REVISION, HistoryItem, history_of_txn},
 };
 use crate::{
@@ -20,7 +19,7 @@ use crate::{
         requestpb::{InternalRaftRequest, KeyWrite},
         wire::{EntryRef, KeyValueRef},
     },
-    input::replay::matching::writes::digest,
+    input::replay::matching::writes::{can_have_written, digest},
 };
 
 /// So many matches that are consistent with each other are no accident.
@@ -200,10 +199,10 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
         let mut min_revisions_created_so_far = 0;
 
         for entry in entries {
-            let Some(request) = decode_request(entry) else { continue };
+            let Some(request) = entry.request() else { continue };
             let may_be_refused_on_apply = entry.index >= auth_or_alarm_may_reject_from_index;
             let prediction = predictor.simulate_request(&request, may_be_refused_on_apply);
-            if !can_create_revision(&request) {
+            if !request.may_create_revision() {
                 continue;
             }
 
@@ -363,7 +362,7 @@ impl<'w, 'a> ContiguousWalPart<'w, 'a> {
             return None;
         }
         let WriteEntry { entry, prediction, .. } = self.last_applied_write(after_write)?;
-        let request = decode_request(entry)?;
+        let request = entry.request()?;
 
         let matches_db_record = history_of_txn(history, after_write.revision)
             .iter()

@@ -9,7 +9,6 @@ use super::{
     effects::{RequestEffect, UnpredictableRequest, possible_effects},
     family::SameHistoryCopies,
     partial_keys::PartialKeySpace,
-    requests::decode_request,
     slot::{
         EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, GapKind, HistoryItem, NEVER_COMPACTED,
         UnverifiedReason, gap_after_revision, history_between, sort_and_dedup, start_of_revision,
@@ -361,7 +360,7 @@ impl<'f, 'a> HistoryRebuilder<'f, 'a> {
         revision: i64,
         conflict_policy: ConflictPolicy,
     ) -> Result<Vec<WriteOutcome<'a>>, UnpredictableRequest> {
-        let request = decode_request(write.entry).ok_or(UnpredictableRequest::Undecodable)?;
+        let request = write.entry.request().ok_or(UnpredictableRequest::Undecodable)?;
         let effects = possible_effects(&self.key_space, &request, write.entry.data, revision)?;
         let may_write_nothing =
             write.prediction.may_fail || effects.iter().any(RequestEffect::may_write_nothing);

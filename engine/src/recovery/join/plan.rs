@@ -10,7 +10,6 @@ use super::{
     family::SameHistoryCopies,
     fill::fill_history_from_wal,
     history::{fill_gaps_with_unverified_db_records, merge_db_records},
-    requests::decode_request,
     slot::{EMPTY_STORE_REVISION, HistoryItem, last_txn_with_records_up_to},
     tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
@@ -93,7 +92,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
         let unapplied_entries = wal.entries_between(applied_index, u64::MAX);
         let max_compact_revision = unapplied_entries
             .iter()
-            .filter_map(|entry| Some(decode_request(entry)?.compaction?.revision))
+            .filter_map(|entry| Some(entry.request()?.compaction?.revision))
             .fold(db_compact_revision, i64::max);
         let history = merge_db_records(inputs, max_compact_revision, progress)?;
 
@@ -280,7 +279,7 @@ impl<'f, 'a> MergedDbsAndWals<'f, 'a> {
 
         let later_entries = self.wal.entries_between(leases.applied_index, position.index).iter();
         let granted_later =
-            set_of(later_entries.filter_map(|entry| Some(decode_request(entry)?.lease_grant?.id)));
+            set_of(later_entries.filter_map(|entry| Some(entry.request()?.lease_grant?.id)));
 
         let is_lease_revoked = |id: i64| {
             are_leases_known
@@ -378,7 +377,7 @@ fn has_auth_or_alarm(commit: &SalvagedCommit) -> Option<bool> {
 }
 
 fn switches_auth_or_alarm(entry: &EntryRef<'_>) -> bool {
-    let Some(request) = decode_request(entry) else { return false };
+    let Some(request) = entry.request() else { return false };
     request.auth_enable.is_some()
         || request.auth_disable.is_some()
         || request.alarm.is_some_and(|alarm| alarm.action != AlarmAction::Get as i32)

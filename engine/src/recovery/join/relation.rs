@@ -2,17 +2,14 @@
 
 use super::{
     copy::{BOOTSTRAP_TERM, ReadableCopy},
-    requests::{always_creates_revision, can_have_written, decode_request},
+    requests::always_creates_revision,
 };
 use crate::{
     base::collections::StableSort,
     base::ids::MemberId,
     forensics::salvage::{SalvagedCommit, SalvagedRecord, SectorDamageSign},
-    formats::pb::{
-        entry::Decoded,
-        raftpb::{ConfChangeType, EntryType},
-        wire::{EntryRef, KeyValueRef},
-    },
+    formats::pb::wire::KeyValueRef,
+    input::replay::matching::writes::can_have_written,
     keyspace::schema::bucket,
 };
 
@@ -67,7 +64,7 @@ impl<'a> ComparableCopy<'a> {
             .rev()
             .take_while(|wal_entry| !wal_entry.is_separated_by_damage_from(last_applied))
             .take(MAX_SEARCHED_ENTRIES)
-            .filter_map(|wal_entry| decode_request(&wal_entry.entry));
+            .filter_map(|wal_entry| wal_entry.entry.request());
 
         let mut has_matching_put = false;
         let first_compared_revision = last_revision - MAX_COMPARED_REVISIONS + 1;
@@ -142,8 +139,7 @@ impl CopyRelation {
             let is_same_term = left.entry.term == right.entry.term;
             if is_same_term && left.entry.data == right.entry.data {
                 // Only a request has an id that no other history repeats.
-                let has_unique_request_id =
-                    is_normal_entry(&left.entry) && !left.entry.data.is_empty();
+                let has_unique_request_id = left.entry.is_normal() && !left.entry.data.is_empty();
                 self.agrees_at_some_raft_index |= has_unique_request_id;
                 continue;
             }
@@ -241,22 +237,6 @@ fn may_have_forced_new_cluster_without(copy: &ReadableCopy<'_>, other: &Readable
         .bbolt_commits_outside_free_pages()
         .filter_map(|db_commit| db_commit.non_key_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
-    is_removed_in_db
-        || copy.wal_entries.iter().any(|wal_entry| is_forced_removal(&wal_entry.entry, member))
-}
-
-fn is_forced_removal(entry: &EntryRef<'_>, member: MemberId) -> bool {
-    if is_normal_entry(entry) {
-        return false;
-    }
-    let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { return false };
-
-    let is_from_force_new_cluster = change.id() == 0;
-    is_from_force_new_cluster
-        && change.r#type() == ConfChangeType::RemoveNode
-        && MemberId(change.node_id()) == member
-}
-
-fn is_normal_entry(entry: &EntryRef<'_>) -> bool {
-    entry.r#type.unwrap_or_default() == EntryType::Normal as i32
+    let mut removals = copy.wal_entries.iter().filter_map(|wal_entry| wal_entry.entry.removal());
+    is_removed_in_db || removals.any(|removal| removal.is_forced && removal.member == member)
 }

@@ -4,7 +4,6 @@ use super::{
     effects::{PredictedRecord, RequestEffect},
     family::CopySet,
     partial_keys::PartialKeySpace,
-    requests::can_have_written,
     slot::{
         GapKind, HistoryItem, ItemContent, UnverifiedReason, gap_after_revision, history_of_txn,
         position_of, start_of_revision,
@@ -13,6 +12,7 @@ use super::{
 use crate::{
     base::collections::map_of,
     formats::pb::{requestpb::InternalRaftRequest, wire::KeyValueRef},
+    input::replay::matching::writes::can_have_written,
 };
 
 #[derive(Clone)]

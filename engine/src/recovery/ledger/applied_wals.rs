@@ -8,7 +8,7 @@ use super::{
     intact_db::{EMPTY_DB_REVISION, IntactDb},
     leases_and_auth::has_write,
     line::{LedgerLine, RelationToRecoveredData},
-    log_entries::{WalEntries, decode_request},
+    log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::{LossCheckOutcome, WalEvidence},
@@ -171,7 +171,7 @@ fn index_up_to_which_merged_entries_are_applied(
     // at index 1, and the db has none of its puts, although the db's index is higher.
     let starts_at_bootstrap = merged_entries.first().is_some_and(|entry| entry.index == 1);
     let has_put =
-        merged_entries.iter().filter_map(decode_request).any(|request| may_put_key(&request));
+        merged_entries.iter().filter_map(EntryRef::request).any(|request| may_put_key(&request));
     let is_db_from_other_cluster = starts_at_bootstrap
         && has_put
         && find_last_applied_write(recovered_db, merged_entries)?.is_none();
@@ -321,7 +321,9 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         replay: AppliedWal,
     ) -> Result<bool, mvcc::Error> {
         let mut versions_seen_by_clients = BTreeSet::new();
-        for request in wal.after(replay.consistent_index_before).iter().filter_map(decode_request) {
+        for request in
+            wal.after(replay.consistent_index_before).iter().filter_map(EntryRef::request)
+        {
             for RevisionCondition { revision, key } in revision_conditions(&request) {
                 if revision > replay.revision_before {
                     versions_seen_by_clients.insert((revision, key.to_vec()));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 
-use super::{line::MAX_LISTED, log_entries::decode_request, requests::may_write_keys};
+use super::{line::MAX_LISTED, requests::may_write_keys};
 use crate::{
     base::collections::CollectTree,
     formats::{
@@ -117,7 +117,7 @@ fn is_record_removed_by(record_id: &RecordId, entries: &[EntryRef<'_>]) -> bool 
     let candidates =
         entries.iter().filter(|entry| !is_key_a_name || name_finder.find(entry.data).is_some());
 
-    candidates.filter_map(decode_request).any(|request| {
+    candidates.filter_map(EntryRef::request).any(|request| {
         removes_lease_or_auth_record(&request)
             && lease_or_auth_record_changed_by(&request).as_ref() == Some(record_id)
     })
@@ -129,7 +129,7 @@ pub fn remove_differences_explained_by(
     differing_records: &mut BTreeSet<RecordId>,
     entry: &EntryRef<'_>,
 ) {
-    let Some(request) = decode_request(entry) else { return };
+    let Some(request) = entry.request() else { return };
     if let Some(record_id) = lease_or_auth_record_changed_by(&request) {
         differing_records.remove(&record_id);
     }
@@ -148,7 +148,7 @@ pub fn is_write(request: &InternalRaftRequest) -> bool {
 
 /// Whether one of the WAL `entries` can change keys, leases, users or roles.
 pub fn has_write(entries: &[EntryRef<'_>]) -> bool {
-    entries.iter().filter_map(decode_request).any(|request| is_write(&request))
+    entries.iter().filter_map(EntryRef::request).any(|request| is_write(&request))
 }
 
 /// Names the first few of these leases, users and roles for a message, for example `user alice`.

@@ -6,12 +6,7 @@ use super::leases_and_auth::is_write;
 use crate::{
     base::ids::MemberId,
     formats::{
-        pb::{
-            entry::Decoded,
-            raftpb::{ConfChangeType, EntryType},
-            requestpb::InternalRaftRequest,
-            wire::EntryRef,
-        },
+        pb::wire::EntryRef,
         wal::{Kind, Log, LogEnd},
     },
 };
@@ -67,7 +62,7 @@ impl<'a> WalEntries<'a> {
 
     fn resolve_replaced_entries(in_written_order: Vec<EntryRef<'a>>, is_only_voter: bool) -> Self {
         let last_conf_change_position =
-            in_written_order.iter().rposition(|entry| !is_normal_entry(entry));
+            in_written_order.iter().rposition(|entry| !entry.is_normal());
         let mut wal = Self::default();
 
         for (position, entry) in in_written_order.into_iter().enumerate() {
@@ -82,8 +77,7 @@ impl<'a> WalEntries<'a> {
                 // entries. So any replacement since it became the only voter is a forced start.
                 let is_after_last_conf_change = Some(position) > last_conf_change_position;
                 let rules_out_other_leader = is_only_voter && is_after_last_conf_change;
-                let is_force_new_cluster =
-                    is_force_new_cluster_entry(&entry) || rules_out_other_leader;
+                let is_force_new_cluster = entry.is_forced_removal() || rules_out_other_leader;
                 let is_same_entry_written_again = replaced_entries.first() == Some(&entry);
                 if is_force_new_cluster && !is_same_entry_written_again {
                     wal.discarded_by_force_new_cluster.push(replaced_entries);
@@ -129,7 +123,7 @@ impl<'a> WalEntries<'a> {
             self.restore_index.is_some() || !self.discarded_by_force_new_cluster.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {
-            let Some(request) = decode_request(entry) else { return false };
+            let Some(request) = entry.request() else { return false };
             let is_wal_still_catching_up_with_db = entry.index <= old_db_consistent_index;
             let is_unapplied_lease_revoke =
                 request.lease_revoke.is_some() && is_wal_still_catching_up_with_db;
@@ -164,7 +158,7 @@ impl<'a> WalEntries<'a> {
         let is_in_both = |entry: &EntryRef<'_>| {
             entry_at(other_entries, entry.index).is_some_and(|other| are_equal(other, entry))
         };
-        let is_request = |entry: &EntryRef<'_>| is_normal_entry(entry) && !entry.data.is_empty();
+        let is_request = |entry: &EntryRef<'_>| entry.is_normal() && !entry.data.is_empty();
 
         let mut overlap_newest_first =
             self.up_to(last_index).iter().rev().take_while(|entry| entry.index >= first_index);
@@ -248,47 +242,4 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
 /// enough, because the entries may come from different clusters.
 fn are_equal(entry: &EntryRef<'_>, other: &EntryRef<'_>) -> bool {
     entry.term == other.term && entry.data == other.data
-}
-
-/// Whether `entry` has raft's type `EntryNormal`, which is the default, and so is no change of the
-/// membership.
-fn is_normal_entry(entry: &EntryRef<'_>) -> bool {
-    entry.r#type.unwrap_or_default() == EntryType::Normal as i32
-}
-
-pub struct MemberRemoval {
-    pub member: MemberId,
-    pub is_by_force_new_cluster: bool,
-}
-
-/// A start with `--force-new-cluster` leaves the id of the ConfChange at 0, while any other removal
-/// has the id of its request.
-pub fn decode_member_removal(entry: &EntryRef<'_>) -> Option<MemberRemoval> {
-    if is_normal_entry(entry) {
-        return None;
-    }
-
-    match Decoded::from_entry(entry) {
-        Decoded::ConfChange(change) if change.r#type() == ConfChangeType::RemoveNode => {
-            let lacks_request_id = change.id() == 0;
-            Some(MemberRemoval {
-                member: MemberId(change.node_id()),
-                is_by_force_new_cluster: lacks_request_id,
-            })
-        }
-        _ => None,
-    }
-}
-
-/// Whether `entry` is the removal of a member that a start with `--force-new-cluster` wrote.
-pub fn is_force_new_cluster_entry(entry: &EntryRef<'_>) -> bool {
-    decode_member_removal(entry).is_some_and(|removal| removal.is_by_force_new_cluster)
-}
-
-/// The v3 request in `entry`, or `None` if it has something else or cannot be decoded.
-pub fn decode_request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
-    match Decoded::from_entry(entry) {
-        Decoded::Request(request) => Some(*request),
-        _ => None,
-    }
 }

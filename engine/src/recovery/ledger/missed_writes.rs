@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    log_entries::{WalEntries, decode_request},
+    log_entries::WalEntries,
     proof::RecoveryEvidence,
     records::for_each_live_key,
     requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
@@ -40,7 +40,7 @@ impl RecoveryEvidence<'_, '_> {
             return self.has_only_tombstones_at_revisions_of(entries, revision_before_entries);
         }
 
-        let requests = Vec::from_iter(entries.iter().filter_map(decode_request));
+        let requests = Vec::from_iter(entries.iter().filter_map(EntryRef::request));
         let put_count = requests.iter().filter(|request| may_put_key(request)).count() as u64;
         let last_put_revision = revision_before_entries.saturating_add_unsigned(put_count);
         let put_revisions = revision_before_entries + 1..=last_put_revision;
@@ -138,7 +138,7 @@ impl RecoveryEvidence<'_, '_> {
         let live_keys = self.recovered_db.latest_key_index(self.progress)?;
         let mut up_to_date_keys = BTreeSet::new();
 
-        for request in entries.iter().rev().filter_map(decode_request) {
+        for request in entries.iter().rev().filter_map(EntryRef::request) {
             let earlier_writes_may_be_refused = self.recovered_db.has_auth_or_alarm
                 || request.alarm.is_some()
                 || request.auth_disable.is_some();

@@ -9,7 +9,7 @@ use std::{
 use super::{
     intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump_marker, revision_of},
     leases_and_auth::changes_auth,
-    log_entries::{WalEntries, are_consecutive, decode_request},
+    log_entries::{WalEntries, are_consecutive},
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::WalEvidence,
     records::{TYPICAL_REVISION_BUMP_UNIT, backup_revision_assuming_round_bump},
@@ -23,7 +23,7 @@ use crate::{
     formats::pb::{
         kvpb::DeleteRangeRequest,
         requestpb::{InternalRaftRequest, KeyWrite},
-        wire::KeyValueRef,
+        wire::{EntryRef, KeyValueRef},
     },
     keyspace::mvcc::{Error, Record},
 };
@@ -87,7 +87,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // Users and roles have no revisions, so a revision does not show that the restore had the
         // last changes of them.
-        let requests_newest_first = wal.entries.iter().rev().filter_map(decode_request);
+        let requests_newest_first = wal.entries.iter().rev().filter_map(EntryRef::request);
         let mut after_last_key_write =
             requests_newest_first.take_while(|request| !may_write_keys(request));
         let has_auth_change_after_last_revision =
@@ -140,7 +140,7 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(false);
         };
         let remaining_requests =
-            Vec::from_iter(wal.after(last_matched_index).iter().filter_map(decode_request));
+            Vec::from_iter(wal.after(last_matched_index).iter().filter_map(EntryRef::request));
         let has_changes_that_no_revision_can_confirm = remaining_requests.iter().any(changes_auth);
         if has_changes_that_no_revision_can_confirm {
             return Ok(false);
@@ -191,7 +191,7 @@ impl RecoveryEvidence<'_, '_> {
             return Ok(());
         };
 
-        for request in restored_wal.entries.iter().filter_map(decode_request) {
+        for request in restored_wal.entries.iter().filter_map(EntryRef::request) {
             if let Some(delete) = &request.delete_range {
                 changes.put_keys.retain(|key| !deletes_key(delete, key));
             }
@@ -218,7 +218,7 @@ impl RecoveryEvidence<'_, '_> {
         let wals = self.inputs.iter().filter_map(|input| input.wal.as_ref());
         let mut wals_begun_by_restore = wals.filter(|wal| wal.restore_index.is_some());
         Ok(wals_begun_by_restore.find(|wal| {
-            let mut requests = wal.entries.iter().filter_map(decode_request);
+            let mut requests = wal.entries.iter().filter_map(EntryRef::request);
             requests.any(|request| request.writes().any(is_matching_put))
         }))
     }
@@ -277,7 +277,7 @@ fn estimate_final_revision(wal: &WalEntries<'_>) -> Option<RevisionRange> {
     let mut later_writes = 0;
     let mut later_lease_revokes = 0;
 
-    for request in last_contiguous_entries.iter().rev().filter_map(decode_request) {
+    for request in last_contiguous_entries.iter().rev().filter_map(EntryRef::request) {
         let put_revision_from_later_compare = request.writes().find_map(|write| match write {
             KeyWrite::Put(put) => revisions_seen_by_clients.get(&put.key),
             KeyWrite::Delete(_) => None,

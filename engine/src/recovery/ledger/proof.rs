@@ -8,10 +8,7 @@ use super::{
     leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
     leaves::find_values_on_live_or_freed_pages,
     line::LedgerLine,
-    log_entries::{
-        WalEntries, are_consecutive, decode_member_removal, decode_request, entries_after,
-        entries_up_to, entry_at, is_force_new_cluster_entry,
-    },
+    log_entries::{WalEntries, are_consecutive, entries_after, entries_up_to, entry_at},
     parts::DbAndWal,
     reason::WalEvidence,
     wal_match::{WalMatch, match_wal_with_db},
@@ -213,7 +210,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             recovered_wal.wal.discarded_by_force_new_cluster.iter().flatten()
         });
         let has_forced_new_cluster = discarded_entries.any(|entry| entry.index > raft_index)
-            || entries.iter().any(is_force_new_cluster_entry);
+            || entries.iter().any(EntryRef::is_forced_removal);
         let has_no_gap =
             self.recovered_db.applied_index.checked_sub(raft_index) == Some(entries.len() as u64);
         LaterEntries { entries, is_complete: has_no_gap && !has_forced_new_cluster }
@@ -268,7 +265,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// data's raft log, if an input shows one.
     pub fn force_new_cluster_index(&self) -> Option<u64> {
         self.recovered_log_slices()
-            .filter_map(|slice| slice.iter().rfind(|entry| is_force_new_cluster_entry(entry)))
+            .filter_map(|slice| slice.iter().rfind(|entry| entry.is_forced_removal()))
             .map(|entry| entry.index)
             .max()
     }
@@ -335,10 +332,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         }
 
         // A forced start removes all other voters at once, and leaves none for an ordinary removal.
-        let mut removals = self.recovered_log_slices().flatten().filter_map(decode_member_removal);
-        removals.any(|removal| {
-            !removal.is_by_force_new_cluster && former_voters.contains(&removal.member)
-        })
+        let mut removals = self.recovered_log_slices().flatten().filter_map(EntryRef::removal);
+        removals.any(|removal| !removal.is_forced && former_voters.contains(&removal.member))
     }
 
     /// Whether the recovered data's own raft log made the revisions that `db` has at `position`. It
@@ -408,7 +403,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             .flat_map(|recovered_wal| recovered_wal.recovered_entries());
         let entries_with_key = entries.filter(|entry| key_finder.find(entry.data).is_some());
         entries_with_key
-            .filter_map(decode_request)
+            .filter_map(EntryRef::request)
             .any(|request| request.writes().any(is_matching_put))
     }
 

@@ -1,6 +1,6 @@
 //! What the requests in a WAL can change, and which revisions their clients have seen.
 
-use super::log_entries::{WalEntries, decode_request};
+use super::log_entries::WalEntries;
 use crate::formats::pb::{
     kvpb::{DeleteRangeRequest, TargetUnion},
     requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
@@ -15,15 +15,10 @@ pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some()
 }
 
-/// Revoking a lease deletes its keys.
-pub fn may_create_revision(request: &InternalRaftRequest) -> bool {
-    may_write_keys(request) || request.lease_revoke.is_some()
-}
-
 /// Counts the `entries` that cannot have changed a key, such as elections and compactions.
 pub fn count_entries_without_revision(entries: &[EntryRef<'_>]) -> usize {
-    let requests = entries.iter().filter_map(decode_request);
-    let possible_writes = requests.filter(may_create_revision);
+    let requests = entries.iter().filter_map(EntryRef::request);
+    let possible_writes = requests.filter(InternalRaftRequest::may_create_revision);
     entries.len() - possible_writes.count()
 }
 
@@ -75,7 +70,7 @@ pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 /// there is none.
 pub fn highest_revision_named_in_requests(wal: &WalEntries<'_>) -> i64 {
     let mut highest_revision = None;
-    for request in wal.entries.iter().filter_map(decode_request) {
+    for request in wal.entries.iter().filter_map(EntryRef::request) {
         let compared_revisions = revision_conditions(&request).map(|condition| condition.revision);
         let compact_revision = request.compaction.as_ref().map(|compaction| compaction.revision);
 

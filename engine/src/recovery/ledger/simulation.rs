@@ -12,7 +12,6 @@ use std::{
 use super::{
     intact_db::IntactDb,
     leases_and_auth::RecordId,
-    log_entries::decode_request,
     records::for_each_live_key,
     requests::{NO_LEASE, changes_alarm, deletes_key},
 };
@@ -96,7 +95,7 @@ pub fn simulate_and_compare<'a>(
         simulation.keys_by_lease.entry(record.kv.lease).or_default().push(record.kv.key.to_vec());
     })?;
 
-    for request in entries.iter().filter_map(decode_request) {
+    for request in entries.iter().filter_map(EntryRef::request) {
         progress.go_on()?;
         simulation.apply(&request)?;
     }

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     intact_db::{IntactDb, RevisionRange, revision_of},
-    log_entries::decode_request,
     records::for_each_live_key,
     requests::{NO_LEASE, deletes_key},
 };
@@ -70,7 +69,7 @@ fn remove_possibly_deleted_keys(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let mut revoked_leases = BTreeSet::new();
-    for request in entries.iter().filter_map(decode_request) {
+    for request in entries.iter().filter_map(EntryRef::request) {
         progress.go_on()?;
         if let Some(revoke) = &request.lease_revoke
             && revoke.id != NO_LEASE

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     intact_db::{EMPTY_DB_REVISION, IntactDb},
-    log_entries::{decode_request, is_force_new_cluster_entry},
-    requests::{NO_LEASE, changes_alarm, deletes_key, may_create_revision, may_put_key},
+    requests::{NO_LEASE, changes_alarm, deletes_key, may_put_key},
 };
 use crate::{
     base::collections::{map_of, set_of},
@@ -138,18 +137,18 @@ fn last_contiguous_writes_newest_first(
 
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
         let may_lack_applied_entries_here =
-            entry.index != expected_index || is_force_new_cluster_entry(entry);
+            entry.index != expected_index || entry.is_forced_removal();
         if writes.len() == MAX_COMPARED_WRITES || may_lack_applied_entries_here {
             break;
         }
-        let Some(request) = decode_request(entry) else { continue };
+        let Some(request) = entry.request() else { continue };
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.
         may_auth_or_alarm_refuse_writes |=
             changes_alarm(&request) || request.auth_disable.is_some();
 
-        if may_create_revision(&request) {
+        if request.may_create_revision() {
             let is_unconditional_put = request
                 .put
                 .as_ref()

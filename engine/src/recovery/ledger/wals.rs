@@ -8,7 +8,7 @@ use std::{
 use super::{
     leases_and_auth::{RecordId, has_write, is_write, lease_or_auth_record_changed_by},
     line::{LedgerLine, RelationToRecoveredData},
-    log_entries::{WalEntries, decode_request, entries_up_to, is_force_new_cluster_entry},
+    log_entries::{WalEntries, entries_up_to},
     parts::DbAndWal,
     proof::{RecoveryEvidence, WalPrefixInRecoveredData},
     reason::LossCheckOutcome,
@@ -52,7 +52,7 @@ impl RecoveryEvidence<'_, '_> {
     /// they grant, and lack those that they revoke.
     fn would_leave_recovered_db_unchanged(&self, entries: &[EntryRef<'_>]) -> bool {
         let mut should_exist_by_lease = BTreeMap::new();
-        for request in entries.iter().filter_map(decode_request).filter(is_write) {
+        for request in entries.iter().filter_map(EntryRef::request).filter(is_write) {
             if let Some(grant) = request.lease_grant {
                 should_exist_by_lease.insert(grant.id, true);
             } else if let Some(revoke) = request.lease_revoke {
@@ -230,7 +230,7 @@ impl RecoveryEvidence<'_, '_> {
             self.first_conflicting_recovered_entry_after(wal, index_before_tail);
         let may_be_discarded_by_force_new_cluster =
             self.force_new_cluster_index().is_some_and(|index| index > index_before_tail)
-                || conflicting_recovered_entry.as_ref().is_some_and(is_force_new_cluster_entry);
+                || conflicting_recovered_entry.as_ref().is_some_and(EntryRef::is_forced_removal);
 
         PossiblyLostWalTail {
             wal,
@@ -352,7 +352,7 @@ impl RecoveryEvidence<'_, '_> {
         let entries_since_force_new_cluster = wal.after(last_kept_index);
         let mut missing_entries = wal_before_force_new_cluster.after(last_applied_index).to_vec();
         let is_recovered_lease_or_auth_change = |entry: &EntryRef<'_>| {
-            decode_request(entry).is_some_and(|request| {
+            entry.request().is_some_and(|request| {
                 self.recovered_db
                     .leases_and_auth
                     .has_effect_of(&request, entries_since_force_new_cluster)
@@ -398,7 +398,7 @@ impl RecoveryEvidence<'_, '_> {
         let mut changed_leases_and_auth = BTreeSet::new();
         let mut deleted_ranges = Vec::new();
 
-        for request in entries.iter().filter_map(decode_request).filter(is_write) {
+        for request in entries.iter().filter_map(EntryRef::request).filter(is_write) {
             self.progress.go_on()?;
             write_count += 1;
             changed_leases_and_auth.extend(lease_or_auth_record_changed_by(&request));

@@ -47,11 +47,9 @@ impl Asked {
     }
 
     fn of(LoggedEntry { entry, .. }: &LoggedEntry<'_>) -> Self {
-        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
-        let Decoded::Request(request) = decoded else { return Self::default() };
-        let (mut may_write, mut puts) = (request.lease_revoke.is_some(), Vec::new());
+        let Decoded::Request(request) = Decoded::from_entry(entry) else { return Self::default() };
+        let mut puts = Vec::new();
         for write in request.writes() {
-            may_write = true;
             let KeyWrite::Put(put) = write else { continue };
             let content =
                 (!keeps_old_value_or_lease(put)).then(|| digest(&put.key, put.lease, &put.value));
@@ -61,7 +59,7 @@ impl Asked {
             may_end_refusals: request.alarm.is_some()
                 || request.auth_enable.is_some()
                 || request.auth_disable.is_some(),
-            may_write,
+            may_write: !puts.is_empty() || request.may_create_revision(),
             is_certain: request.put.as_ref().is_some_and(needs_no_lease_or_old_record),
             read: request.txn.as_ref().map_or(Some(0), read_revision),
             has_only_plain_puts: !puts.is_empty()

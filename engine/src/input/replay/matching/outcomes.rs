@@ -147,8 +147,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
 
     /// Visits the entry before the one that was visited last. It cannot have made a revision below `least`.
     pub fn visit(&mut self, entry: &EntryRef<'_>, least: i64) -> Result<(), Error> {
-        let Decoded::Request(request) = Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
-        else {
+        let Decoded::Request(request) = Decoded::from_entry(entry) else {
             return self.admission.visit(entry.index, None).map(drop);
         };
         self.may_refuse = !self.admission.visit(entry.index, Some(&request))?;

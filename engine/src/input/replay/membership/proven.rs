@@ -3,10 +3,7 @@
 use super::{Membership, roster::Roster, v2};
 use crate::{
     base::ids::MemberId,
-    formats::pb::{
-        entry::Decoded,
-        raftpb::{ConfState, EntryType},
-    },
+    formats::pb::{entry::Decoded, raftpb::ConfState},
     formats::wal::Log,
     input::replay::{Line, ReadSnapfile, Refusal},
     keyspace::schema::members::Member,
@@ -69,8 +66,7 @@ pub fn proven(log: &Log<'_>, snapfiles: &[ReadSnapfile], index: u64) -> Option<V
         if !logged.may_concern_cluster() {
             continue;
         }
-        let kind = logged.entry.r#type.unwrap_or_default();
-        let decoded = Decoded::new(kind, logged.entry.data);
+        let decoded = Decoded::from_entry(&logged.entry);
         match &decoded {
             Decoded::ConfChange(change) => {
                 let roster = membership.v2.as_ref()?;
@@ -94,7 +90,7 @@ pub fn proven(log: &Log<'_>, snapfiles: &[ReadSnapfile], index: u64) -> Option<V
                 continue;
             }
             // An undecodable entry may be a membership change.
-            Decoded::Unknown if kind != EntryType::Normal as i32 => return None,
+            Decoded::Unknown if !logged.entry.is_normal() => return None,
             _ => {}
         }
         // If the URLs of a learner change, servers of 3.4 no longer treat it as a learner, but raft does.

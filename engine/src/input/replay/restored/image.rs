@@ -24,7 +24,7 @@ pub(crate) fn patch_as_restored(
     let last = log.restored().unwrap_or_default();
     let (mut members, mut conf) = (Records::new(), meta::ConfState::default());
     for logged in log.entries.iter().take_while(|logged| logged.entry.index <= last) {
-        let decoded = Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data);
+        let decoded = Decoded::from_entry(&logged.entry);
         if let Decoded::ConfChange(change) = decoded {
             members
                 .push((MemberId(change.node_id()).to_string().into(), change.context().to_vec()));

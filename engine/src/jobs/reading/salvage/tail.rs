@@ -9,8 +9,8 @@ use crate::{
     error::Error,
     forensics::salvage::LostData,
     formats::bolt::Db,
-    formats::{pb::requestpb::KeyWrite, wal::LoggedEntry},
-    input::replay::kv::Interval,
+    formats::wal::LoggedEntry,
+    input::replay::matching::writes::can_have_written,
     keyspace::mvcc::Record,
     keyspace::schema::{Store, bucket},
 };
@@ -46,16 +46,12 @@ pub(super) fn position_before_first_unreliable_entry(
 
     for logged in entries.iter().filter(|logged| logged.entry.index > replay_start.index) {
         let Some(request) = logged.request() else { continue };
-        let revokes_lease = request.lease_revoke.is_some();
-        let can_change_keys = revokes_lease || request.writes().next().is_some();
-        if !can_change_keys {
+        if !request.may_create_revision() {
             continue;
         }
 
-        let matches_request = |record: &Record<'_>| {
-            (revokes_lease && record.key.tombstone)
-                || request.writes().any(|write| could_produce_record(&write, record))
-        };
+        let matches_request =
+            |record: &Record<'_>| can_have_written(&request, record.key.tombstone, &record.kv);
         let is_independent = !replay.is_start_assumed && !replay.lost.may_decide(&request);
         let Some(record) =
             replayed_records.next().filter(|it| is_independent && matches_request(it))
@@ -86,46 +82,4 @@ fn first_record_of_each_revision_after<'a>(
         }
     }
     Ok(first_records)
-}
-
-fn could_produce_record(write: &KeyWrite<'_>, record: &Record<'_>) -> bool {
-    let key = record.kv.key;
-    let is_deletion = record.key.tombstone;
-
-    match write {
-        KeyWrite::Put(put) => {
-            !is_deletion && put.key == key && (put.ignore_value || put.value == record.kv.value)
-        }
-        KeyWrite::Delete(delete) => {
-            is_deletion && Interval::new(&delete.key, &delete.range_end).contains(key)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        formats::pb::{kvpb::DeleteRangeRequest, wire::KeyValueRef},
-        keyspace::schema::{RecordKey, Revision},
-    };
-
-    #[test]
-    fn a_deleted_range_explains_only_the_tombstones_inside_it() {
-        let delete = DeleteRangeRequest {
-            key: b"b".to_vec(),
-            range_end: b"d".to_vec(),
-            ..DeleteRangeRequest::default()
-        };
-
-        let explained = [b"a", b"b", b"c", b"d"].map(|key| {
-            let tombstone = Record {
-                key: RecordKey { revision: Revision { main: 2, sub: 0 }, tombstone: true },
-                kv: KeyValueRef { key, ..KeyValueRef::default() },
-            };
-            could_produce_record(&KeyWrite::Delete(&delete), &tombstone)
-        });
-
-        assert_eq!(explained, [false, true, true, false]);
-    }
 }

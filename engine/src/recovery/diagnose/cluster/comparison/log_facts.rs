@@ -11,7 +11,7 @@ use crate::{
     base::parallel,
     formats::pb::{
         entry::Decoded,
-        raftpb::{ConfChange, ConfChangeType, EntryType},
+        raftpb::{ConfChange, EntryType},
     },
     formats::wal::{Log, LogEnd, LoggedEntry},
     input::clock::RequestOrigin,
@@ -498,10 +498,10 @@ fn replay_membership_changes(
         membership.begin_v2(v2_store);
     }
 
-    let change_entries = entries.iter().map(|logged| &logged.entry).filter(|entry| {
-        entry.index > raft_snapshot.index
-            && entry.r#type.unwrap_or_default() != EntryType::Normal as i32
-    });
+    let change_entries = entries
+        .iter()
+        .map(|logged| &logged.entry)
+        .filter(|entry| entry.index > raft_snapshot.index && !entry.is_normal());
     let last_change_index = change_entries.clone().next_back().map(|entry| entry.index);
 
     let mut last_change = None;
@@ -513,11 +513,7 @@ fn replay_membership_changes(
                 Some(LastChange { index: entry.index, before: current_conf(&membership) });
         }
 
-        // Only a request has an id. Source: etcd `createConfChangeEnts`.
-        let is_requested_by_client = change.id() != 0;
-        let is_removal_by_force_new_cluster =
-            !is_requested_by_client && change.r#type() == ConfChangeType::RemoveNode;
-        if is_removal_by_force_new_cluster {
+        if entry.is_forced_removal() {
             last_forced_removal_index = Some(entry.index);
         }
         membership.note_applied(*etcd_release, &change);

@@ -3,14 +3,8 @@
 use super::inputs::RecoveryInputs;
 use crate::{
     base::collections::StableSort,
-    base::ids::MemberId,
     formats::bolt::Db,
-    formats::pb::{
-        entry::Decoded,
-        raftpb::{ConfChangeType, EntryType},
-        requestpb::KeyWrite,
-        wire::EntryRef,
-    },
+    formats::pb::{entry::Decoded, requestpb::KeyWrite, wire::EntryRef},
     formats::wal::Log,
     input::member::Opened,
     keyspace::mvcc::{self, KeySpace, Record},
@@ -135,10 +129,7 @@ impl<'a> ConsecutiveWalEntries<'a> {
     }
 
     fn first_entry_with_request_id(&self) -> Option<EntryRef<'a>> {
-        self.entries
-            .iter()
-            .find(|entry| matches!(Decoded::from_entry(entry), Decoded::Request(_)))
-            .copied()
+        self.entries.iter().find(|entry| entry.request().is_some()).copied()
     }
 
     fn first_index(&self) -> Option<u64> {
@@ -205,9 +196,9 @@ impl<'a> ConsecutiveWalEntries<'a> {
         newer_db: &DbAtRaftIndex<'_>,
     ) -> Result<bool, mvcc::Error> {
         let mut expected_removals = members::removed(&older_db.store)?.records;
-        expected_removals.extend(
-            self.entries_after(older_db.applied_index).iter().filter_map(member_removed_by),
-        );
+        let logged_removals =
+            self.entries_after(older_db.applied_index).iter().filter_map(EntryRef::removal);
+        expected_removals.extend(logged_removals.map(|removal| removal.member));
 
         let old_members = members::members(&older_db.store)?.records;
         let new_members = members::members(&newer_db.store)?.records;
@@ -253,13 +244,4 @@ impl<'a> ConsecutiveWalEntries<'a> {
         Ok(!is_in_applied_entry
             && self.entries_after(db.applied_index).iter().any(contains_last_put))
     }
-}
-
-fn member_removed_by(entry: &EntryRef<'_>) -> Option<MemberId> {
-    if entry.r#type.unwrap_or_default() == EntryType::Normal as i32 {
-        return None;
-    }
-
-    let Decoded::ConfChange(change) = Decoded::from_entry(entry) else { return None };
-    (change.r#type() == ConfChangeType::RemoveNode).then(|| MemberId(change.node_id()))
 }
