@@ -1,5 +1,6 @@
 //! Finds the differences between two members of a cluster.
 
+use super::paired::pair_sorted;
 use crate::{
     base::progress::Progress,
     formats::bolt::{self, Bucket, Item},
@@ -93,32 +94,29 @@ fn have_same_records(
     last_revision: i64,
 ) -> Result<bool, Error> {
     let end_key = Revision { main: last_revision.saturating_add(1), sub: 0 }.encode();
-    let is_in_range = |item: &Item<'_>| item.key < end_key.as_slice();
-    let mut left_items = items_from(left.bucket(), &[]);
-    let mut right_items = items_from(right.bucket(), &[]);
+    let is_past_end = |item: &Result<Item<'_>, bolt::Error>| {
+        item.as_ref().is_ok_and(|item| item.key >= end_key.as_slice())
+    };
+    let left_items = items_from(left.bucket(), &[]).take_while(|item| !is_past_end(item));
+    let right_items = items_from(right.bucket(), &[]).take_while(|item| !is_past_end(item));
 
-    loop {
-        let left_item = left_items.next().transpose()?.filter(is_in_range);
-        let right_item = right_items.next().transpose()?.filter(is_in_range);
-        match (left_item, right_item) {
-            (None, None) => return Ok(true),
-            (Some(left_item), Some(right_item))
-                if is_same_record(left, &left_item, right, &right_item) => {}
-            _ => return Ok(false),
+    for pair in pair_sorted(left_items, right_items, |a, b| a.key.cmp(b.key)) {
+        let (Some(left_item), Some(right_item)) = pair? else { return Ok(false) };
+        if !have_same_value(left, &left_item, right, &right_item) {
+            return Ok(false);
         }
     }
+    Ok(true)
 }
 
-fn is_same_record(
+fn have_same_value(
     left: &KeySpace<'_>,
     left_item: &Item<'_>,
     right: &KeySpace<'_>,
     right_item: &Item<'_>,
 ) -> bool {
-    left_item.key == right_item.key
-        && left
-            .value_encoding()
-            .are_records_equal(left_item.value, (right.value_encoding(), right_item.value))
+    left.value_encoding()
+        .are_records_equal(left_item.value, (right.value_encoding(), right_item.value))
 }
 
 struct DifferingKeys {
@@ -180,24 +178,16 @@ fn first_differing_revision(
     last_revision: i64,
 ) -> Result<Option<i64>, Error> {
     let first_key = Revision { main: after_revision.max(0).saturating_add(1), sub: 0 }.encode();
-    let mut left_items = items_from(left.bucket(), &first_key);
-    let mut right_items = items_from(right.bucket(), &first_key);
+    let left_items = up_to_revision(items_from(left.bucket(), &first_key), last_revision);
+    let right_items = up_to_revision(items_from(right.bucket(), &first_key), last_revision);
 
-    loop {
-        let left_next = next_item_up_to(&mut left_items, last_revision)?;
-        let right_next = next_item_up_to(&mut right_items, last_revision)?;
-        match (left_next, right_next) {
-            (None, None) => return Ok(None),
-            (Some(unmatched), None) | (None, Some(unmatched)) => {
-                return Ok(Some(unmatched.revision));
-            }
-            (Some(left_next), Some(right_next)) => {
-                if !is_same_record(left, &left_next.item, right, &right_next.item) {
-                    return Ok(Some(left_next.revision.min(right_next.revision)));
-                }
-            }
+    for pair in pair_sorted(left_items, right_items, |a, b| a.item.key.cmp(b.item.key)) {
+        match pair? {
+            (Some(a), Some(b)) if have_same_value(left, &a.item, right, &b.item) => {}
+            (a, b) => return Ok(a.or(b).map(|differing| differing.revision)),
         }
     }
+    Ok(None)
 }
 
 struct ItemAtRevision<'a> {
@@ -205,13 +195,16 @@ struct ItemAtRevision<'a> {
     item: Item<'a>,
 }
 
-fn next_item_up_to<'a>(
-    items: &mut impl Iterator<Item = Result<Item<'a>, bolt::Error>>,
+/// Ends at the first item after `last_revision`. A key that is no revision is an error.
+fn up_to_revision<'a>(
+    items: impl Iterator<Item = Result<Item<'a>, bolt::Error>>,
     last_revision: i64,
-) -> Result<Option<ItemAtRevision<'a>>, Error> {
-    let Some(item) = items.next().transpose()? else { return Ok(None) };
-    let revision = Record::key_of(&item)?.revision.main;
-    Ok((revision <= last_revision).then_some(ItemAtRevision { revision, item }))
+) -> impl Iterator<Item = Result<ItemAtRevision<'a>, Error>> {
+    let parsed = items.map(|item| -> Result<ItemAtRevision<'a>, Error> {
+        let item = item?;
+        Ok(ItemAtRevision { revision: Record::key_of(&item)?.revision.main, item })
+    });
+    parsed.take_while(move |next| next.as_ref().map_or(true, |next| next.revision <= last_revision))
 }
 
 fn items_from<'a>(
@@ -257,19 +250,13 @@ fn compare_keys_at(
 ) -> Result<DifferingKeys, Error> {
     let left_view = View::at(left, Some(revision), progress)?;
     let right_view = View::at(right, Some(revision), progress)?;
-    let mut left_keys = left_view.keys(b"").iter().peekable();
-    let mut right_keys = right_view.keys(b"").iter().peekable();
+    let left_keys = left_view.keys(b"").iter().copied().map(Ok::<_, Error>);
+    let right_keys = right_view.keys(b"").iter().copied().map(Ok);
 
     let mut differing = DifferingKeys::new(left, right);
-    loop {
-        let key = match (left_keys.peek(), right_keys.peek()) {
-            (None, None) => break,
-            (Some(key), None) | (None, Some(key)) => **key,
-            (Some(left_key), Some(right_key)) => (**left_key).min(**right_key),
-        };
-        left_keys.next_if(|next| **next == key);
-        right_keys.next_if(|next| **next == key);
-
+    for pair in pair_sorted(left_keys, right_keys, |a, b| a.cmp(b)) {
+        let (left_key, right_key) = pair?;
+        let Some(key) = left_key.or(right_key) else { continue };
         differing.add_if_different(key, left_view.get(key)?, right_view.get(key)?);
     }
     Ok(differing)

@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, ops::RangeInclusive};
 
-use super::{Difference, compare, compare::are_equal_except_value};
+use super::{Difference, compare, compare::are_equal_except_value, paired::pair_sorted};
 use crate::{
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::progress::Progress,
@@ -144,6 +144,7 @@ fn find_record_under_wrong_compacted_revision(
     let Some(mut db_items) = db_keys.bucket().map(Bucket::items) else { return Ok(None) };
     let Some(mut wal_items) = wal_keys.bucket().map(Bucket::items) else { return Ok(None) };
 
+    // `pair_sorted` does not fit, because this compares the next records even if their keys differ.
     let mut next_from_db = db_items.next().transpose()?;
     let mut next_from_wal = wal_items.next().transpose()?;
     while let Some(from_db) = next_from_db
@@ -250,19 +251,15 @@ fn changed_values_if_revisions_match(
         let items = KeySpace::bucket(keys).map(Bucket::items).into_iter().flatten();
         items.filter(move |item| item.as_ref().map_or(true, is_in_range))
     };
-    let mut db_items = items_in_range(db_keys);
-    let mut wal_items = items_in_range(wal_keys);
+    let db_items = items_in_range(db_keys);
+    let wal_items = items_in_range(wal_keys);
 
     let mut changed = ChangedValues::default();
-    loop {
-        match (db_items.next().transpose()?, wal_items.next().transpose()?) {
-            (None, None) => return Ok(Some(changed)),
-            (Some(from_db), Some(from_wal)) if from_db.key == from_wal.key => {
-                if from_db.value != from_wal.value {
-                    changed.add(&from_wal);
-                }
-            }
-            _ => return Ok(None),
+    for pair in pair_sorted(db_items, wal_items, |a, b| a.key.cmp(b.key)) {
+        let (Some(from_db), Some(from_wal)) = pair? else { return Ok(None) };
+        if from_db.value != from_wal.value {
+            changed.add(&from_wal);
         }
     }
+    Ok(Some(changed))
 }

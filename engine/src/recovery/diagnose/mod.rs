@@ -23,6 +23,7 @@ mod logical_damage;
 mod machine;
 mod member;
 mod membership;
+mod paired;
 mod permissions;
 mod proven;
 mod records;

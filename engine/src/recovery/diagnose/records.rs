@@ -7,12 +7,13 @@ use std::{
 
 use prost::Message as _;
 
+use super::paired::{Paired, pair_sorted};
 use crate::{
     base::collections::{CollectTree, set_of},
     base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::StableHasher,
     base::progress::Progress,
-    formats::bolt::{self, Bucket},
+    formats::bolt::{self, Bucket, Item},
     formats::pb::{authpb::User, leasepb::Lease},
     input::replay::Records,
     keyspace::mvcc::{self, KeyIndex, KeySpace},
@@ -47,19 +48,26 @@ pub(super) fn compare_with_rebuilt_buckets(
 
         let mut changed = DifferingRecords::new(bucket_name);
         let mut unmatched = DifferingRecords::new(bucket_name);
-        for_each_key(db_bucket.as_ref(), wal_bucket.as_ref(), |key, values| match values {
-            BucketValues::InBoth(db_value, wal_value) => {
-                let is_password_hash_comparable =
-                    bucket_name == bucket::AUTH_USERS && !users_rehashed_by_replay.contains(key);
-                if db_value != wal_value
-                    && (is_password_hash_comparable
-                        || differ_ignoring_member_specific_fields(bucket_name, db_value, wal_value))
-                {
-                    changed.add(key);
+        for pair in pair_by_key(db_bucket.as_ref(), wal_bucket.as_ref()) {
+            match pair? {
+                (Some(Item { key, value: db_value, .. }), Some(Item { value: wal_value, .. })) => {
+                    let is_password_hash_comparable = bucket_name == bucket::AUTH_USERS
+                        && !users_rehashed_by_replay.contains(key);
+                    if db_value != wal_value
+                        && (is_password_hash_comparable
+                            || differ_ignoring_member_specific_fields(
+                                bucket_name,
+                                db_value,
+                                wal_value,
+                            ))
+                    {
+                        changed.add(key);
+                    }
                 }
+                (Some(alone), None) | (None, Some(alone)) => unmatched.add(alone.key),
+                (None, None) => {}
             }
-            BucketValues::OnlyInOne => unmatched.add(key),
-        })?;
+        }
 
         if changed.count > 0 {
             findings.push(changed.changed_values_finding());
@@ -85,17 +93,19 @@ pub(super) fn differing_non_key_records<'a>(
     for bucket_name in REPLICATED_BUCKETS {
         let left_bucket = left.bucket(bucket_name)?;
         let right_bucket = right.bucket(bucket_name)?;
-        for_each_key(left_bucket.as_ref(), right_bucket.as_ref(), |key, values| {
-            let differs = match values {
-                BucketValues::InBoth(left, right) => {
-                    differ_ignoring_member_specific_fields(bucket_name, left, right)
+        for pair in pair_by_key(left_bucket.as_ref(), right_bucket.as_ref()) {
+            let differing = match pair? {
+                (Some(a), Some(b))
+                    if !differ_ignoring_member_specific_fields(bucket_name, a.value, b.value) =>
+                {
+                    None
                 }
-                BucketValues::OnlyInOne => true,
+                (a, b) => a.or(b),
             };
-            if differs {
-                record_names.push([bucket_name.as_bytes(), b"/", key].concat());
+            if let Some(item) = differing {
+                record_names.push([bucket_name.as_bytes(), b"/", item.key].concat());
             }
-        })?;
+        }
     }
     Ok(record_names)
 }
@@ -252,39 +262,14 @@ impl DifferingRecords {
     }
 }
 
-/// What two buckets have under one key.
-enum BucketValues<'a> {
-    InBoth(&'a [u8], &'a [u8]),
-    OnlyInOne,
-}
-
-/// Calls `visit` for each key in either bucket, in key order.
-fn for_each_key<'a>(
-    left_bucket: Option<&Bucket<'a>>,
-    right_bucket: Option<&Bucket<'a>>,
-    mut visit: impl FnMut(&'a [u8], BucketValues<'a>),
-) -> Result<(), bolt::Error> {
-    let mut left_items = left_bucket.map(Bucket::items).into_iter().flatten();
-    let mut right_items = right_bucket.map(Bucket::items).into_iter().flatten();
-    let mut next_left = left_items.next().transpose()?;
-    let mut next_right = right_items.next().transpose()?;
-
-    while let Some(key) = next_left.iter().chain(&next_right).map(|item| item.key).min() {
-        let left = next_left.filter(|item| item.key == key);
-        let right = next_right.filter(|item| item.key == key);
-        match (left, right) {
-            (Some(left), Some(right)) => visit(key, BucketValues::InBoth(left.value, right.value)),
-            _ => visit(key, BucketValues::OnlyInOne),
-        }
-
-        if left.is_some() {
-            next_left = left_items.next().transpose()?;
-        }
-        if right.is_some() {
-            next_right = right_items.next().transpose()?;
-        }
-    }
-    Ok(())
+/// The items of two buckets, in key order. A missing bucket is empty.
+fn pair_by_key<'l, 'r>(
+    left: Option<&Bucket<'l>>,
+    right: Option<&Bucket<'r>>,
+) -> impl Iterator<Item = Result<Paired<Item<'l>, Item<'r>>, bolt::Error>> {
+    let left_items = left.map(Bucket::items).into_iter().flatten();
+    let right_items = right.map(Bucket::items).into_iter().flatten();
+    pair_sorted(left_items, right_items, |a, b| a.key.cmp(b.key))
 }
 
 fn differ_ignoring_member_specific_fields(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {

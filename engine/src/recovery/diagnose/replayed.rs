@@ -6,14 +6,18 @@ use super::{
     guesses::{
         GuessedEntry, RequestOutcomeGuesses, RequestOutcomeSearch, SignsOfSuccess, SimilarityToDb,
     },
+    paired::pair_sorted,
     records::compare_bucket_with_replay,
 };
 use crate::{
     base::finding::{comma_list_up_to, counted, joined_with_and},
     base::progress::Progress,
     formats::bolt::{self, Bucket},
-    formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
-    input::replay::{Error, InMemoryReplay, RequestWithAmbiguousOutcome, State, kv::Interval},
+    formats::pb::wire::KeyValueRef,
+    input::replay::{
+        Error, InMemoryReplay, RequestWithAmbiguousOutcome, State,
+        matching::writes::has_matching_write,
+    },
     keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, auth, bucket},
 };
@@ -203,20 +207,19 @@ impl ReplayMismatch {
                 kv: KeyValueRef::decode(&written.value).unwrap_or_default(),
             })
         });
-        let mut expected_records = records_except_revision_bump(&base_keys).chain(new_records);
-        let mut stored_records = records_except_revision_bump(&db_keys);
+        let expected_records = records_except_revision_bump(&base_keys).chain(new_records);
+        let stored_records = records_except_revision_bump(&db_keys);
 
-        let mut next_expected = expected_records.next().transpose()?;
-        let mut next_stored = stored_records.next().transpose()?;
-        while let Some(revision) =
-            next_expected.iter().chain(&next_stored).map(|record| record.key.revision).min()
-        {
+        let by_revision = |a: &Record<'_>, b: &Record<'_>| a.key.revision.cmp(&b.key.revision);
+        for pair in pair_sorted(expected_records, stored_records, by_revision) {
+            let (expected, stored) = pair?;
+            let Some(Record { key: RecordKey { revision, .. }, kv }) = expected.or(stored) else {
+                continue;
+            };
             progress.go_on()?;
-            let expected = key_value_if_at(next_expected, revision);
-            let stored = key_value_if_at(next_stored, revision);
             let is_compacted_in_base = revision.main <= base_keys.compact_revision();
 
-            let differs = match (expected, stored) {
+            let differs = match (expected.map(|record| record.kv), stored.map(|record| record.kv)) {
                 (Some(expected), Some(stored)) => {
                     let is_value_replayed = replay.keeps_values_in_memory
                         && revision.main > base_keys.current_revision();
@@ -232,19 +235,12 @@ impl ReplayMismatch {
                 (None, _) => !is_compacted_in_base,
             };
             if differs {
-                self.differing_keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
+                self.differing_keys.insert(kv.key.to_vec());
                 // A stale page can bring back a record that the compaction removed.
                 self.base_db_may_have_stale_records |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
                 }
-            }
-
-            if expected.is_some() {
-                next_expected = expected_records.next().transpose()?;
-            }
-            if stored.is_some() {
-                next_stored = stored_records.next().transpose()?;
             }
         }
         Ok(())
@@ -420,17 +416,8 @@ fn match_with_next_db_record(
         return if may_be_compacted { RecordMatch::Unknown } else { RecordMatch::Contradicts };
     };
 
-    let has_matching_write = entry.request.writes().any(|write| match write {
-        KeyWrite::Put(put) => {
-            !key.tombstone
-                && put.key == kv.key
-                && (put.ignore_value || stored_value_equals(db_keys, kv.value, &put.value))
-        }
-        KeyWrite::Delete(delete) => {
-            key.tombstone && Interval::new(&delete.key, &delete.range_end).contains(kv.key)
-        }
-    });
-    if has_matching_write { RecordMatch::Matches } else { RecordMatch::Contradicts }
+    let matches = has_matching_write(entry.request, key.tombstone, &kv, db_keys.value_encoding());
+    if matches { RecordMatch::Matches } else { RecordMatch::Contradicts }
 }
 
 /// Whether a leaf of the key space has lost all its records. bbolt never keeps such a leaf beside
@@ -465,10 +452,6 @@ fn stored_value_equals(key_space: &KeySpace<'_>, stored: &[u8], expected: &[u8])
 
 fn without_value(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {
     KeyValueRef { value: &[], ..kv }
-}
-
-fn key_value_if_at(record: Option<Record<'_>>, revision: Revision) -> Option<KeyValueRef<'_>> {
-    record.filter(|record| record.key.revision == revision).map(|record| record.kv)
 }
 
 fn is_live_after_replay(
