@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::{
     Error, Served,
-    range::check as check_range,
+    range::check_range,
     state::View,
     write::{check_deletion, check_shape},
 };

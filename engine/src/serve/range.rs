@@ -39,7 +39,7 @@ impl Served {
     /// # Errors
     /// As etcd, and if the file is damaged or has changed.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
-        check(request)?;
+        check_range(request)?;
         self.read(|state| {
             let response = answer(state, request)?;
             Ok(RangeResponse { header: Some(state.header()), ..response })
@@ -56,7 +56,7 @@ impl Served {
         request: &RangeRequest,
         mut send: impl FnMut(RangeResponse) -> bool,
     ) -> Result<(), Error> {
-        check(request)?;
+        check_range(request)?;
         let is_by_key = request.sort_target == BY_KEY && request.sort_order != DESCEND;
         if request.sort_order != 0 && !is_by_key {
             return Err(Error::Unsupported("RangeStream does not support custom sort orders"));
@@ -181,7 +181,7 @@ fn encoded(
 }
 
 /// Checks a request as etcd does before it looks at the store.
-pub(super) fn check(request: &RangeRequest) -> Result<(), Error> {
+pub(super) fn check_range(request: &RangeRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         return Err(Error::EmptyKey);
     }

@@ -4,7 +4,7 @@
 
 use super::{
     Error, Served, overlap,
-    range::{answer, check as check_range},
+    range::{answer, check_range},
     write::{Transaction, check_deletion, check_shape},
 };
 use crate::{

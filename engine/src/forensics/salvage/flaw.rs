@@ -60,7 +60,8 @@ pub(crate) fn keys_with_overwritten_values<'a>(
     if found.is_empty() {
         return Ok(Vec::new());
     }
-    let (index, mut keys) = (KeyIndex::build(Some(bucket), i64::MAX, progress)?, Vec::new());
+    let (index, mut keys) =
+        (KeyIndex::build(Some(bucket), KeyIndex::ALL_REVISIONS, progress)?, Vec::new());
     for (_, item) in found {
         let Record { key, kv } = Record::decode(&item)?;
         // A deletion with another key leaves the deleted one alive.

@@ -17,13 +17,17 @@ pub(crate) struct FolderListing {
     pub others: Vec<PathBuf>,
 }
 
+/// What to ask an object store for, where folders cost another request. Other listings always have
+/// the folders.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Listed {
+    Files,
+    FilesAndFolders,
+}
+
 impl Unpacking {
-    /// Lists `dir`. Its folders cost another request to an object store, so they are only listed there `with_folders`.
-    pub(crate) fn list_folder(
-        &self,
-        dir: &Path,
-        with_folders: bool,
-    ) -> Result<FolderListing, Error> {
+    /// Lists what lies directly in `dir`.
+    pub(crate) fn list_folder(&self, dir: &Path, listed: Listed) -> Result<FolderListing, Error> {
         if let Some(folder) = self.series_folder(dir) {
             return Ok(folder);
         } else if let Some(tree) = self.unpacked_tree_containing(dir) {
@@ -31,7 +35,10 @@ impl Unpacking {
         }
         let mut folder = match self.stores_for(dir)? {
             Some(stores) => {
-                let folders = if with_folders { stores.folders(dir)? } else { Vec::new() };
+                let folders = match listed {
+                    Listed::Files => Vec::new(),
+                    Listed::FilesAndFolders => stores.folders(dir)?,
+                };
                 FolderListing { files: stores.list(dir)?, folders, others: Vec::new() }
             }
             None => local(dir)?,

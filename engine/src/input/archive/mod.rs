@@ -38,7 +38,7 @@ mod work_factor;
 
 pub use compression::decompressing;
 pub use error::Error;
-pub(crate) use folder::FolderListing;
+pub(crate) use folder::{FolderListing, Listed};
 pub(crate) use holds::{FORMAT_DETECTION_BYTES, Holds};
 pub use keys::{Identities, Recipients};
 pub(crate) use member::PackedMember;

@@ -11,7 +11,7 @@ use super::{
     order,
 };
 use crate::base::collections::StableSort;
-use crate::input::archive::{Error, FolderListing, Unpacking};
+use crate::input::archive::{Error, FolderListing, Listed, Unpacking};
 
 /// Whether `path` is a continuous archive, or one run of it.
 pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
@@ -21,12 +21,12 @@ pub fn is_continuous(path: &Path, unpacking: &Unpacking) -> bool {
 fn run_folders(path: &Path, unpacking: &Unpacking) -> Result<Vec<PathBuf>, Error> {
     let mut folders = match unpacking.stores_for(path)? {
         _ if unpacking.multi_file_backup_unpacked_from(path).is_some() => {
-            unpacking.list_folder(path, true)?.folders
+            unpacking.list_folder(path, Listed::FilesAndFolders)?.folders
         }
         None if !path.is_dir() => Vec::new(),
         _ if WalArchiverRun::format_of(path).is_some() => vec![path.to_owned()],
         Some(stores) => stores.folders(path)?,
-        None => unpacking.list_folder(path, true)?.folders,
+        None => unpacking.list_folder(path, Listed::FilesAndFolders)?.folders,
     };
     folders.retain(|folder| WalArchiverRun::format_of(folder).is_some());
     Ok(folders)
@@ -66,7 +66,7 @@ pub struct ArchiveRunListing {
 
 impl WalArchiverRun {
     pub fn contents(&self, unpacking: &Unpacking) -> Result<ArchiveRunListing, Error> {
-        let listed = list(&self.path, true, unpacking)?;
+        let listed = list(&self.path, Listed::FilesAndFolders, unpacking)?;
         let mut bases =
             Vec::from_iter(listed.files.iter().filter_map(|file| BaseSnapshot::parse(&file.path)));
         bases.stable_sort_by_key(|base| (base.index, base.time));
@@ -120,7 +120,7 @@ pub fn list_archived_log_files(
     unpacking: &Unpacking,
 ) -> Result<Vec<ArchivedLogFile>, Error> {
     let mut pieces = Vec::from_iter(
-        list(folder, false, unpacking)?.files.iter().filter_map(ArchivedLogFile::parse),
+        list(folder, Listed::Files, unpacking)?.files.iter().filter_map(ArchivedLogFile::parse),
     );
     pieces.stable_sort_by_key(|piece| (piece.preceding_index, Reverse(piece.end.reach())));
     Ok(pieces)
@@ -141,9 +141,9 @@ pub fn group_by_covering_file(
 }
 
 /// As in an object store, a folder that the writer has just removed is an empty one.
-fn list(path: &Path, with_folders: bool, unpacking: &Unpacking) -> Result<FolderListing, Error> {
-    match unpacking.list_folder(path, with_folders) {
+fn list(path: &Path, listed: Listed, unpacking: &Unpacking) -> Result<FolderListing, Error> {
+    match unpacking.list_folder(path, listed) {
         Err(error) if error.is_gone() => Ok(FolderListing::default()),
-        listed => listed,
+        listing => listing,
     }
 }

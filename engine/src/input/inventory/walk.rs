@@ -15,7 +15,7 @@ use crate::{
     base::os::FlattenedError,
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
-    input::archive::{Error, FolderListing, Holds, Stored, Unpacking, is_local, real_path},
+    input::archive::{Error, FolderListing, Holds, Listed, Stored, Unpacking, is_local, real_path},
     input::continuous::WalArchiverRun,
     input::datadir::MemberFiles,
     input::shelf::{NameHint, is_node_files_path},
@@ -30,7 +30,7 @@ pub(crate) struct Inventory<'i> {
     progress: &'i dyn Progress,
     is_wanted: &'i dyn Fn(&Path) -> bool,
     sift: Option<&'i mut dyn FnMut(&mut FolderListing)>,
-    with_folders: bool,
+    listed: Listed,
     /// The folders and links so far.
     entries: Vec<Entry>,
     /// The files so far. They are classified together at the end.
@@ -53,7 +53,7 @@ impl<'i> Inventory<'i> {
             progress,
             is_wanted: &|_| true,
             sift: None,
-            with_folders: true,
+            listed: Listed::FilesAndFolders,
             entries: Vec::new(),
             files: Vec::new(),
             pending_folders: VecDeque::new(),
@@ -70,10 +70,9 @@ impl<'i> Inventory<'i> {
     }
 
     /// Sets a callback, `sift`, that may remove files and subfolders from each listing before they are opened. The limit on the number of
-    /// folders then no longer applies, so it must limit the depth itself. `with_folders` says whether to ask an object store for
-    /// subfolders.
-    pub fn sifted(self, sift: &'i mut dyn FnMut(&mut FolderListing), with_folders: bool) -> Self {
-        Self { sift: Some(sift), with_folders, ..self }
+    /// folders then no longer applies, so it must limit the depth itself. `listed` applies to the top folder.
+    pub fn sifted(self, sift: &'i mut dyn FnMut(&mut FolderListing), listed: Listed) -> Self {
+        Self { sift: Some(sift), listed, ..self }
     }
 
     /// Everything below `dir`, sorted by path.
@@ -82,7 +81,7 @@ impl<'i> Inventory<'i> {
     /// If `dir` itself cannot be listed, or the work was interrupted.
     pub fn below(mut self, dir: &Path) -> Result<Vec<Entry>, Error> {
         self.visited.insert(real_path(dir));
-        self.visit_folder(self.unpacking.list_folder(dir, self.with_folders)?)?;
+        self.visit_folder(self.unpacking.list_folder(dir, self.listed)?)?;
         Ok(self.visit_pending(dir)?)
     }
 
@@ -134,9 +133,9 @@ impl<'i> Inventory<'i> {
 
     /// Lists `dir`. A local disk gets a second try, because it may fail only once. An object store has retried already.
     fn list_folder(&self, dir: &Path) -> Result<FolderListing, Error> {
-        match self.unpacking.list_folder(dir, true) {
-            Err(_) if is_local(dir) => self.unpacking.list_folder(dir, true),
-            listed => listed,
+        match self.unpacking.list_folder(dir, Listed::FilesAndFolders) {
+            Err(_) if is_local(dir) => self.unpacking.list_folder(dir, Listed::FilesAndFolders),
+            listing => listing,
         }
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::input::{
-    archive::{self, Stored, UnappliedSource, Unpacking},
+    archive::{self, Listed, Stored, UnappliedSource, Unpacking},
     shelf::{DeltaChain, FullOrDeltaSnapshotName, GroupedChainFiles, group_into_chains},
 };
 
@@ -40,8 +40,9 @@ impl GardenerBackupDir {
         ];
 
         while let Some(dir) = pending_dirs.pop() {
-            let with_subdirs = true;
-            let Ok(listing) = unpacking.list_folder(&dir.path, with_subdirs) else { continue };
+            let Ok(listing) = unpacking.list_folder(&dir.path, Listed::FilesAndFolders) else {
+                continue;
+            };
             files.extend(listing.files);
             let symlinks_and_special_files = listing.others.iter();
             let linked_snapshots = symlinks_and_special_files
@@ -122,8 +123,7 @@ pub(super) fn list_chains(
     dir: &Path,
     unpacking: &Unpacking,
 ) -> Result<Vec<DeltaChain>, archive::Error> {
-    let with_subdirs = false;
-    Ok(group_into_chains(&unpacking.list_folder(dir, with_subdirs)?.files).chains)
+    Ok(group_into_chains(&unpacking.list_folder(dir, Listed::Files)?.files).chains)
 }
 
 pub(super) fn chain_ending_with_delta(

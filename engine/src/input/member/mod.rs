@@ -59,7 +59,9 @@ mod wal_state;
 #[cfg(feature = "kube")]
 pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
-pub(crate) use archived::{ArchivePosition, ArchivedWal, ReplayGoal, ReplayStart, WantedChanges};
+pub(crate) use archived::{
+    AppliedEntries, ArchivePosition, ArchivedWal, ReplayGoal, ReplayStart, WantedChanges,
+};
 #[cfg(feature = "search")]
 pub(crate) use backups::may_share_members;
 pub(crate) use backups::{

@@ -70,10 +70,13 @@ fn read_revision_and_key_count(bytes: &[u8], progress: &dyn Progress) -> Option<
     let db = Image::of_member(bytes).db(Limits::default()).ok()?;
     let keyspace = KeySpace::open(&Store::new(db)).ok()?;
 
-    let no_revision_limit = i64::MAX;
     // Do not scan in parallel, because the tree is not known to be sound.
-    let index =
-        KeyIndex::build_scanned(keyspace.bucket(), no_revision_limit, Scan::InOrder, progress)
-            .ok()?;
+    let index = KeyIndex::build_scanned(
+        keyspace.bucket(),
+        KeyIndex::ALL_REVISIONS,
+        Scan::InOrder,
+        progress,
+    )
+    .ok()?;
     Some((keyspace.current_revision(), index.live_keys()))
 }

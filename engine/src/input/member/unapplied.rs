@@ -10,7 +10,7 @@ use crate::{
     base::collections::StableSort,
     base::finding::{Code, Finding, Place, comma_list_up_to},
     base::progress::Progress,
-    input::archive::{self, UnappliedSource, Unpacking},
+    input::archive::{self, Listed, UnappliedSource, Unpacking},
     input::continuous::{BaseSnapshot, WalArchiverRun, list_archived_log_files},
     input::datadir::{self, Near},
     input::inventory::{Entry, EntryKind, Inventory},
@@ -105,8 +105,7 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
         Ok(wal_chunks) => wal_chunks.iter().any(|chunk| chunk.end.index > base.index),
         Err(_) => true,
     };
-    let with_subdirs = true;
-    let later_dirs = match unpacking.list_folder(run_dir, with_subdirs) {
+    let later_dirs = match unpacking.list_folder(run_dir, Listed::FilesAndFolders) {
         Ok(listing) => {
             let chunk_dirs = listing
                 .folders

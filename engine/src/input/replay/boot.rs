@@ -416,7 +416,7 @@ impl<'a> Boot<'a> {
     /// Raft's configuration after the entry `index`, which must not be before `snapshot`.
     fn conf_at(&self, index: u64) -> ConfState {
         let mut members = membership::Membership::default();
-        members.begin(None, &self.start_conf);
+        members.begin_without_owner(&self.start_conf);
         let within = self.snapshot.saturating_add(1)..=index;
         for logged in self.entries.iter().filter(|logged| within.contains(&logged.entry.index)) {
             if !logged.entry.is_normal()

@@ -13,7 +13,7 @@ use crate::{
     base::staging::{final_name, is_abandoned},
     base::time::Time,
     error::Error,
-    input::archive::{Stored, Unpacking},
+    input::archive::{Listed, Stored, Unpacking},
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
         Suspect, backup_of, node_files_path_of,
@@ -52,7 +52,7 @@ pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
 
 impl Listing {
     pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
-        let files = unpacking.list_folder(dir, false).map_err(archive_error_at(dir))?.files;
+        let files = unpacking.list_folder(dir, Listed::Files).map_err(archive_error_at(dir))?.files;
         Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect_map()))
     }
 

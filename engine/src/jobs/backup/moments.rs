@@ -117,7 +117,7 @@ pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Resul
 }
 
 /// Checks every file. With the key, it also replays the entries from base to base, and verifies each state.
-pub(super) fn verify(
+pub(super) fn verify_continuous_archive(
     path: &Path,
     reading: &Options,
     progress: &dyn Progress,

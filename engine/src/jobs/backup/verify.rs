@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 pub(super) use self::checks::check_node_files;
 use self::checks::{InputVerifier, UnusedFilesCheck, add_findings_from_opening};
-use super::moments::verify as verify_continuous_archive;
+use super::moments::verify_continuous_archive;
 #[cfg(feature = "kube")]
 use super::node_files;
 #[cfg(feature = "kube")]

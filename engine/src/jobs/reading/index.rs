@@ -35,10 +35,9 @@ impl Input {
             return Ok(Arc::clone(index));
         }
 
-        let up_to_latest_revision = None;
         let expected_read_passes = Passes::Several;
         let index = self.verify_pages_and_scan(expected_read_passes, progress, |db| {
-            Versions::build(&KeySpace::open(&Store::new(*db))?, up_to_latest_revision, progress)
+            Versions::latest(&KeySpace::open(&Store::new(*db))?, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
     }

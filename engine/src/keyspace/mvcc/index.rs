@@ -26,7 +26,7 @@ use siphasher::sip128::SipHasher13;
 
 use self::table::Table;
 use super::{
-    Error, Record, Scan,
+    Error, KeySpace, Record, Scan,
     by_key::{self, Keyed},
 };
 use crate::{
@@ -278,6 +278,14 @@ impl<'a> Watch<'a> for Plain {
 }
 
 impl<'a> KeyIndex<'a> {
+    /// The value of `at` that leaves out no record.
+    pub(crate) const ALL_REVISIONS: i64 = i64::MAX;
+
+    /// Indexes all records of `space`. The page tree must be sound.
+    pub(crate) fn latest(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
+        Self::build(space.bucket(), Self::ALL_REVISIONS, progress)
+    }
+
     /// Indexes the records of `bucket` up to main revision `at`. The page tree must be sound. `None` is an empty
     /// bucket.
     ///
@@ -333,7 +341,7 @@ impl<'a> KeyIndex<'a> {
     ) -> Result<(Self, Sum), Error> {
         let (index, mut summing) = Self::build_watched(
             Some(bucket),
-            i64::MAX,
+            Self::ALL_REVISIONS,
             Scan::Parallel,
             progress,
             Summing::default,

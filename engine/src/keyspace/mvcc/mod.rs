@@ -137,11 +137,6 @@ impl<'a> KeySpace<'a> {
     pub(crate) fn revision_to_bump(&self) -> i64 {
         self.last_record.max(self.compact_revision)
     }
-
-    /// Returns 0 if there is no record.
-    pub(crate) fn revision_of_last_record(&self) -> i64 {
-        self.last_record
-    }
 }
 
 /// Whether clients can read `key`. A restore that raises the revision writes an empty key, which they cannot.

@@ -48,6 +48,11 @@ struct Part<'p, 'a> {
 }
 
 impl Versions {
+    /// Indexes all records of `space`. The page tree must be sound.
+    pub(crate) fn latest(space: &KeySpace<'_>, progress: &dyn Progress) -> Result<Self, Error> {
+        Self::build(space, None, progress)
+    }
+
     /// Indexes the records of `space` up to `revision`; `None` and 0 mean the newest revision. The page tree must be
     /// sound.
     ///

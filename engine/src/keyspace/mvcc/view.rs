@@ -36,6 +36,11 @@ impl<'a> View<'a> {
         Ok(Self { index, keys, records, revision })
     }
 
+    /// Opens the key space at its newest revision.
+    pub(crate) fn latest(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
+        Self::at(space, None, progress)
+    }
+
     /// The revision of this view.
     pub fn revision(&self) -> i64 {
         self.revision
@@ -47,6 +52,16 @@ impl<'a> View<'a> {
         let rest = self.keys.get(start..).unwrap_or_default();
         let end = rest.partition_point(|key| key.starts_with(prefix));
         rest.get(..end).unwrap_or_default()
+    }
+
+    /// All keys, in order.
+    pub(crate) fn all_keys(&self) -> &[&'a [u8]] {
+        &self.keys
+    }
+
+    /// All keys and their records, in order.
+    pub(crate) fn all_records(&self) -> Records<'_, 'a> {
+        self.records(&self.keys)
     }
 
     /// The encoded `KeyValue` of each of `keys`, which must be a part of [`View::keys`]. This reads no page.

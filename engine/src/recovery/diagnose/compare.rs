@@ -226,13 +226,12 @@ fn compare_keys_unchanged_since_common_revision(
     let older = if is_left_older { left } else { right };
     let newer = if is_left_older { right } else { left };
     let common_revision = older.current_revision();
-    let latest_revision = None;
-    let older_view = View::at(older, latest_revision, progress)?;
+    let older_view = View::latest(older, progress)?;
     let earliest_readable_revision = newer.compact_revision();
     let newer_view = View::at(newer, Some(earliest_readable_revision), progress)?;
 
     let mut differing = DifferingKeys::new(newer, older);
-    for item in newer_view.prefix(b"") {
+    for item in newer_view.all_records() {
         let (key, record) = item?;
         if record.kv.mod_revision <= common_revision {
             differing.add_if_different(key, Some(record), older_view.get(key)?);
@@ -250,8 +249,8 @@ fn compare_keys_at(
 ) -> Result<DifferingKeys, Error> {
     let left_view = View::at(left, Some(revision), progress)?;
     let right_view = View::at(right, Some(revision), progress)?;
-    let left_keys = left_view.keys(b"").iter().copied().map(Ok::<_, Error>);
-    let right_keys = right_view.keys(b"").iter().copied().map(Ok);
+    let left_keys = left_view.all_keys().iter().copied().map(Ok::<_, Error>);
+    let right_keys = right_view.all_keys().iter().copied().map(Ok);
 
     let mut differing = DifferingKeys::new(left, right);
     for pair in pair_sorted(left_keys, right_keys, |a, b| a.cmp(b)) {

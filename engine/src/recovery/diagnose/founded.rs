@@ -76,9 +76,8 @@ fn unexpected_kubernetes_bootstrap_warning(
         return Ok(None);
     }
 
-    let latest_revision = None;
     let was_bootstrapped_on_purpose =
-        !View::at(&key_space, latest_revision, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
+        !View::latest(&key_space, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
     if was_bootstrapped_on_purpose {
         return Ok(None);
     }

@@ -192,8 +192,7 @@ fn sum_of_live_key_hashes(
     key_space: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<u64, mvcc::Error> {
-    let no_revision_limit = i64::MAX;
-    let index = KeyIndex::build(key_space.bucket(), no_revision_limit, progress)?;
+    let index = KeyIndex::latest(key_space, progress)?;
     let sum = index.sum(|_, record| {
         let kv = record.kv;
         let metadata = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];

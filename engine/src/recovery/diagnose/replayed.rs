@@ -261,8 +261,7 @@ impl ReplayMismatch {
         db_keys: &KeySpace<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
-        let no_revision_limit = i64::MAX;
-        let db_index = KeyIndex::build(db_keys.bucket(), no_revision_limit, progress)?;
+        let db_index = KeyIndex::latest(db_keys, progress)?;
         let has_db_all_replayed_keys = self.differing_keys.is_empty();
         let are_extra_keys_ruled_out = has_db_all_replayed_keys
             && db_index.client_visible_key_count()?

@@ -243,8 +243,7 @@ fn init_raft_config_from_members(state: &mut State<'_>) {
         }
     }
 
-    let local_member_id = None;
-    state.membership_mut().begin(local_member_id, &conf_state);
+    state.membership_mut().begin_without_owner(&conf_state);
 }
 
 fn applied_index_of_affected_buckets(plan: &DbRebuildPlan<'_>, entry: &Decoded) -> u64 {

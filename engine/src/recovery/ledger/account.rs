@@ -19,7 +19,7 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::{
         datadir::is_empty_dir,
-        member::{ArchivedWal, Base, Opened, Options},
+        member::{AppliedEntries, ArchivedWal, Base, Opened, Options},
     },
     recovery::input_index::{InputIndex, PerInput},
 };
@@ -84,13 +84,13 @@ impl ArchivedWalAndDamagedDb {
     /// only of use if there are other inputs to compare them with.
     fn read(
         input: &RecoveryInput<'_>,
-        include_applied_entries: bool,
+        applied_entries: AppliedEntries,
         options: &Options,
     ) -> Result<Self, LedgerError> {
         let mut files = Self { archived_wal: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
 
-        files.archived_wal = opened.read_archived_wal(include_applied_entries, options)?;
+        files.archived_wal = opened.read_archived_wal(applied_entries, options)?;
 
         // The entries that were applied to a damaged db got wrong revisions, so only its file
         // counts.
@@ -117,12 +117,13 @@ impl DataLossLedger {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Self, LedgerError> {
-        let needs_entries_to_compare_inputs = given_inputs.len() > 1;
+        let applied_entries =
+            if given_inputs.len() > 1 { AppliedEntries::Included } else { AppliedEntries::Omitted };
         let mut archived_wals_and_damaged_dbs = Vec::new();
         for input in given_inputs {
             archived_wals_and_damaged_dbs.push(ArchivedWalAndDamagedDb::read(
                 input,
-                needs_entries_to_compare_inputs,
+                applied_entries,
                 options,
             )?);
         }

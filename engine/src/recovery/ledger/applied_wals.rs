@@ -182,7 +182,7 @@ fn starts_at_plausible_bump_from(backup: &IntactDb<'_>, replay: AppliedWal) -> b
     let is_plausible_bump_from =
         |revision: i64| looks_like_bump_chosen_by_admin(replay.revision_bump_from(revision));
     is_plausible_bump_from(backup.revision)
-        || is_plausible_bump_from(backup.key_space.revision_of_last_record())
+        || is_plausible_bump_from(backup.key_space.last_record())
 }
 
 /// A restore keeps the revision, or people add a round number to it. Any other distance suggests

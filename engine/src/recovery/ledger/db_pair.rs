@@ -58,8 +58,8 @@ impl OldAndNewDb<'_> {
             return Ok(revision);
         };
 
-        let ends_with_bump = is_revision_bump_marker(last_item)
-            && self.old_db.key_space.revision_of_last_record() == revision;
+        let ends_with_bump =
+            is_revision_bump_marker(last_item) && self.old_db.key_space.last_record() == revision;
         if !ends_with_bump {
             return Ok(revision);
         }

@@ -15,7 +15,7 @@ use crate::{
     input::{
         archive::real_path,
         inventory::{Entry, EntryKind, Needs, is_named_like_etcd_temporary_db},
-        member::{self, Opened, Options},
+        member::{self, AppliedEntries, Opened, Options},
     },
     keyspace::{mvcc, snapshot::verify},
 };
@@ -279,8 +279,7 @@ impl<'s> UnusedFileChecker<'s> {
         is_intact: bool,
     ) -> Result<(), LedgerError> {
         let path = &opened.located().path;
-        let include_applied_entries = true;
-        let archived_wal = opened.read_archived_wal(include_applied_entries, self.options)?;
+        let archived_wal = opened.read_archived_wal(AppliedEntries::Included, self.options)?;
         let input = RecoveryInput {
             path,
             opened: Ok(opened),

@@ -75,8 +75,7 @@ impl<'a> RecordComparison<'a> {
         let has_compared_everything =
             comparison.compare_revisions(old_db, old_revision, new_db, progress)?;
 
-        let old_end_including_bump_marker =
-            old_revision.max(old_db.key_space.revision_of_last_record());
+        let old_end_including_bump_marker = old_revision.max(old_db.key_space.last_record());
         let is_old_revision_readable = old_db.compact_revision <= old_end_including_bump_marker;
         if !has_compared_everything && is_old_revision_readable {
             let is_old_db_ahead = old_revision > new_db.revision;

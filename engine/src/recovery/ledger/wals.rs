@@ -388,11 +388,8 @@ impl RecoveryEvidence<'_, '_> {
         reason: LossCheckOutcome,
         entries: &[EntryRef<'_>],
     ) -> Result<LedgerLine, Error> {
-        let at_latest_revision = None;
-        let latest_view =
-            View::at(&self.recovered_db.key_space, at_latest_revision, self.progress)?;
-        let empty_prefix = b"";
-        let live_keys = latest_view.keys(empty_prefix);
+        let latest_view = View::latest(&self.recovered_db.key_space, self.progress)?;
+        let live_keys = latest_view.all_keys();
         let mut write_count = 0;
         let mut changed_keys = BTreeSet::new();
         let mut changed_leases_and_auth = BTreeSet::new();

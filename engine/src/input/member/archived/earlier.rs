@@ -135,15 +135,13 @@ fn count_missing_keys(
 ) -> Result<KeyCounts, mvcc::Error> {
     let live_keys = |opened| {
         let keyspace = KeySpace::open(&Store::new(Opened::database(opened)?))?;
-        let at_latest_revision = None;
-        View::at(&keyspace, at_latest_revision, progress)
+        View::latest(&keyspace, progress)
     };
     let earlier_keys = live_keys(earlier)?;
     let selected_keys = live_keys(selected)?;
 
     let mut counts = KeyCounts { total: 0, missing: 0 };
-    let all_keys_prefix = b"";
-    for item in earlier_keys.prefix(all_keys_prefix) {
+    for item in earlier_keys.all_records() {
         let (_, old) = item?;
         let is_kept_or_updated = selected_keys.get(old.kv.key)?.is_some_and(|new| {
             let is_unchanged = new.kv.version == old.kv.version && new.kv.value == old.kv.value;

@@ -283,7 +283,7 @@ impl<'j> KeyHistoryWriter<'j> {
             let is_after_compaction = revision.main > compact_revision;
             let is_exempt_from_key_filter =
                 is_after_compaction && revision.main <= self.keep_all_keys_until_revision;
-            let preserves_current_revision = revision.main == keyspace.revision_of_last_record();
+            let preserves_current_revision = revision.main == keyspace.last_record();
             if !is_wanted_key && !is_exempt_from_key_filter && !preserves_current_revision {
                 continue;
             }
@@ -314,8 +314,7 @@ impl<'j> KeyHistoryWriter<'j> {
         keyspace: &KeySpace<'_>,
     ) -> Result<BTreeSet<Vec<u8>>, mvcc::Error> {
         let view = View::at(keyspace, Some(revision), self.progress)?;
-        let all_keys_prefix = b"";
-        let surviving_keys = view.keys(all_keys_prefix);
+        let surviving_keys = view.all_keys();
 
         let is_deleted = |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
         let mut deleted_keys = BTreeSet::new();

@@ -28,4 +28,4 @@ pub use goal::Moment;
 pub(crate) use goal::ReplayGoal;
 pub(super) use open::open_point_in_time;
 pub(crate) use position::ArchivePosition;
-pub(crate) use run_log::ArchivedWal;
+pub(crate) use run_log::{AppliedEntries, ArchivedWal};

@@ -21,6 +21,13 @@ pub(crate) struct ArchivedWal {
     pub has_base_snapshot: bool,
 }
 
+/// Whether to read the entries again that opening a continuous archive has applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppliedEntries {
+    Included,
+    Omitted,
+}
+
 struct ArchivedEntry<'b> {
     entry: EntryRef<'b>,
     /// Of the member that wrote the entry.
@@ -179,11 +186,10 @@ fn replay_into_changed_pages(
 }
 
 impl Opened {
-    /// For a continuous archive, the entries since the opened base. Those that were applied are
-    /// only read again with `include_applied`.
+    /// For a continuous archive, the entries since the opened base.
     pub(crate) fn read_archived_wal(
         &self,
-        include_applied: bool,
+        applied: AppliedEntries,
         options: &Options,
     ) -> Result<Option<ArchivedWal>, Error> {
         let Some(position) = self.position_in_wal_archive() else { return Ok(None) };
@@ -195,6 +201,7 @@ impl Opened {
         let may_damage_hide_later_entries =
             position.damage.is_some() || (wants_newest_data && has_skipped_damaged_file);
         let include_unapplied = may_damage_hide_later_entries;
+        let include_applied = applied == AppliedEntries::Included;
         if !include_unapplied && !include_applied {
             let no_entries = ArchivedWal {
                 entry_batches: Vec::new(),

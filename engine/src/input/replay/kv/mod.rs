@@ -98,7 +98,7 @@ impl<'a> KeyValues<'a> {
     /// # Errors
     /// If a page or record is damaged.
     pub fn open(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
+        let index = KeyIndex::latest(space, progress)?;
         Ok(Self::of(
             index,
             space.value_encoding(),

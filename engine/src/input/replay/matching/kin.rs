@@ -61,7 +61,7 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     if written.len() < ENOUGH && restored.is_none() {
         return Ok(());
     }
-    let view = View::at(&KeySpace::open(&store)?, None, progress)?;
+    let view = View::latest(&KeySpace::open(&store)?, progress)?;
     if let Some(restored) = restored {
         // A restore numbers its entries from 1 again, so the index of an older db says nothing about this log. A job
         // may put old values again, but only a db from after the restore ends with what these entries wrote last.

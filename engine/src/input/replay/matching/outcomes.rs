@@ -208,10 +208,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
     }
 
     fn index(&mut self) -> Result<&KeyIndex<'a>, Error> {
-        let built = self
-            .index
-            .take()
-            .map_or_else(|| KeyIndex::build(self.space.bucket(), i64::MAX, &Silent), Ok)?;
+        let built = self.index.take().map_or_else(|| KeyIndex::latest(&self.space, &Silent), Ok)?;
         Ok(self.index.insert(built))
     }
 

@@ -115,6 +115,11 @@ impl Membership {
         })
     }
 
+    /// Like [`Membership::begin`], for entries that are not applied as a particular member.
+    pub(crate) fn begin_without_owner(&mut self, conf: &raftpb::ConfState) {
+        self.begin(None, conf);
+    }
+
     /// Sets the owner of the log, and raft's configuration before the first entry.
     pub fn begin(&mut self, own: Option<MemberId>, conf: &raftpb::ConfState) {
         self.own = own;

@@ -17,7 +17,7 @@ use crate::{
     base::staging::IoError,
     base::time::Time,
     error::Error,
-    input::archive::{self, FolderListing, Stored, is_local},
+    input::archive::{self, FolderListing, Listed, Stored, is_local},
     input::continuous::WalArchiverRun,
     input::datadir::{Located, locate, size_bytes},
     input::inventory::{Entry, EntryKind, Inventory, Needs},
@@ -186,8 +186,8 @@ fn list_entries(
         return Ok(vec![Entry::new(top.to_owned(), EntryKind::ContinuousArchiveDir)]);
     }
     let mut sift = |folder: &mut FolderListing| sieve.sift(folder, sifted);
-    let with_subfolders = depth != Depth::Top;
-    let inventory = Inventory::new(&reading.unpacking, progress).sifted(&mut sift, with_subfolders);
+    let listed = if depth == Depth::Top { Listed::Files } else { Listed::FilesAndFolders };
+    let inventory = Inventory::new(&reading.unpacking, progress).sifted(&mut sift, listed);
     let entries = inventory.below(top);
     progress.go_on()?;
     entries.map_err(|error| match error {

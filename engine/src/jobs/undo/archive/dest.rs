@@ -11,7 +11,7 @@ use crate::{
     base::os::DirBuilderExt as _,
     base::staging::{IoError, Stage, final_name, parent, sync_directory},
     error::Error,
-    input::archive::{Stores, Unpacking},
+    input::archive::{Listed, Stores, Unpacking},
     input::continuous::{
         ArchiveRunListing, ArchivedLogFile, WalArchiverRun, list_archive_runs,
         list_archived_log_files,
@@ -126,7 +126,9 @@ impl<'d> Dest<'d> {
         if self.is_store() {
             return Vec::new();
         }
-        let list = |path: &Path| self.unpacking.list_folder(path, true).unwrap_or_default();
+        let list = |path: &Path| {
+            self.unpacking.list_folder(path, Listed::FilesAndFolders).unwrap_or_default()
+        };
         let staged = |folder: PathBuf| {
             let files = list(&folder).files.into_iter().map(|file| file.path);
             (folder, files.filter(|file| file.file_name().and_then(final_name).is_some()).collect())
@@ -137,7 +139,8 @@ impl<'d> Dest<'d> {
 
 /// Refuses to turn a folder of other files into an archive: commands would no longer see the backups in it.
 fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
-    let folder = unpacking.list_folder(path, true).map_err(archive_error_at(path))?;
+    let folder =
+        unpacking.list_folder(path, Listed::FilesAndFolders).map_err(archive_error_at(path))?;
     let names = folder
         .files
         .iter()

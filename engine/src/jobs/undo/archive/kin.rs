@@ -89,10 +89,9 @@ struct Overlap {
 fn overlap(archiver: &Archiver<'_>, old: &Input, new: &Input) -> Result<Overlap, Error> {
     let spaces = (old.key_space(archiver)?, new.key_space(archiver)?);
     let count = || -> Result<Overlap, mvcc::Error> {
-        let (old, new) =
-            (View::at(&spaces.0, None, archiver)?, View::at(&spaces.1, None, archiver)?);
+        let (old, new) = (View::latest(&spaces.0, archiver)?, View::latest(&spaces.1, archiver)?);
         let mut found = Overlap { keys: 0, common: 0 };
-        for record in old.prefix(b"") {
+        for record in old.all_records() {
             let kv = record?.1.kv;
             let other = new.get(kv.key)?.map(|it| (it.kv.mod_revision, it.kv.value));
             found.keys += 1;

@@ -145,7 +145,7 @@ pub(crate) fn sum_live<'a>(
             Err(Stopped::Scratch) => {}
         }
     }
-    let index = KeyIndex::build(bucket, i64::MAX, progress)?;
+    let index = KeyIndex::build(bucket, KeyIndex::ALL_REVISIONS, progress)?;
     Ok((index.live_keys(), index.sum(|item, record| Ok(value(record.kv.key, item.value)))?))
 }
 

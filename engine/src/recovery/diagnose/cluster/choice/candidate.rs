@@ -8,17 +8,17 @@ use crate::{
     base::finding::{Code, Finding, Severity},
     formats::wal::Log,
     input::clock::Clock,
-    input::member::{self, Opened, Options},
+    input::member::{self, AppliedEntries, Opened, Options},
     input::replay::{
         self, Base,
         restored::{self, InferredRestore, UncertainRestore},
     },
-    keyspace::mvcc,
+    keyspace::mvcc::{self, View},
     keyspace::schema::Store,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{Facts, StateFacts},
-        inputs::{OpenedInput, RecoveryInputs, open_key_space, view_newest_revision},
+        inputs::{OpenedInput, RecoveryInputs, open_key_space},
         pair::Pair,
         read_facts::read_state_facts,
         repaired_members::RepairedMembers,
@@ -320,9 +320,7 @@ impl RecoveryCandidate {
         let Some(archive_facts) = inputs.facts.for_input(archive_input) else { return Ok(None) };
         let Some(archive) = inputs.opened(archive_input) else { return Ok(None) };
         let options = inputs.reopen_options(archive_input);
-        let includes_entries_already_in_db = true;
-        let Some(archived_wal) =
-            archive.read_archived_wal(includes_entries_already_in_db, &options)?
+        let Some(archived_wal) = archive.read_archived_wal(AppliedEntries::Included, &options)?
         else {
             return Ok(None);
         };
@@ -429,15 +427,11 @@ fn summarize_rebuilt_db(
     inputs: &RecoveryInputs<'_>,
 ) -> Result<StateFacts, mvcc::Error> {
     let live_key_count = match open_key_space(opened)? {
-        Some(key_space) => {
-            let empty_prefix = b"";
-            Some(view_newest_revision(&key_space, inputs.progress)?.keys(empty_prefix).len() as u64)
-        }
+        Some(key_space) => Some(View::latest(&key_space, inputs.progress)?.all_keys().len() as u64),
         None => None,
     };
 
-    let no_revision_times = Clock::default();
-    read_state_facts(&Store::new(opened.database()?), opened, live_key_count, &no_revision_times)
+    read_state_facts(&Store::new(opened.database()?), opened, live_key_count, &Clock::default())
 }
 
 /// A backup and how it was restored, or why the inputs do not show that.

@@ -19,7 +19,7 @@ use crate::{
         contents::Held,
         divergence::DataDivergence,
         facts::{Facts, StateFacts},
-        inputs::{RecoveryInputs, open_key_space, view_newest_revision},
+        inputs::{RecoveryInputs, open_key_space},
         survey::{Alone, Standing},
     },
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
@@ -306,7 +306,7 @@ fn view_live_keys<'i>(
 
     let Some(opened) = inputs.opened(input) else { return Ok(None) };
     let Some(key_space) = open_key_space(opened)? else { return Ok(None) };
-    view_newest_revision(&key_space, inputs.progress).map(Some)
+    View::latest(&key_space, inputs.progress).map(Some)
 }
 
 /// Describes `proposal` for the user: what it is made of, what it lacks, and how to restore it.

@@ -13,7 +13,11 @@ use crate::{
     forensics::salvage::keys_with_overwritten_values,
     formats::pb::wire::EntryRef,
     input::replay::matching::outcomes::LostWriteFinder,
-    input::{clock::Clock, datadir::Located, member::Opened},
+    input::{
+        clock::Clock,
+        datadir::Located,
+        member::{AppliedEntries, Opened},
+    },
     keyspace::{mvcc, schema::Store},
     recovery::diagnose::cluster::comparison::{
         facts::{Facts, StateFacts},
@@ -286,8 +290,7 @@ fn open_inputs_to_merge<'i>(
 
         let options = inputs.reopen_options(index);
         let db_file = opened.reopen_db_file(options.access)?;
-        let includes_entries_already_in_db = true;
-        let archived_wal = opened.read_archived_wal(includes_entries_already_in_db, &options)?;
+        let archived_wal = opened.read_archived_wal(AppliedEntries::Included, &options)?;
 
         let db_to_merge = if would_lost_records_pass_as_compacted(facts, opened) {
             let empty_db = Vec::new();
@@ -353,12 +356,11 @@ fn candidate_from_merged_copies(
     let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = merged_db;
     let input_facts = representative_input.facts;
     let opened = Opened::without_wal(Located::file(&input_facts.path), db);
-    let no_revision_times = Clock::default();
     let state = read_state_facts(
         &Store::new(opened.database()?),
         &opened,
         verification.live_keys,
-        &no_revision_times,
+        &Clock::default(),
     )?;
     let applied_index = state.consistent_index;
 

@@ -131,8 +131,7 @@ impl Examined {
             ..Facts::with_only_diagnosis(path, Err(problem))
         };
 
-        let no_revision_times = Clock::default();
-        Self { opened: None, verification: None, clock: no_revision_times, facts }
+        Self { opened: None, verification: None, clock: Clock::default(), facts }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     base::ids::ClusterId,
     base::progress::Progress,
     input::member::{Opened, Options},
-    keyspace::mvcc::{Error, KeySpace, View},
+    keyspace::mvcc::{Error, KeySpace},
     keyspace::schema::Store,
     keyspace::snapshot::Verification,
     recovery::input_index::{InputIndex, PerInput},
@@ -154,14 +154,6 @@ impl<'i> RecoveryInputs<'i> {
 pub(crate) fn open_key_space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
     let Ok(db) = opened.database() else { return Ok(None) };
     KeySpace::open(&Store::new(db)).map(Some)
-}
-
-pub(crate) fn view_newest_revision<'a>(
-    key_space: &KeySpace<'a>,
-    progress: &dyn Progress,
-) -> Result<View<'a>, Error> {
-    let past_revision = None;
-    View::at(key_space, past_revision, progress)
 }
 
 pub(crate) fn unresolved_damage_finding(message: String) -> Finding {

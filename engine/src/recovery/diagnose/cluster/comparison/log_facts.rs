@@ -492,8 +492,7 @@ fn replay_membership_changes(
 ) -> MembershipHistory {
     let etcd_release = LazyCell::new(|| infer_etcd_release_from_wal(log));
     let mut membership = Membership::default();
-    let own_member_id = None;
-    membership.begin(own_member_id, &raft_snapshot.conf);
+    membership.begin_without_owner(&raft_snapshot.conf);
     if let Some(v2_store) = raft_snapshot.v2_store {
         membership.begin_v2(v2_store);
     }

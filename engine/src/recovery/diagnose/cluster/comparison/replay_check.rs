@@ -326,12 +326,7 @@ impl ReplayCheck<'_> {
     }
 
     fn revision_after_restore(&self, backup_revision: i64) -> Result<i64, mvcc::Error> {
-        let no_revision_limit = i64::MAX;
-        let key_index = KeyIndex::build(
-            self.newer_db.key_space.bucket(),
-            no_revision_limit,
-            self.inputs.progress,
-        )?;
+        let key_index = KeyIndex::latest(&self.newer_db.key_space, self.inputs.progress)?;
         let bump_record = key_index.get(REVISION_BUMP_KEY)?;
         Ok(bump_record
             .map_or(backup_revision, |record| record.key.revision.main.max(backup_revision)))

@@ -9,19 +9,16 @@ use std::collections::BTreeSet;
 use super::{
     contents::{Content, DataComparison, difference_in_keys},
     facts::EMPTY_STORE_REVISION,
-    inputs::view_newest_revision,
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
-    keyspace::mvcc::{Error, KeySpace, Record},
+    keyspace::mvcc::{Error, KeySpace, Record, View},
     keyspace::schema::bucket,
     recovery::diagnose::{Difference, compare, records},
 };
 
 /// Maximum number of records at the end of a db that are searched for a write.
 const MAX_SEARCHED_RECORDS: usize = 4096;
-
-const PREFIX_OF_ALL_KEYS: &[u8] = b"";
 
 /// A heuristic for the error in the estimated revision at which a log began.
 const START_REVISION_ESTIMATION_ERROR: i64 = 4;
@@ -183,11 +180,11 @@ fn keys_with_conflicting_create_revision(
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Vec<Vec<u8>>, Error> {
-    let old_view = view_newest_revision(old, progress)?;
-    let new_view = view_newest_revision(new, progress)?;
+    let old_view = View::latest(old, progress)?;
+    let new_view = View::latest(new, progress)?;
 
     let mut keys = Vec::new();
-    for item in new_view.prefix(PREFIX_OF_ALL_KEYS) {
+    for item in new_view.all_records() {
         let (key, record) = item?;
         let create_revision = record.kv.create_revision;
         let should_exist_in_old = create_revision <= old.current_revision();
@@ -284,11 +281,11 @@ fn last_revision_shared_by_live_keys(
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<i64, Error> {
-    let old_view = view_newest_revision(old, progress)?;
-    let new_view = view_newest_revision(new, progress)?;
+    let old_view = View::latest(old, progress)?;
+    let new_view = View::latest(new, progress)?;
 
     let mut shared_revision = EMPTY_STORE_REVISION;
-    for item in old_view.prefix(PREFIX_OF_ALL_KEYS) {
+    for item in old_view.all_records() {
         let (key, Record { kv: old_kv, .. }) = item?;
         let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
         let is_same_record = old.value_encoding().decode_for_comparison(old_kv)
