@@ -107,7 +107,7 @@ fn tagged(decoder: &mut Decoder<'_>, depth: usize) -> Result<Value, decode::Erro
     Ok(match decoder.tag()?.as_u64() {
         21 => URL_SAFE_NO_PAD.encode(bytes(decoder)?).into(),
         22 => STANDARD.encode(bytes(decoder)?).into(),
-        23 => bytes(decoder)?.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into(),
+        23 => hex::encode(bytes(decoder)?).into(),
         _ => value(decoder, depth)?,
     })
 }
