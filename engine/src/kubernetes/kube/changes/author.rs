@@ -1,8 +1,8 @@
 //! Finds the clients that wrote an object in its `metadata.managedFields`.
 //!
-//! Each entry names a client, the time of its last change in seconds, and the fields that it owns. A client that
-//! changes a field takes its ownership from all others. A client that only removes fields, or deletes the object,
-//! leaves no trace.
+//! Each entry names a client, the time of its last change in seconds, and the fields that it owns.
+//! A client that changes a field takes its ownership from all others. A client that only removes
+//! fields, or deletes the object, leaves no trace.
 
 use std::collections::HashSet;
 
@@ -16,24 +16,25 @@ use super::{
 };
 use crate::base::collections::StableSort;
 
-/// Managers that the API server makes up, for fields whose writer it does not know or has forgotten.
-const NOT_CLIENTS: [&str; 2] = ["before-first-apply", "ancient-changes"];
+/// Managers that the API server makes up, for fields whose writer it does not know or has
+/// forgotten.
+const SYNTHETIC_MANAGERS: [&str; 2] = ["before-first-apply", "ancient-changes"];
 
-/// A client that wrote an object.
+/// Identifies a client that wrote an object, according to an entry of `managedFields`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Author {
     /// The field manager. By default, this is the first word of the client's user agent.
     pub manager: String,
-    /// `Apply` for server-side apply, otherwise `Update`.
+    /// The operation: `Apply` for server-side apply, otherwise `Update`.
     pub operation: String,
     /// The subresource, such as `status`; empty for the object itself.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subresource: String,
-    /// Time of the client's last change; empty if the API server recorded none.
+    /// The time of the client's last change; empty if the API server recorded none.
     pub time: String,
 }
 
-/// The fields that a client last wrote and still owns.
+/// Lists the fields that a client last wrote and still owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Owned {
     /// The client.
@@ -44,15 +45,18 @@ pub struct Owned {
 }
 
 impl Author {
+    /// Returns whether the manager is a real client, and not one that the API server made up.
     pub(super) fn is_client(&self) -> bool {
-        !NOT_CLIENTS.contains(&self.manager.as_str())
+        !SYNTHETIC_MANAGERS.contains(&self.manager.as_str())
     }
 
-    fn client(&self) -> [&str; 3] {
+    /// Returns the fields that identify the client, which are all except the time.
+    fn identity(&self) -> [&str; 3] {
         [&self.manager, &self.operation, &self.subresource]
     }
 
-    pub(super) fn of(entry: &Value) -> Self {
+    /// Reads the author of an entry of `managedFields`.
+    pub(super) fn from_entry(entry: &Value) -> Self {
         let text = |name| entry.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         Self {
             manager: text("manager"),
@@ -63,68 +67,73 @@ impl Author {
     }
 }
 
-pub(super) fn entries(object: &Value) -> &[Value] {
+/// Returns the entries of `metadata.managedFields`.
+pub(super) fn managed_entries(object: &Value) -> &[Value] {
     let entries = object.get("metadata").and_then(|metadata| metadata.get("managedFields"));
     entries.and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// Returns the set of fields of each entry.
 fn field_sets(object: &Value) -> impl Iterator<Item = &Value> {
-    entries(object).iter().filter_map(|entry| entry.get("fieldsV1"))
+    managed_entries(object).iter().filter_map(|entry| entry.get("fieldsV1"))
 }
 
-/// Returns the clients that wrote an object since `before`, the latest one last. Without `before`, returns all clients
-/// that still own fields.
+/// Returns the clients that wrote an object since `before`, the latest one last. Without `before`,
+/// returns all clients that still own fields.
 pub fn authors(before: Option<&Value>, after: &Value) -> Vec<Author> {
-    let known: Vec<Author> =
-        before.map(entries).unwrap_or_default().iter().map(Author::of).collect();
-    let mut later: Vec<Author> = entries(after).iter().map(Author::of).collect();
-    later.retain(|author| author.is_client() && !known.contains(author));
-    // A request to `/scale` can copy the entry of the former owner of the replicas, without its time.
-    let clients: HashSet<_> = known.iter().map(Author::client).collect();
-    later.retain(|author| !author.time.is_empty() || !clients.contains(&author.client()));
+    let earlier: Vec<Author> =
+        before.map(managed_entries).unwrap_or_default().iter().map(Author::from_entry).collect();
+    let mut later: Vec<Author> = managed_entries(after).iter().map(Author::from_entry).collect();
+    later.retain(|author| author.is_client() && !earlier.contains(author));
+    // A request to `/scale` can copy the entry of the former owner of the replicas, without its
+    // time.
+    let earlier_clients: HashSet<_> = earlier.iter().map(Author::identity).collect();
+    later.retain(|author| !author.time.is_empty() || !earlier_clients.contains(&author.identity()));
     later.stable_sort_by(|one, other| one.time.cmp(&other.time));
-    let newest = known.iter().map(|author| &author.time).max();
+
+    let newest = earlier.iter().map(|author| &author.time).max();
     let (Some(before), Some(newest), true) = (before, newest, later.is_empty()) else {
         return later;
     };
-    // The last client may have written again within the same second, and the entry of a subresource may have no time.
-    // In both cases, the client owns a changed field.
+
+    // The last client may have written again within the same second, and the entry of a subresource
+    // may have no time. In both cases, the client owns a changed field.
     let budget = Budget::default();
-    let all: Vec<&Value> = field_sets(before).chain(field_sets(after)).collect();
-    let again = entries(after).iter().filter_map(|entry| {
-        let author = Author::of(entry);
+    let all_sets: Vec<&Value> = field_sets(before).chain(field_sets(after)).collect();
+    let repeated_writers = managed_entries(after).iter().filter_map(|entry| {
+        let author = Author::from_entry(entry);
         let has_no_time = author.time.is_empty() && !author.subresource.is_empty();
         let may_be_last = author.is_client() && (author.time == *newest || has_no_time);
-        (may_be_last && owns_change(entry.get("fieldsV1"), &all, before, after, &budget))
+        (may_be_last && owns_change(entry.get("fieldsV1"), &all_sets, before, after, &budget))
             .then_some(author)
     });
-    again.collect()
+    repeated_writers.collect()
 }
 
-/// Returns the client that changed `before` to `after`, or `None` if `managedFields` do not show it. Without `before`,
-/// returns the client of the newest entry.
+/// Returns the client that changed `before` to `after`, or `None` if `managedFields` do not show
+/// it. Without `before`, returns the client of the newest entry.
 pub fn author(before: Option<&Value>, after: &Value) -> Option<Author> {
-    let mut found = authors(before, after);
-    let last = found.pop()?;
+    let mut candidates = authors(before, after);
+    let last = candidates.pop()?;
     // If two clients wrote within the same second, either may be the last.
-    found.pop().is_none_or(|other| other.time < last.time).then_some(last)
+    candidates.pop().is_none_or(|other| other.time < last.time).then_some(last)
 }
 
 /// Lists the fields that clients last wrote and still own, the newest change first.
 pub fn owned(object: &Value, shown: Shown, is_secret: bool) -> Vec<Owned> {
     let mut trimmed = object.clone();
     shown.trim(&mut trimmed);
-    let hides = is_secret && !shown.secrets;
+    let hides_values = is_secret && !shown.secrets;
     let sets: Vec<&Value> = field_sets(object).collect();
-    let of = |entry: &Value| Owned {
-        author: Author::of(entry),
-        fields: owned_fields(entry.get("fieldsV1"), &sets, &trimmed, hides),
+    let to_owned_fields = |entry: &Value| Owned {
+        author: Author::from_entry(entry),
+        fields: owned_fields(entry.get("fieldsV1"), &sets, &trimmed, hides_values),
     };
-    let mut all: Vec<Owned> = entries(object).iter().map(of).collect();
-    all.retain(|owned| owned.author.is_client() && !owned.fields.is_empty());
-    all.stable_sort_by(|one, other| other.author.time.cmp(&one.author.time));
-    all
+
+    let mut by_client: Vec<Owned> = managed_entries(object).iter().map(to_owned_fields).collect();
+    by_client.retain(|owned| owned.author.is_client() && !owned.fields.is_empty());
+    by_client.stable_sort_by(|one, other| other.author.time.cmp(&one.author.time));
+    by_client
 }
 
 #[cfg(test)]

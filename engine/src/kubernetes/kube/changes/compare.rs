@@ -6,19 +6,21 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{
-    path::{push_field, push_item, push_place},
-    shown::{Shown, hidden, is_hidden},
+    path::{push_field, push_item, push_subscript},
+    shown::{Shown, is_hidden, placeholder},
 };
 use crate::base::collections::CollectTree;
 
 /// Fields that identify the items of a list in Kubernetes, in order of preference.
-const KEYS: [&str; 9] =
+const ITEM_KEYS: [&str; 9] =
     ["name", "type", "key", "ip", "mountPath", "containerPort", "port", "uid", "topologyKey"];
-/// Maximum size of the listed paths and values of one object, in bytes. Real objects stay far below it, but a hostile
-/// object with long names could exhaust the memory.
-const MOST: usize = 16 << 20;
+/// Maximum size of the listed paths and values of one object, in bytes. Real objects stay far below
+/// it, but a hostile object with long names could exhaust the memory.
+const MAX_CHANGE_BYTES: usize = 16 << 20;
+/// The size that is assumed for a value other than a string, without any nested values.
+const VALUE_BYTES: usize = 8;
 
-/// A field whose value changed.
+/// Describes a field whose value changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FieldChange {
     /// The path, such as `spec.template.spec.containers[name=web].image`.
@@ -36,12 +38,13 @@ pub struct FieldChange {
 pub struct Changes {
     /// The fields, sorted by path.
     pub fields: Vec<FieldChange>,
-    /// Number of fields that are left out. Only very large or hostile objects have any.
+    /// The number of fields that are left out. Only very large or hostile objects have any.
     pub more: u64,
 }
 
-/// Compares two versions of an object. Without `before`, every field is new, except those that the object's key already
-/// contains. `is_secret` must be true if the object's key is that of a Secret, whatever its value contains.
+/// Compares two versions of an object. Without `before`, every field is new, except those that the
+/// object's key already contains. `is_secret` must be true if the object's key is that of a Secret,
+/// whatever its value contains.
 pub fn compare(
     before: Option<Value>,
     after: Option<Value>,
@@ -62,157 +65,183 @@ pub fn compare(
             }
         }
     }
-    let hides = is_secret && !shown.secrets;
-    let mut walk = Walk { path: String::new(), hides, bytes: 0, found: Changes::default() };
-    walk.value(before.as_ref(), after.as_ref());
-    walk.found
+
+    let hides_values = is_secret && !shown.secrets;
+    let mut comparison =
+        Comparison { path: String::new(), hides_values, bytes: 0, changes: Changes::default() };
+    comparison.compare_values(before.as_ref(), after.as_ref());
+    comparison.changes
 }
 
-struct Walk {
+/// Walks two versions of an object side by side, and collects their differences.
+struct Comparison {
+    /// The path of the values that are being compared.
     path: String,
     /// Whether to hide the object's values, because it is a Secret.
-    hides: bool,
+    hides_values: bool,
     /// Size of the fields that were found, in bytes.
     bytes: usize,
-    found: Changes,
+    changes: Changes,
 }
 
-impl Walk {
-    fn value(&mut self, before: Option<&Value>, after: Option<&Value>) {
-        let none = Map::new();
+impl Comparison {
+    /// Compares the values at the current path. A map or a list of nested values that was added or
+    /// removed is compared with an empty one, so that each of its fields is listed.
+    fn compare_values(&mut self, before: Option<&Value>, after: Option<&Value>) {
+        let empty = Map::new();
         let is_absent = |value: Option<&Value>| value.is_none_or(Value::is_null);
         match (before, after) {
-            (Some(Value::Object(before)), Some(Value::Object(after))) => self.fields(before, after),
+            (Some(Value::Object(before)), Some(Value::Object(after))) => {
+                self.compare_fields(before, after)
+            }
             (Some(Value::Object(before)), after) if !before.is_empty() && is_absent(after) => {
-                self.fields(before, &none);
+                self.compare_fields(before, &empty);
             }
             (before, Some(Value::Object(after))) if !after.is_empty() && is_absent(before) => {
-                self.fields(&none, after);
+                self.compare_fields(&empty, after);
             }
-            (Some(Value::Array(before)), Some(Value::Array(after))) => self.items(before, after),
+            (Some(Value::Array(before)), Some(Value::Array(after))) => {
+                self.compare_lists(before, after)
+            }
             (Some(Value::Array(before)), after) if is_nested(before) && is_absent(after) => {
-                self.items(before, &[]);
+                self.compare_lists(before, &[]);
             }
             (before, Some(Value::Array(after))) if is_nested(after) && is_absent(before) => {
-                self.items(&[], after);
+                self.compare_lists(&[], after);
             }
             (before, after) if before == after => {}
-            (before, after) => self.add(before, after),
+            (before, after) => self.add_change(before, after),
         }
     }
 
     /// Compares two values at a path below the current one.
-    fn within(
+    fn compare_child(
         &mut self,
-        push: impl FnOnce(&mut String),
+        push_segment: impl FnOnce(&mut String),
         before: Option<&Value>,
         after: Option<&Value>,
     ) {
-        let end = self.path.len();
-        push(&mut self.path);
-        self.value(before, after);
-        self.path.truncate(end);
+        let parent_len = self.path.len();
+        push_segment(&mut self.path);
+        self.compare_values(before, after);
+        self.path.truncate(parent_len);
     }
 
-    fn fields(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
+    fn compare_fields(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
         let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect_set();
         for name in names {
-            self.within(|path| push_field(path, name), before.get(name), after.get(name));
+            self.compare_child(|path| push_field(path, name), before.get(name), after.get(name));
         }
     }
 
-    fn items(&mut self, before: &[Value], after: &[Value]) {
-        let Some(key) = KEYS.into_iter().find(|key| is_key(key, before) && is_key(key, after))
+    /// Compares two lists. Items are paired by the first of the [`ITEM_KEYS`] that is unique in
+    /// both lists, or else by position. Reordered items are reported as one change of the list of
+    /// their keys.
+    fn compare_lists(&mut self, before: &[Value], after: &[Value]) {
+        let Some(key) = ITEM_KEYS
+            .into_iter()
+            .find(|key| is_unique_key(key, before) && is_unique_key(key, after))
         else {
-            return self.places(before, after);
+            return self.compare_by_position(before, after);
         };
-        let keyed = |items: &'_ [Value]| -> HashMap<String, usize> {
-            let places = items.iter().enumerate();
-            places.filter_map(|(place, item)| Some((item.get(key)?.to_string(), place))).collect()
+        let index_by_key = |items: &'_ [Value]| -> HashMap<String, usize> {
+            let indexed = items.iter().enumerate();
+            indexed.filter_map(|(index, item)| Some((item.get(key)?.to_string(), index))).collect()
         };
-        let (old, new) = (keyed(before), keyed(after));
+        let (old_indexes, new_indexes) = (index_by_key(before), index_by_key(after));
         let name = |item: &Value| item.get(key).map(Value::to_string).unwrap_or_default();
-        let mut order = Vec::new();
+
+        let mut new_order = Vec::new();
         for item in before {
-            let other = new.get(&name(item)).copied();
-            order.extend(other);
-            self.item(key, Some(item), other.and_then(|place| after.get(place)));
+            let new_index = new_indexes.get(&name(item)).copied();
+            new_order.extend(new_index);
+            self.compare_item(key, Some(item), new_index.and_then(|index| after.get(index)));
         }
-        for item in after.iter().filter(|item| !old.contains_key(&name(item))) {
-            self.item(key, None, Some(item));
+        for item in after.iter().filter(|item| !old_indexes.contains_key(&name(item))) {
+            self.compare_item(key, None, Some(item));
         }
+
         // The order of conditions is irrelevant, but that of other lists may matter.
-        if key != "type" && !order.is_sorted() {
+        if key != "type" && !new_order.is_sorted() {
             let names =
                 |items: &[Value]| items.iter().filter_map(|item| item.get(key).cloned()).collect();
             let (before, after): (Value, Value) = (names(before), names(after));
-            let end = self.path.len();
+            let parent_len = self.path.len();
             self.path.push_str("[*]");
             push_field(&mut self.path, key);
-            self.add(Some(&before), Some(&after));
-            self.path.truncate(end);
+            self.add_change(Some(&before), Some(&after));
+            self.path.truncate(parent_len);
         }
     }
 
-    /// Compares an item of a list. If the item was added or removed, its key field is left out, because the path
-    /// contains it, unless the item has no other field.
-    fn item(&mut self, key: &'static str, before: Option<&Value>, after: Option<&Value>) {
-        let end = self.path.len();
+    /// Compares an item of a list. If the item was added or removed, its key field is left out,
+    /// because the path contains it, unless the item has no other field.
+    fn compare_item(&mut self, key: &'static str, before: Option<&Value>, after: Option<&Value>) {
+        let parent_len = self.path.len();
         let name = before.or(after).and_then(|item| item.get(key));
         push_item(&mut self.path, name.map(|name| (key, name)).into_iter());
-        let only = before.xor(after).and_then(Value::as_object).filter(|fields| fields.len() > 1);
-        match only {
+        let added_or_removed =
+            before.xor(after).and_then(Value::as_object).filter(|fields| fields.len() > 1);
+        match added_or_removed {
             Some(fields) => {
                 for (name, value) in fields.iter().filter(|(name, _)| *name != key) {
                     let [before, after] = [before, after].map(|side| side.map(|_| value));
-                    self.within(|path| push_field(path, name), before, after);
+                    self.compare_child(|path| push_field(path, name), before, after);
                 }
             }
-            None => self.value(before, after),
+            None => self.compare_values(before, after),
         }
-        self.path.truncate(end);
+        self.path.truncate(parent_len);
     }
 
-    /// Compares lists whose items have no names. Skips equal items at both ends, and compares the others by position.
-    fn places(&mut self, before: &[Value], after: &[Value]) {
-        let start = before.iter().zip(after).take_while(|(before, after)| before == after).count();
-        let (old, new) =
-            (before.get(start..).unwrap_or_default(), after.get(start..).unwrap_or_default());
+    /// Compares lists whose items have no names. Skips equal items at both ends, and compares the
+    /// others by position.
+    fn compare_by_position(&mut self, before: &[Value], after: &[Value]) {
+        let prefix_len =
+            before.iter().zip(after).take_while(|(before, after)| before == after).count();
+        let (old, new) = (
+            before.get(prefix_len..).unwrap_or_default(),
+            after.get(prefix_len..).unwrap_or_default(),
+        );
         let pairs = old.iter().rev().zip(new.iter().rev());
-        let end = pairs.take_while(|(before, after)| before == after).count();
-        let (old_end, new_end) = (old.len() - end, new.len() - end);
-        for place in 0..old_end.max(new_end) {
-            let old = old.get(place).filter(|_| place < old_end);
-            let new = new.get(place).filter(|_| place < new_end);
-            self.within(|path| push_place(path, &(start + place).into()), old, new);
+        let suffix_len = pairs.take_while(|(before, after)| before == after).count();
+        let (old_end, new_end) = (old.len() - suffix_len, new.len() - suffix_len);
+
+        for index in 0..old_end.max(new_end) {
+            let old = old.get(index).filter(|_| index < old_end);
+            let new = new.get(index).filter(|_| index < new_end);
+            self.compare_child(|path| push_subscript(path, &(prefix_len + index).into()), old, new);
         }
     }
 
-    fn add(&mut self, before: Option<&Value>, after: Option<&Value>) {
-        let size = |value: Option<&Value>| value.map_or(0, size);
+    /// Records a change at the current path, or only counts it if it would exceed
+    /// [`MAX_CHANGE_BYTES`].
+    fn add_change(&mut self, before: Option<&Value>, after: Option<&Value>) {
+        let size = |value: Option<&Value>| value.map_or(0, estimated_size);
         let bytes = self.path.len() + size(before) + size(after);
-        if self.bytes + bytes > MOST {
-            self.found.more += 1;
+        if self.bytes + bytes > MAX_CHANGE_BYTES {
+            self.changes.more += 1;
             return;
         }
         self.bytes += bytes;
-        let shown = |value: &Value| match self.hides && is_hidden(&self.path, value) {
-            true => hidden(value),
+
+        let shown = |value: &Value| match self.hides_values && is_hidden(&self.path, value) {
+            true => placeholder(value),
             false => value.clone(),
         };
         let (before, after) = (before.map(shown), after.map(shown));
-        self.found.fields.push(FieldChange { path: self.path.clone(), before, after });
+        self.changes.fields.push(FieldChange { path: self.path.clone(), before, after });
     }
 }
 
-/// Returns whether some items of a list have fields or items themselves. Other lists are short, and are shown as one
-/// value.
+/// Returns whether some items of a list have fields or items themselves. Other lists are short, and
+/// are shown as one value.
 fn is_nested(items: &[Value]) -> bool {
     items.iter().any(|item| item.is_object() || item.is_array())
 }
 
 /// Returns whether this field has a different value in each item of a list.
-fn is_key(key: &str, items: &[Value]) -> bool {
+fn is_unique_key(key: &str, items: &[Value]) -> bool {
     let mut seen = HashSet::with_capacity(items.len());
     items.iter().all(|item| match item.get(key) {
         Some(value @ (Value::String(_) | Value::Number(_))) => seen.insert(value.to_string()),
@@ -221,14 +250,18 @@ fn is_key(key: &str, items: &[Value]) -> bool {
 }
 
 /// Estimates the size of a value in bytes.
-fn size(value: &Value) -> usize {
+fn estimated_size(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),
-        Value::Array(items) => 8 + items.iter().map(size).sum::<usize>(),
+        Value::Array(items) => VALUE_BYTES + items.iter().map(estimated_size).sum::<usize>(),
         Value::Object(fields) => {
-            8 + fields.iter().map(|(name, value)| name.len() + size(value)).sum::<usize>()
+            VALUE_BYTES
+                + fields
+                    .iter()
+                    .map(|(name, value)| name.len() + estimated_size(value))
+                    .sum::<usize>()
         }
-        _ => 8,
+        _ => VALUE_BYTES,
     }
 }
 
@@ -309,7 +342,7 @@ mod tests {
         let of = |value: i32| json!({"spec": {name.as_str(): vec![json!([value, {}]); 100_000]}});
         let changes = compare(Some(of(1)), Some(of(2)), Shown::default(), false);
         let bytes: usize = changes.fields.iter().map(|field| field.path.len()).sum();
-        assert!(bytes <= MOST && !changes.fields.is_empty());
+        assert!(bytes <= MAX_CHANGE_BYTES && !changes.fields.is_empty());
         assert_eq!(changes.fields.len() as u64 + changes.more, 100_000);
     }
 }

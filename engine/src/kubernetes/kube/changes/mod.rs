@@ -1,7 +1,7 @@
 //! Finds the differences between two versions of an object, and who made them.
 //!
-//! `compare()` lists the fields that differ. `Author` is the client that made a change, according to
-//! `metadata.managedFields`. This module knows nothing about revisions.
+//! `compare()` lists the fields that differ. `Author` is the client that made a change, according
+//! to `metadata.managedFields`. This module knows nothing about revisions.
 
 mod author;
 mod compare;

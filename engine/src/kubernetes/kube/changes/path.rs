@@ -6,9 +6,9 @@ use serde_json::Value;
 
 /// Appends the name of a field.
 pub(crate) fn push_field(path: &mut String, name: &str) {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_$".contains(&byte);
-    if name.is_empty() || !name.bytes().all(plain) {
-        push_place(path, &Value::from(name));
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_$".contains(&byte);
+    if name.is_empty() || !name.bytes().all(is_plain) {
+        push_subscript(path, &Value::from(name));
         return;
     }
     if !path.is_empty() {
@@ -17,27 +17,27 @@ pub(crate) fn push_field(path: &mut String, name: &str) {
     path.push_str(name);
 }
 
-/// Appends an index in a list, or a name that needs quotes.
-pub(super) fn push_place(path: &mut String, place: &Value) {
+/// Appends a list index, or a name that needs quotes, in brackets.
+pub(super) fn push_subscript(path: &mut String, subscript: &Value) {
     // Writing to a string cannot fail.
-    let _ = write!(path, "[{place}]");
+    let _ = write!(path, "[{subscript}]");
 }
 
 /// Appends a list item that the values of some of its fields identify.
 pub(super) fn push_item<'v>(path: &mut String, keys: impl Iterator<Item = (&'v str, &'v Value)>) {
-    let mut before = '[';
+    let mut separator = '[';
     for (name, value) in keys {
-        path.push(before);
+        path.push(separator);
         path.push_str(name);
         path.push('=');
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
         match value {
-            Value::String(text) if !text.is_empty() && text.bytes().all(plain) => {
+            Value::String(text) if !text.is_empty() && text.bytes().all(is_plain) => {
                 path.push_str(text);
             }
             other => drop(write!(path, "{other}")),
         }
-        before = ',';
+        separator = ',';
     }
     path.push(']');
 }

@@ -1,19 +1,22 @@
 //! Decides whether `managedFields` prove which client wrote one particular version of an object.
 //!
-//! The newest entry is not enough: a client that only removes fields adds no entry, and neither does a delete request.
+//! The newest entry is not enough: a client that only removes fields adds no entry, and neither
+//! does a delete request.
 
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::author::{Author, author, authors, entries};
+use super::author::{Author, author, authors, managed_entries};
 use crate::base::time::Time;
 
-/// How much earlier than its write the time of an entry can be: a second of truncation, and a second for the request.
-const SLACK: Duration = Duration::from_secs(2);
+/// How much earlier than its write the time of an entry can be: a second of truncation, and a
+/// second for the request.
+const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 
-/// Fields that are set when an object is created, and cannot be changed: the kinds that have them, and their place in a set.
-const IMMUTABLE: [(&[&str], &str); 5] = [
+/// Fields that are set when an object is created, and cannot be changed: the kinds that have them,
+/// and their JSON pointer in `fieldsV1`.
+const IMMUTABLE_FIELDS: [(&[&str], &str); 5] = [
     (&["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job"], "/f:spec/f:selector"),
     (&["RoleBinding", "ClusterRoleBinding"], "/f:roleRef"),
     (&["Secret"], "/f:type"),
@@ -28,11 +31,13 @@ pub(crate) enum Earlier<'v> {
     Nothing,
     /// The version directly before it.
     Version(&'v Value),
-    /// Only the number of writes since the creation, including the creation and this one; 0 if that is unknown too.
+    /// Only the number of writes since the creation, including the creation and this one; 0 if that
+    /// is unknown too.
     Writes(i64),
 }
 
-/// Returns the client that wrote `object`, if its `managedFields` prove it. The write happened at `not_before` or later.
+/// Returns the client that wrote `object`, if its `managedFields` prove it. The write happened at
+/// `not_before` or later.
 pub(crate) fn writer(
     earlier: Earlier<'_>,
     object: &Value,
@@ -45,17 +50,19 @@ pub(crate) fn writer(
                 return None;
             }
             let author = author(Some(before), object)?;
-            // A time that has advanced proves the write, even if the clocks of the API servers differ.
+            // A time that has advanced proves the write, even if the clocks of the API servers
+            // differ.
             let has_advanced = authors(None, before).iter().all(|known| known.time < author.time);
             (has_advanced || !is_older(&author, not_before)).then_some(author)
         }
         Earlier::Writes(writes) => {
-            let mut all = one_entry_per_write(object, writes)?;
+            let mut clients = one_entry_per_write(object, writes)?;
             if let Some(creator) = creator(object, writes) {
-                all.retain(|author| *author != creator);
+                clients.retain(|author| *author != creator);
             }
-            let last = all.pop()?;
-            let is_last = all.iter().all(|other| !other.time.is_empty() && other.time < last.time);
+            let last = clients.pop()?;
+            let is_last =
+                clients.iter().all(|other| !other.time.is_empty() && other.time < last.time);
             is_last.then_some(last)
         }
     };
@@ -69,18 +76,21 @@ pub(crate) fn writers_since(before: Option<&Value>, object: &Value) -> Vec<Autho
     found
 }
 
-/// An entry that is older than its object came from a client, as when Velero restores a backup.
+/// Returns whether an entry is older than its object. Such an entry was copied in by a client, as
+/// when Velero restores a backup.
 pub(crate) fn is_copied(author: &Author, object: &Value) -> bool {
-    is_older(author, created(object))
+    is_older(author, creation_time(object))
 }
 
-/// Returns the client that created `object` and did not write it in a later second. The object has had `writes` writes.
+/// Returns the client that created `object` and did not write it in a later second. The object has
+/// had `writes` writes.
 pub(crate) fn creator(object: &Value, writes: i64) -> Option<Author> {
     let mut candidates = authors(None, object);
     if one_entry_per_write(object, writes).is_none() {
-        // The creator may have lost all its fields to another client, unless some of them never changed.
+        // The creator may have lost all its fields to another client, unless some of them never
+        // changed.
         candidates =
-            unchanged_fields(object).filter_map(|place| only_owner(object, place)).collect();
+            unchanged_fields(object).filter_map(|pointer| only_owner(object, pointer)).collect();
         candidates.dedup();
     }
     candidates.retain(|author| may_have_created(author, object) && !is_copied(author, object));
@@ -88,52 +98,59 @@ pub(crate) fn creator(object: &Value, writes: i64) -> Option<Author> {
     candidates.is_empty().then_some(creator)
 }
 
-/// Returns whether an entry is old enough to describe the creation of `object`. No subresource creates an object.
+/// Returns whether an entry is old enough to describe the creation of `object`. No subresource
+/// creates an object.
 pub(crate) fn may_have_created(author: &Author, object: &Value) -> bool {
-    let times = Time::parse(&author.time).zip(created(object));
+    let times = Time::parse(&author.time).zip(creation_time(object));
     author.subresource.is_empty() && times.is_some_and(|(time, created)| time <= created)
 }
 
-/// Returns whether a delete request changed `before` to `after`. Only such a request sets these fields.
+/// Returns whether a delete request changed `before` to `after`. Only such a request sets these
+/// fields.
 pub(crate) fn is_delete_request(before: &Value, after: &Value) -> bool {
     ["/metadata/deletionTimestamp", "/metadata/deletionGracePeriodSeconds"]
         .iter()
         .any(|field| after.pointer(field).is_some_and(|value| before.pointer(field) != Some(value)))
 }
 
-/// Returns the clients, the latest one last, if there are as many as writes. A write adds at most one entry, so each write
-/// then has its own.
+/// Returns the clients, the latest one last, if there are as many as writes. A write adds at most
+/// one entry, so each write then has its own.
 fn one_entry_per_write(object: &Value, writes: i64) -> Option<Vec<Author>> {
-    let all = authors(None, object);
+    let clients = authors(None, object);
     // A request to `/scale` can add a second entry, which has neither a time nor a subresource.
-    let has_copy = all.iter().any(|author| {
+    let has_copy = clients.iter().any(|author| {
         (author.time.is_empty() && author.subresource.is_empty()) || is_copied(author, object)
     });
-    (usize::try_from(writes) == Ok(all.len()) && !has_copy).then_some(all)
+    (usize::try_from(writes) == Ok(clients.len()) && !has_copy).then_some(clients)
 }
 
-/// Returns the places in a set of the fields that have not changed since the creation.
+/// Returns the JSON pointers in `fieldsV1` of the fields that cannot have changed since the
+/// creation. At generation 1, that includes the whole `spec`.
 fn unchanged_fields(object: &Value) -> impl Iterator<Item = &'static str> {
     let kind = object.get("kind").and_then(Value::as_str).unwrap_or_default();
-    let of_kind = IMMUTABLE.iter().filter(move |(kinds, _)| kinds.contains(&kind));
+    let of_kind = IMMUTABLE_FIELDS.iter().filter(move |(kinds, _)| kinds.contains(&kind));
     let has_first_spec = object.pointer("/metadata/generation").and_then(Value::as_i64) == Some(1);
-    of_kind.map(|(_, place)| *place).chain(has_first_spec.then_some("/f:spec"))
+    of_kind.map(|(_, pointer)| *pointer).chain(has_first_spec.then_some("/f:spec"))
 }
 
-fn only_owner(object: &Value, place: &str) -> Option<Author> {
-    let owns = |entry: &&Value| entry.get("fieldsV1").and_then(|set| set.pointer(place)).is_some();
-    let mut owners = entries(object).iter().filter(owns);
-    let owner = Author::of(owners.next()?);
+/// Returns the client that owns the field at `pointer`, unless it has several owners.
+fn only_owner(object: &Value, pointer: &str) -> Option<Author> {
+    let owns =
+        |entry: &&Value| entry.get("fieldsV1").and_then(|set| set.pointer(pointer)).is_some();
+    let mut owners = managed_entries(object).iter().filter(owns);
+    let owner = Author::from_entry(owners.next()?);
     (owners.next().is_none() && owner.is_client()).then_some(owner)
 }
 
-fn created(object: &Value) -> Option<Time> {
+fn creation_time(object: &Value) -> Option<Time> {
     Time::parse(object.pointer("/metadata/creationTimestamp")?.as_str()?)
 }
 
 /// Returns whether an entry is too old for a write at `time` or later.
 fn is_older(author: &Author, time: Option<Time>) -> bool {
-    Time::parse(&author.time).zip(time).is_some_and(|(own, time)| own.plus(SLACK) < time)
+    Time::parse(&author.time)
+        .zip(time)
+        .is_some_and(|(entry_time, time)| entry_time.plus(TIME_TOLERANCE) < time)
 }
 
 #[cfg(test)]
