@@ -4,16 +4,17 @@ use serde::Serialize;
 
 use super::{
     configuration::{Configuration, Provider},
-    decrypt::{Refused, key_id, open},
+    decrypt::{Refused, key_id, try_keys},
 };
 use crate::kubernetes::kube::Encrypted;
 
-/// How a value is stored.
+/// Describes how a value is encrypted in etcd.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Storage {
-    /// `aescbc`, `aesgcm`, `secretbox` or `kms`; `identity` if the value is not encrypted.
+    /// The provider: `aescbc`, `aesgcm`, `secretbox` or `kms`, or `identity` if the value is not
+    /// encrypted.
     pub provider: String,
     /// The name of the key, or of the KMS plugin.
     pub key: Option<String>,
@@ -25,37 +26,39 @@ pub struct Storage {
     pub reason: Option<String>,
 }
 
-/// Whether a stored value matches the configuration.
+/// Says whether a stored value matches the encryption configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum State {
     /// The API server would store the value in the same way today.
     Current,
-    /// The API server can read the value, but would now store it with another key or provider, or without encryption.
+    /// The API server can read the value, but would now store it with another key or provider, or
+    /// without encryption.
     Outdated,
     /// The API server cannot read the value.
     Closed,
-    /// The API server would use the same KMS plugin today. Only the plugin knows whether it can decrypt the value.
+    /// The API server would use the same KMS plugin today. Only the plugin knows whether it can
+    /// decrypt the value.
     Unknown,
 }
 
-/// Determines how the value at `etcd_key` is stored. `encrypted` is `None` if it is not encrypted. `group` and
-/// `resource` select the providers of the configuration.
+/// Determines how the value at `etcd_key` is stored. `encrypted` is `None` if it is not encrypted.
+/// `group` and `resource` select the providers of the configuration.
 pub fn audit(
     configuration: Option<&Configuration>,
     (group, resource): (&str, &str),
     etcd_key: &[u8],
     encrypted: Option<&Encrypted<'_>>,
 ) -> Storage {
-    let judged = configuration.map(|configuration| {
+    let verdict = configuration.map(|configuration| {
         let providers = configuration.providers(group, resource);
         match encrypted {
             Some(value) => encrypted_state(&providers, etcd_key, value),
             None => (plain_state(&providers), None),
         }
     });
-    let (state, refused) = judged.unzip();
+    let (state, refused) = verdict.unzip();
     Storage {
         provider: encrypted.map_or("identity", |value| value.provider).to_owned(),
         key: encrypted.map(|value| value.key.to_owned()),
@@ -65,6 +68,8 @@ pub fn audit(
     }
 }
 
+/// Returns the state of an unencrypted value. An API server writes with the first of its
+/// `providers`, and can read such a value if there are none or if one is `identity`.
 fn plain_state(providers: &[&Provider]) -> State {
     match providers {
         [] | [Provider::Identity, ..] => State::Current,
@@ -75,21 +80,23 @@ fn plain_state(providers: &[&Provider]) -> State {
     }
 }
 
+/// Returns the state of an encrypted value, and the reason if it cannot be decrypted. A KMS value
+/// is judged only by the position of its plugin among the `providers`.
 fn encrypted_state(
     providers: &[&Provider],
     etcd_key: &[u8],
     value: &Encrypted<'_>,
 ) -> (State, Option<Refused>) {
-    let is_plugin = |provider: &&Provider| match provider {
+    let is_same_plugin = |provider: &&Provider| match provider {
         Provider::Kms { name, version } => {
             version == value.version && value.encrypted_with(name).is_some()
         }
         Provider::Identity | Provider::Keys(..) => false,
     };
-    match open(providers.iter().copied(), etcd_key, value) {
-        Ok(opened) if opened.is_current => (State::Current, None),
+    match try_keys(providers.iter().copied(), etcd_key, value) {
+        Ok(decrypted) if decrypted.is_current => (State::Current, None),
         Ok(_) => (State::Outdated, None),
-        Err(refused @ Refused::Kms { .. }) => match providers.iter().position(is_plugin) {
+        Err(refused @ Refused::Kms { .. }) => match providers.iter().position(is_same_plugin) {
             Some(0) => (State::Unknown, Some(refused)),
             Some(_) => (State::Outdated, Some(refused)),
             None => {

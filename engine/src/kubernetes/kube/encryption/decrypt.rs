@@ -1,19 +1,19 @@
 //! Decrypts a value, or explains why that is not possible.
 
 use super::{
-    cipher::{Cipher, Closed},
+    cipher::{Cipher, DecryptFailure},
     configuration::{Configuration, Key, Provider},
 };
 use crate::kubernetes::kube::Encrypted;
 
-/// Why a value cannot be decrypted.
+/// Describes why a value cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
     /// Only a KMS plugin has the key.
     #[error("encrypted by KMS {version} plugin {plugin:?}, key id {}: only the plugin can decrypt this value", key_id.as_deref().unwrap_or("unknown"))]
     Kms {
-        /// `v1` or `v2`.
+        /// The version of the KMS API, `v1` or `v2`.
         version: String,
         /// The name of the plugin in the configuration.
         plugin: String,
@@ -63,7 +63,7 @@ pub enum Refused {
         "encrypted by KMS {version} plugin {plugin:?}, which is not listed for this resource in the encryption configuration"
     )]
     NoPlugin {
-        /// `v1` or `v2`.
+        /// The version of the KMS API, `v1` or `v2`.
         version: String,
         /// The name of the plugin in the value.
         plugin: String,
@@ -71,8 +71,8 @@ pub enum Refused {
 }
 
 impl Configuration {
-    /// Decrypts the value that is stored at `etcd_key`. Tries the providers for `group` and `resource` first, then
-    /// the keys of all other rules.
+    /// Decrypts the value that is stored at `etcd_key`. Tries the providers for `group` and
+    /// `resource` first, then the keys of all other rules.
     ///
     /// # Errors
     /// If no key of the configuration can decrypt the value.
@@ -82,44 +82,55 @@ impl Configuration {
         etcd_key: &[u8],
         value: &Encrypted<'_>,
     ) -> Result<Vec<u8>, Refused> {
-        let own = self.providers(group, resource);
-        open(own, etcd_key, value)
-            .or_else(|_| open(self.all_providers(), etcd_key, value))
-            .map(|opened| opened.plain)
+        let resource_providers = self.providers(group, resource);
+        try_keys(resource_providers, etcd_key, value)
+            .or_else(|_| try_keys(self.all_providers(), etcd_key, value))
+            .map(|decrypted| decrypted.plain)
     }
 }
 
 /// A decrypted value.
-pub(super) struct Opened {
+pub(super) struct Decrypted {
     pub(super) plain: Vec<u8>,
-    /// Whether the API server currently encrypts with this key, which is the first key of the first provider.
+    /// Whether the API server currently encrypts with this key, which is the first key of the first
+    /// provider.
     pub(super) is_current: bool,
 }
 
 /// Tries all keys with the name that the value has, in order. Several keys may have the same name.
-pub(super) fn open<'p>(
+/// If none succeeds, a key that is right but finds the value changed takes precedence in the error
+/// over a wrong key.
+pub(super) fn try_keys<'p>(
     providers: impl IntoIterator<Item = &'p Provider>,
     etcd_key: &[u8],
     value: &Encrypted<'_>,
-) -> Result<Opened, Refused> {
+) -> Result<Decrypted, Refused> {
     let provider = value.provider.to_owned();
     if value.provider == "kms" {
         let (version, plugin) = (value.version.to_owned(), value.key.to_owned());
         return Err(Refused::Kms { version, plugin, key_id: key_id(value) });
     }
+
     let mut refused = Refused::NoProvider { provider: provider.clone() };
-    for (place, cipher, keys) in providers.into_iter().enumerate().filter_map(with_keys) {
+    for (provider_index, cipher, keys) in providers.into_iter().enumerate().filter_map(with_keys) {
         if cipher.name() != value.provider || value.version != "v1" {
             continue;
         }
-        for (at, key) in keys.iter().enumerate() {
-            let Some(text) = value.encrypted_with(&key.name) else { continue };
+        for (key_index, key) in keys.iter().enumerate() {
+            let Some(ciphertext) = value.encrypted_with(&key.name) else { continue };
             let (provider, name) = (provider.clone(), key.name.clone());
-            match cipher.open(&key.secret, etcd_key, text) {
-                Ok(plain) => return Ok(Opened { plain, is_current: place == 0 && at == 0 }),
-                Err(Closed::Changed) => refused = Refused::Changed { provider, key: name },
-                Err(Closed::WrongKey) if matches!(refused, Refused::Changed { .. }) => {}
-                Err(Closed::WrongKey) => refused = Refused::WrongKey { provider, key: name },
+            match cipher.decrypt(&key.secret, etcd_key, ciphertext) {
+                Ok(plain) => {
+                    return Ok(Decrypted {
+                        plain,
+                        is_current: provider_index == 0 && key_index == 0,
+                    });
+                }
+                Err(DecryptFailure::Changed) => refused = Refused::Changed { provider, key: name },
+                Err(DecryptFailure::WrongKey) if matches!(refused, Refused::Changed { .. }) => {}
+                Err(DecryptFailure::WrongKey) => {
+                    refused = Refused::WrongKey { provider, key: name }
+                }
             }
         }
         if matches!(refused, Refused::NoProvider { .. }) {
@@ -129,15 +140,16 @@ pub(super) fn open<'p>(
     Err(refused)
 }
 
-fn with_keys((place, provider): (usize, &Provider)) -> Option<(usize, Cipher, &[Key])> {
+/// Returns the index, the cipher and the keys of a provider that has its keys in the configuration.
+fn with_keys((provider_index, provider): (usize, &Provider)) -> Option<(usize, Cipher, &[Key])> {
     match provider {
-        Provider::Keys(cipher, keys) => Some((place, *cipher, keys)),
+        Provider::Keys(cipher, keys) => Some((provider_index, *cipher, keys)),
         Provider::Identity | Provider::Kms { .. } => None,
     }
 }
 
-/// The fields besides the ciphertext in `EncryptedObject` of `k8s.io/kms`: the id of the plugin's key, which
-/// encrypted the key of this object.
+/// The fields besides the ciphertext in `EncryptedObject` of `k8s.io/kms`: the id of the plugin's
+/// key, which encrypted the key of this object.
 #[derive(Clone, PartialEq, prost::Message)]
 struct EncryptedObject {
     #[prost(string, tag = "2")]

@@ -1,5 +1,5 @@
-//! Accesses fields of a configuration, with their paths for error messages. No error contains a value, because it may
-//! be a key.
+//! Accesses fields of a configuration, with their paths for error messages. No error contains a
+//! value, because it may be a key.
 
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ impl<'a> Field<'a> {
     pub(super) fn entries(&self) -> Result<Vec<Self>, ConfigurationError> {
         let list = self.value.as_array().filter(|list| !list.is_empty());
         let list = list.ok_or_else(|| self.wrong("a list with at least one entry"))?;
-        let entry = |(at, value)| Self { value, place: format!("{}[{at}]", self.place) };
+        let entry = |(index, value)| Self { value, place: format!("{}[{index}]", self.place) };
         Ok(list.iter().enumerate().map(entry).collect())
     }
 
@@ -40,6 +40,7 @@ impl<'a> Field<'a> {
         !self.value.is_null()
     }
 
+    /// Returns the error that says what was `expected` in this field.
     pub(super) fn wrong(&self, expected: &'static str) -> ConfigurationError {
         ConfigurationError::Field { place: self.place.clone(), expected }
     }
