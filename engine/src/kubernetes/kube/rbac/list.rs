@@ -4,28 +4,34 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Policy, Rule, User};
 
-/// Lists everything that `user` may do in `namespace`, with one rule for each resource or path and all its verbs. A
-/// rule with very many resources and groups is not split.
+/// A rule is only split into pairs of group and resource if there are at most this many pairs for
+/// each name in its two lists.
+const MAX_SPLIT_GROWTH: usize = 16;
+
+/// Lists everything that `user` may do in `namespace`, with one rule for each resource or path and
+/// all its verbs. A rule with very many resources and groups is not split.
 pub fn list(policy: &Policy, user: &User, namespace: &str) -> Vec<Rule> {
-    // Verbs by resource or path.
-    let mut found = BTreeMap::<_, BTreeSet<&str>>::new();
+    let mut verbs_by_target = BTreeMap::<_, BTreeSet<&str>>::new();
     for rule in policy.rules_for(user, namespace) {
         let names = rule.resource_names.as_slice();
         let mut allow = |groups, resources, names, urls| {
             let verbs = rule.verbs.iter().map(String::as_str);
-            found.entry((groups, resources, names, urls)).or_default().extend(verbs);
+            verbs_by_target.entry((groups, resources, names, urls)).or_default().extend(verbs);
         };
         for url in rule.non_resource_urls.chunks(1) {
             allow(&[][..], &[][..], &[][..], url);
         }
+
         let (groups, resources) = (rule.api_groups.as_slice(), rule.resources.as_slice());
-        let is_small = groups.len() * resources.len() <= 16 * (groups.len() + resources.len());
-        let size = if is_small { 1 } else { usize::MAX };
-        for group in groups.chunks(size) {
-            resources.chunks(size).for_each(|resource| allow(group, resource, names, &[]));
+        let is_small =
+            groups.len() * resources.len() <= MAX_SPLIT_GROWTH * (groups.len() + resources.len());
+        let chunk_len = if is_small { 1 } else { usize::MAX };
+        for group in groups.chunks(chunk_len) {
+            resources.chunks(chunk_len).for_each(|resource| allow(group, resource, names, &[]));
         }
     }
-    let rules = found.into_iter().map(|((groups, resources, names, urls), verbs)| Rule {
+
+    let rules = verbs_by_target.into_iter().map(|((groups, resources, names, urls), verbs)| Rule {
         verbs: verbs.into_iter().map(str::to_owned).collect(),
         api_groups: groups.to_vec(),
         resources: resources.to_vec(),

@@ -19,7 +19,7 @@ pub struct Request<'a> {
 /// The target of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action<'a> {
-    /// Objects.
+    /// The objects of a resource.
     Resource {
         /// The API group; empty for the core group.
         group: &'a str,
@@ -46,20 +46,21 @@ impl Action<'_> {
     }
 }
 
-const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 const AUTHENTICATED: &str = "system:authenticated";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
 
 impl User {
-    /// Creates a user with the groups that `kubectl --as NAME --as-group GROUP…` gives it. A service account has its
-    /// default groups unless others are given, and every user is either in the group for authenticated or for
-    /// unauthenticated users.
+    /// Creates a user with the groups that `kubectl --as NAME --as-group GROUP…` gives it. A
+    /// service account has its default groups unless others are given, and every user is either in
+    /// the group for authenticated or for unauthenticated users.
     pub fn new(name: &str, groups: &[String]) -> Self {
         let mut groups = groups.to_vec();
         if let (true, Some((namespace, _))) = (groups.is_empty(), service_account(name)) {
             groups.push("system:serviceaccounts".to_owned());
             groups.push(format!("system:serviceaccounts:{namespace}"));
         }
+
         let has = |wanted: &str| groups.iter().any(|group| group == wanted);
         if name == "system:anonymous" {
             if !has(UNAUTHENTICATED) {
@@ -83,5 +84,5 @@ impl User {
 
 /// Splits the user name of a service account into its namespace and name.
 fn service_account(user: &str) -> Option<(&str, &str)> {
-    user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
+    user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')
 }

@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::{Action, Request};
 
-/// A `PolicyRule`, with the same names as in JSON.
+/// Describes what a role allows. This is Kubernetes' `PolicyRule`, with the same field names in
+/// JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -31,90 +32,97 @@ pub struct Rule {
 pub(super) enum Verdict {
     /// The rules do not allow the request.
     #[default]
-    No,
+    Denied,
     /// The rules allow it for these objects only, but the request has no object name.
-    Named(Vec<String>),
+    AllowedForNames(Vec<String>),
     /// The rules allow the request.
-    Yes,
+    Allowed,
 }
 
 impl Rule {
     /// Parses the rules of a role.
-    pub(super) fn all_of(role: &Value) -> Vec<Self> {
+    pub(super) fn parse_all(role: &Value) -> Vec<Self> {
         let rules = role.get("rules").and_then(Value::as_array);
-        rules.into_iter().flatten().map(Self::of).collect()
+        rules.into_iter().flatten().map(Self::parse).collect()
     }
 
-    fn of(rule: &Value) -> Self {
+    fn parse(rule: &Value) -> Self {
         Self {
-            verbs: texts(rule, "verbs"),
-            api_groups: texts(rule, "apiGroups"),
-            resources: texts(rule, "resources"),
-            resource_names: texts(rule, "resourceNames"),
-            non_resource_urls: texts(rule, "nonResourceURLs"),
+            verbs: string_list(rule, "verbs"),
+            api_groups: string_list(rule, "apiGroups"),
+            resources: string_list(rule, "resources"),
+            resource_names: string_list(rule, "resourceNames"),
+            non_resource_urls: string_list(rule, "nonResourceURLs"),
         }
     }
 
     /// Returns whether the rule allows the request, without checking object names.
-    fn fits(&self, request: &Request<'_>) -> bool {
-        let verb = has(&self.verbs, request.verb);
+    fn covers(&self, request: &Request<'_>) -> bool {
+        let covers_verb = matches_any(&self.verbs, request.verb);
         match request.action {
             Action::Resource { group, resource, subresource, .. } => {
-                verb && has(&self.api_groups, group) && self.has_resource(resource, subresource)
+                covers_verb
+                    && matches_any(&self.api_groups, group)
+                    && self.covers_resource(resource, subresource)
             }
-            Action::Url(path) => verb && self.has_url(path),
+            Action::Url(path) => covers_verb && self.covers_url(path),
         }
     }
 
-    fn has_resource(&self, resource: &str, subresource: &str) -> bool {
-        let is_of = |of: &str, known: &str| {
-            known.strip_prefix(of).and_then(|rest| rest.strip_prefix('/')) == Some(subresource)
+    /// Returns whether the rule lists `*` or the resource. A subresource must be listed as
+    /// `RESOURCE/SUBRESOURCE` or `*/SUBRESOURCE` instead.
+    fn covers_resource(&self, resource: &str, subresource: &str) -> bool {
+        let is_subresource_of = |parent: &str, pattern: &str| {
+            pattern.strip_prefix(parent).and_then(|rest| rest.strip_prefix('/'))
+                == Some(subresource)
         };
-        self.resources.iter().any(|known| match subresource {
-            _ if known == "*" => true,
-            "" => known == resource,
-            _ => is_of(resource, known) || is_of("*", known),
+        self.resources.iter().any(|pattern| match subresource {
+            _ if pattern == "*" => true,
+            "" => pattern == resource,
+            _ => is_subresource_of(resource, pattern) || is_subresource_of("*", pattern),
         })
     }
 
-    fn has_url(&self, path: &str) -> bool {
-        self.non_resource_urls.iter().any(|known| {
-            let prefix = known.trim_end_matches('*');
-            known == path || prefix.len() < known.len() && path.starts_with(prefix)
+    /// Returns whether the rule lists `path`, or a prefix of it that is followed by `*`.
+    fn covers_url(&self, path: &str) -> bool {
+        self.non_resource_urls.iter().any(|pattern| {
+            let prefix = pattern.trim_end_matches('*');
+            pattern == path || prefix.len() < pattern.len() && path.starts_with(prefix)
         })
     }
 }
 
 impl Verdict {
     /// Evaluates all `rules` together.
-    pub(super) fn of(rules: &[Rule], request: &Request<'_>) -> Self {
+    pub(super) fn evaluate(rules: &[Rule], request: &Request<'_>) -> Self {
         let mut names = Vec::new();
-        for rule in rules.iter().filter(|rule| rule.fits(request)) {
+        for rule in rules.iter().filter(|rule| rule.covers(request)) {
             match request.action {
                 Action::Resource { name, .. } if !rule.resource_names.is_empty() => {
-                    if rule.resource_names.iter().any(|known| known == name) {
-                        return Verdict::Yes;
+                    if rule.resource_names.iter().any(|allowed| allowed == name) {
+                        return Verdict::Allowed;
                     }
                     if name.is_empty() {
                         names.extend(rule.resource_names.iter().cloned());
                     }
                 }
-                _ => return Verdict::Yes,
+                _ => return Verdict::Allowed,
             }
         }
+
         names.sort_unstable();
         names.dedup();
-        if names.is_empty() { Verdict::No } else { Verdict::Named(names) }
+        if names.is_empty() { Verdict::Denied } else { Verdict::AllowedForNames(names) }
     }
 }
 
-/// Returns whether `known` contains `*` or `wanted`.
-fn has(known: &[String], wanted: &str) -> bool {
-    known.iter().any(|known| known == "*" || known == wanted)
+/// Returns whether `patterns` contains `*` or `wanted`.
+fn matches_any(patterns: &[String], wanted: &str) -> bool {
+    patterns.iter().any(|pattern| pattern == "*" || pattern == wanted)
 }
 
 /// Returns the texts of a list, or an empty list if it is absent.
-pub(super) fn texts(value: &Value, name: &str) -> Vec<String> {
+pub(super) fn string_list(value: &Value, name: &str) -> Vec<String> {
     let list = value.get(name).and_then(Value::as_array);
     list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
