@@ -1,5 +1,5 @@
-//! Converts definitions of custom resources. API servers up to 1.36 at least store them as `v1beta1` but return them
-//! as `v1`.
+//! Converts definitions of custom resources. API servers up to 1.36 at least store them as
+//! `v1beta1` but return them as `v1`.
 
 use std::sync::LazyLock;
 
@@ -10,34 +10,36 @@ use super::{Fields, part::Part};
 const GROUP: &str = "apiextensions.k8s.io";
 
 /// The paths of the schemas in both versions.
-const SCHEMAS: [&str; 2] = ["spec.validation", "spec.versions.schema"];
+const SCHEMA_PATHS: [&str; 2] = ["spec.validation", "spec.versions.schema"];
 
-/// A definition without its schemas, which are almost all of its bytes.
-pub(super) static WITHOUT_SCHEMAS: LazyLock<Fields> = LazyLock::new(|| Fields::without(SCHEMAS));
+/// Selects a definition without its schemas, which are almost all of its bytes.
+pub(super) static WITHOUT_SCHEMAS: LazyLock<Fields> =
+    LazyLock::new(|| Fields::without(SCHEMA_PATHS));
 
-/// The part of a definition that has the names, versions and columns of its resource.
+/// Selects the part of a definition that has the names, versions and columns of its resource.
 pub(crate) static DEFINED_RESOURCE: LazyLock<Fields> =
-    LazyLock::new(|| Fields::without(["metadata", "status"].into_iter().chain(SCHEMAS)));
+    LazyLock::new(|| Fields::without(["metadata", "status"].into_iter().chain(SCHEMA_PATHS)));
 
-/// Fields that `v1beta1` has once for all versions and `v1` has for each version, with their names in both.
-const MOVED: [(&str, &str); 4] = [
+/// Fields that `v1beta1` has once for all versions and `v1` has for each version, with their names
+/// in both.
+const PER_VERSION_FIELDS: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
     ("additionalPrinterColumns", "additionalPrinterColumns"),
     ("selectableFields", "selectableFields"),
 ];
 
-/// Maximum number of values that a conversion may copy to the versions. A hostile definition could have a large schema
-/// and a hundred thousand versions. It remains as it is stored.
-const MOST: usize = 1_000_000;
+/// Maximum number of values that a conversion may copy to the versions. A hostile definition could
+/// have a large schema and a hundred thousand versions. Such a definition is left as it is stored.
+const MAX_COPIED_VALUES: usize = 1_000_000;
 
 /// Returns the fields of a stored object from which [`to_v1`] makes the `wanted` ones. It moves
 /// fields within `spec`, so only the schemas can be left out there.
 pub(super) fn stored_fields(wanted: &Fields) -> Fields {
     let mut stored = wanted.clone();
     ["apiVersion", "kind", "spec"].into_iter().for_each(|name| stored.include(name));
-    if !SCHEMAS.iter().any(|path| Part::some(wanted).has(path)) {
-        SCHEMAS.into_iter().for_each(|path| stored.exclude(path));
+    if !SCHEMA_PATHS.iter().any(|path| Part::some(wanted).has(path)) {
+        SCHEMA_PATHS.into_iter().for_each(|path| stored.exclude(path));
     }
     stored
 }
@@ -46,18 +48,19 @@ pub(super) fn stored_fields(wanted: &Fields) -> Fields {
 /// k8s.io/apiextensions-apiserver.
 pub(super) fn to_v1(object: &mut Value) {
     let Some(fields) = object.as_object_mut() else { return };
-    let is_old = fields.get("apiVersion").is_some_and(|v| *v == format!("{GROUP}/v1beta1"));
-    if !is_old || fields.get("kind").is_none_or(|kind| kind != "CustomResourceDefinition") {
+    let is_v1beta1 = fields.get("apiVersion").is_some_and(|v| *v == format!("{GROUP}/v1beta1"));
+    if !is_v1beta1 || fields.get("kind").is_none_or(|kind| kind != "CustomResourceDefinition") {
         return;
     }
-    if fields.get("spec").is_some_and(|spec| copied(spec) > MOST) {
+    if fields.get("spec").is_some_and(|spec| count_copied_values(spec) > MAX_COPIED_VALUES) {
         return;
     }
+
     fields.insert("apiVersion".to_owned(), format!("{GROUP}/v1").into());
     let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut) else { return };
-    versions(spec);
-    names(spec);
-    conversion(spec);
+    convert_versions(spec);
+    default_names(spec);
+    convert_webhook(spec);
     spec.entry("scope").or_insert_with(|| "Namespaced".into());
     match spec.remove("preserveUnknownFields") {
         Some(Value::Bool(false)) => {}
@@ -65,29 +68,36 @@ pub(super) fn to_v1(object: &mut Value) {
     }
 }
 
-/// Returns the number of values that the versions of a definition get.
-fn copied(spec: &Value) -> usize {
-    let moved = MOVED.iter().filter_map(|(old, _)| spec.get(old)).map(count).sum::<usize>();
+/// Returns how many JSON values [`convert_versions`] would copy into the versions of `spec`.
+fn count_copied_values(spec: &Value) -> usize {
+    let moved = PER_VERSION_FIELDS
+        .iter()
+        .filter_map(|(old, _)| spec.get(old))
+        .map(count_values)
+        .sum::<usize>();
     let versions = spec.get("versions").and_then(Value::as_array).map_or(1, Vec::len);
     moved.saturating_mul(versions)
 }
 
-/// Returns the number of values in a value, whose depth is limited by the decoder.
-fn count(value: &Value) -> usize {
+/// Counts `value` and all values nested in it. The decoder has limited the depth of the recursion.
+fn count_values(value: &Value) -> usize {
     match value {
-        Value::Array(items) => 1 + items.iter().map(count).sum::<usize>(),
-        Value::Object(fields) => 1 + fields.values().map(count).sum::<usize>(),
+        Value::Array(items) => 1 + items.iter().map(count_values).sum::<usize>(),
+        Value::Object(fields) => 1 + fields.values().map(count_values).sum::<usize>(),
         _ => 1,
     }
 }
 
-fn versions(spec: &mut Map<String, Value>) {
-    let first = spec.remove("version");
+/// Moves the [`PER_VERSION_FIELDS`] from `spec` into each of its versions. A definition without a
+/// list of versions gets one that contains only its `version`.
+fn convert_versions(spec: &mut Map<String, Value>) {
+    let single_version = spec.remove("version");
     let versions = spec.entry("versions").or_insert(Value::Null);
     if versions.as_array().is_none_or(Vec::is_empty) {
-        *versions = json!([{ "name": first, "served": true, "storage": true }]);
+        *versions = json!([{ "name": single_version, "served": true, "storage": true }]);
     }
-    let moved = MOVED.map(|(old, new)| (new, spec.remove(old)));
+
+    let moved = PER_VERSION_FIELDS.map(|(old, new)| (new, spec.remove(old)));
     let Some(versions) = spec.get_mut("versions").and_then(Value::as_array_mut) else { return };
     for version in versions.iter_mut().filter_map(Value::as_object_mut) {
         for (name, value) in &moved {
@@ -104,14 +114,17 @@ fn versions(spec: &mut Map<String, Value>) {
     }
 }
 
-fn names(spec: &mut Map<String, Value>) {
+/// Derives the default `singular` and `listKind` from the kind.
+fn default_names(spec: &mut Map<String, Value>) {
     let Some(names) = spec.get_mut("names").and_then(Value::as_object_mut) else { return };
     let kind = names.get("kind").and_then(Value::as_str).unwrap_or_default().to_owned();
     names.entry("singular").or_insert_with(|| kind.to_lowercase().into());
     names.entry("listKind").or_insert_with(|| format!("{kind}List").into());
 }
 
-fn conversion(spec: &mut Map<String, Value>) {
+/// Moves the webhook settings of `spec.conversion` into `spec.conversion.webhook`, where `v1` has
+/// them, and adds the defaults.
+fn convert_webhook(spec: &mut Map<String, Value>) {
     let conversion = spec.entry("conversion").or_insert_with(|| json!({ "strategy": "None" }));
     let Some(conversion) = conversion.as_object_mut() else { return };
     let client = conversion.remove("webhookClientConfig");
@@ -120,6 +133,7 @@ fn conversion(spec: &mut Map<String, Value>) {
     if client.is_none() && versions.is_none() && !is_webhook {
         return;
     }
+
     let mut webhook = Map::new();
     webhook.insert(
         "conversionReviewVersions".to_owned(),

@@ -1,13 +1,14 @@
 //! Recognises the formats in which API servers store objects, by their first bytes.
 
-/// The prefix of an object in protobuf, which `runtime/serializer/protobuf` of k8s.io/apimachinery writes.
-const PROTOBUF: &[u8] = b"k8s\0";
+/// The prefix of an object in protobuf, which `runtime/serializer/protobuf` of k8s.io/apimachinery
+/// writes.
+const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 /// CBOR's tag 55799, which only means "this is CBOR".
-const CBOR: &[u8] = &[0xd9, 0xd9, 0xf7];
+const CBOR_PREFIX: &[u8] = &[0xd9, 0xd9, 0xf7];
 /// The prefix of an encrypted value.
-const ENCRYPTED: &[u8] = b"k8s:enc:";
+const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 
-/// A stored value, by its format.
+/// A stored value, classified by its format. Protobuf and CBOR are given without their prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stored<'a> {
     /// The protobuf message `runtime.Unknown`, which contains the object and its type.
@@ -22,10 +23,11 @@ pub enum Stored<'a> {
     Other(&'a [u8]),
 }
 
-/// An encrypted value: `k8s:enc:PROVIDER:VERSION:KEY:` and the ciphertext.
+/// The parts of an encrypted value, which is stored as `k8s:enc:PROVIDER:VERSION:KEY:` followed by
+/// the ciphertext.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encrypted<'a> {
-    /// `aescbc`, `aesgcm`, `secretbox` or `kms`.
+    /// The encryption provider: `aescbc`, `aesgcm`, `secretbox` or `kms`.
     pub provider: &'a str,
     /// The version of the provider's format: `v1`, and `v2` for newer KMS plugins.
     pub version: &'a str,
@@ -38,9 +40,9 @@ pub struct Encrypted<'a> {
 impl<'a> Stored<'a> {
     /// Recognises the format of `value`.
     pub fn of(value: &'a [u8]) -> Self {
-        if let Some(message) = value.strip_prefix(PROTOBUF) {
+        if let Some(message) = value.strip_prefix(PROTOBUF_PREFIX) {
             Self::Protobuf(message)
-        } else if let Some(item) = value.strip_prefix(CBOR) {
+        } else if let Some(item) = value.strip_prefix(CBOR_PREFIX) {
             Self::Cbor(item)
         } else if let Some(encrypted) = Encrypted::parse(value) {
             Self::Encrypted(encrypted)
@@ -52,7 +54,7 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// Whether `value` has the prefix that KEP-6264 proposes for compressed objects.
+/// Returns whether `value` has the prefix that KEP-6264 proposes for compressed objects.
 pub(super) fn is_compressed(value: &[u8]) -> bool {
     value.starts_with(b"\0k8s")
 }
@@ -60,14 +62,14 @@ pub(super) fn is_compressed(value: &[u8]) -> bool {
 impl<'a> Encrypted<'a> {
     /// Splits an encrypted value into its parts. Returns `None` if `value` is not encrypted.
     pub fn parse(value: &'a [u8]) -> Option<Self> {
-        let mut parts = value.strip_prefix(ENCRYPTED)?.splitn(4, |byte| *byte == b':');
+        let mut parts = value.strip_prefix(ENCRYPTED_PREFIX)?.splitn(4, |byte| *byte == b':');
         let mut name = || std::str::from_utf8(parts.next()?).ok();
         let (provider, version, key) = (name()?, name()?, name()?);
         Some(Self { provider, version, key, ciphertext: parts.next()? })
     }
 
-    /// Returns the bytes after `name:` if the value's key has this name. A name may contain colons, so
-    /// [`Encrypted::key`] can be only its beginning.
+    /// Returns the bytes after `name:` if the value's key has this name. A name may contain colons,
+    /// so [`Encrypted::key`] can be only its beginning.
     pub(crate) fn encrypted_with(&self, name: &str) -> Option<&'a [u8]> {
         match name.strip_prefix(self.key)? {
             "" => Some(self.ciphertext),

@@ -4,14 +4,15 @@ use crate::formats::protobuf::Fault;
 
 use super::{Encrypted, encryption::Refused};
 
-/// Why a stored value could not be decoded to an object.
+/// Describes why a stored value could not be decoded to an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The API server encrypted the value.
     #[error("encrypted with key {key:?} of provider {provider}")]
     Encrypted {
-        /// The provider, as in the API server's encryption configuration: `aescbc`, `secretbox`, `kms v2`.
+        /// The provider, as in the API server's encryption configuration: `aescbc`, `secretbox`,
+        /// `kms v2`.
         provider: String,
         /// The name of the key, or of the KMS plugin.
         key: String,
@@ -30,7 +31,7 @@ pub enum Error {
     Damaged {
         /// The encoding: `protobuf`, `JSON` or `CBOR`.
         format: &'static str,
-        /// Offset in the value.
+        /// The offset of the damage in the value, in bytes.
         offset: usize,
         /// What was found at this offset.
         found: String,
@@ -38,13 +39,13 @@ pub enum Error {
     /// The object has more values than any etcd request can contain.
     #[error("an object with more than {values} values")]
     TooLarge {
-        /// Maximum number of values.
+        /// The maximum number of values.
         values: usize,
     },
     /// The value is longer than any that an API server can store.
     #[error("longer than {bytes} bytes")]
     TooLong {
-        /// Maximum length.
+        /// The maximum length in bytes.
         bytes: usize,
     },
 }

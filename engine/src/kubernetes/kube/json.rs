@@ -15,25 +15,27 @@ pub(super) const MAX_DEPTH: usize = 128;
 /// # Errors
 /// If `text` is not valid JSON or has more than 128 levels.
 pub(super) fn parse(text: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(text).map_err(|error| damaged(text, &error))
+    serde_json::from_slice(text).map_err(|error| damage_error(text, &error))
 }
 
-fn damaged(text: &[u8], error: &serde_json::Error) -> Error {
+/// Converts a parser error, and turns its line and column into an offset in `text`.
+fn damage_error(text: &[u8], error: &serde_json::Error) -> Error {
     let lines = text.split_inclusive(|byte| *byte == b'\n');
-    let before: usize = lines.take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
+    let line_start: usize = lines.take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
     let found = error.to_string();
     let found = found.split(" at line ").next().unwrap_or_default().to_owned();
-    Error::Damaged { format: "JSON", offset: before + error.column().saturating_sub(1), found }
+    Error::Damaged { format: "JSON", offset: line_start + error.column().saturating_sub(1), found }
 }
 
 /// Like [`parse`], with the same errors, but only builds `part` of the object.
 pub(super) fn parse_part(text: &str, part: Part<'_>) -> Result<Value, Error> {
     let mut parser = serde_json::Deserializer::from_str(text);
     let parsed = part.deserialize(&mut parser).and_then(|value| parser.end().map(|()| value));
-    parsed.map_err(|error| damaged(text.as_bytes(), &error))
+    parsed.map_err(|error| damage_error(text.as_bytes(), &error))
 }
 
-/// Parses a value that a client embedded in an object. Returns `None` if it is neither JSON nor CBOR.
+/// Parses a value that a client embedded in an object. Returns `None` if it is neither JSON nor
+/// CBOR.
 pub(super) fn embedded(text: &[u8]) -> Option<Value> {
     match Stored::of(text) {
         Stored::Cbor(item) => cbor::parse(item).ok(),
@@ -41,6 +43,7 @@ pub(super) fn embedded(text: &[u8]) -> Option<Value> {
     }
 }
 
+/// Builds the selected part of a JSON value, and only validates the rest.
 impl<'de> DeserializeSeed<'de> for Part<'_> {
     type Value = Value;
 
@@ -89,7 +92,7 @@ impl<'de> Visitor<'de> for Part<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let mut fields = Map::new();
         while let Some(name) = map.next_key::<String>()? {
-            match self.of(&name) {
+            match self.field(&name) {
                 Some(part) => drop(fields.insert(name, map.next_value_seed(part)?)),
                 None => map.next_value_seed(Skip)?,
             }
@@ -98,8 +101,8 @@ impl<'de> Visitor<'de> for Part<'_> {
     }
 }
 
-/// Passes over a value. Unlike serde's `IgnoredAny`, it refuses all that [`Value`] refuses: too many
-/// levels, numbers out of range, and unpaired surrogates.
+/// Passes over a value. Unlike serde's `IgnoredAny`, it refuses all that [`Value`] refuses: too
+/// many levels, numbers out of range, and unpaired surrogates.
 struct Skip;
 
 impl<'de> DeserializeSeed<'de> for Skip {

@@ -1,4 +1,7 @@
 //! Parses the etcd keys of objects.
+//!
+//! A key has the form `PREFIX/RESOURCE_PATH/[NAMESPACE/]NAME`. The *resource path* is usually the
+//! plural name of a built-in resource, or `GROUP/PLURAL` for a custom resource.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -7,7 +10,7 @@ use super::{openshift, types::Types};
 /// The default of the API server's `--etcd-prefix`.
 pub(crate) const PREFIX: &str = "/registry";
 
-/// Resources whose keys have another name than the resource.
+/// The resource paths that differ from the name of their resource, each with that name.
 const RENAMED: [(&str, &str); 6] = [
     ("minions", "nodes"),
     ("services/specs", "services"),
@@ -23,7 +26,9 @@ const INTERNAL: [&str; 3] = ["masterleases", "peerserverleases", "ranges"];
 /// The groups of the built-in resources, which are not part of their keys.
 static GROUPS: LazyLock<HashMap<String, &'static str>> = LazyLock::new(|| {
     let mut groups: HashMap<String, &'static str> = HashMap::new();
-    for (group, kind) in Types::newest().kinds().filter(|(group, _)| !openshift::is_own(group)) {
+    for (group, kind) in
+        Types::newest().kinds().filter(|(group, _)| !openshift::is_own_group(group))
+    {
         let known = groups.entry(plural(kind)).or_insert(group);
         // Some resources moved from `extensions` to their own group, so the latter wins.
         if group.is_empty() || *known == "extensions" {
@@ -33,28 +38,30 @@ static GROUPS: LazyLock<HashMap<String, &'static str>> = LazyLock::new(|| {
     groups
 });
 
-/// The object to which an etcd key belongs.
+/// Identifies the object to which an etcd key belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct ObjectKey<'k> {
     /// The API group; empty for the core group.
     pub group: &'k str,
-    /// The resource, such as `deployments`. A few, such as `ranges` and `masterleases`, are only stored and not part
-    /// of the API.
+    /// The resource, such as `deployments`. A few, such as `ranges` and `masterleases`, are only
+    /// stored and not part of the API.
     pub resource: &'k str,
     /// The namespace; empty for a cluster-scoped object.
     pub namespace: &'k str,
-    /// The name.
+    /// The name of the object.
     pub name: &'k str,
 }
 
 impl<'k> ObjectKey<'k> {
-    /// Parses a key below the API server's prefix, which is `/registry` by default.
+    /// Parses a key below the API server's prefix, which is `/registry` by default. Returns `None`
+    /// if the key has another prefix or names no object.
     pub fn parse(prefix: &str, key: &'k [u8]) -> Option<Self> {
-        let path = path(prefix, key)?;
-        let (group, resource, rest) = match (built_in(prefix, path), path.split_once('/')?) {
+        let path = strip_key_prefix(prefix, key)?;
+        let (group, resource, rest) = match (split_built_in(prefix, path), path.split_once('/')?) {
             (Some(found), _) => found,
-            // The group of a custom resource contains a dot, but the name of a built-in resource does not.
+            // The group of a custom resource contains a dot, but the name of a built-in resource
+            // does not.
             (None, (group, rest)) if group.contains('.') => {
                 let (resource, rest) = rest.split_once('/')?;
                 (group, resource, rest)
@@ -62,27 +69,29 @@ impl<'k> ObjectKey<'k> {
             (None, (resource, rest)) => ("", resource, rest),
         };
         let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
-        let is_whole = !name.is_empty() && !name.contains('/');
-        is_whole.then_some(Self { group, resource, namespace, name })
+        let is_valid_name = !name.is_empty() && !name.contains('/');
+        is_valid_name.then_some(Self { group, resource, namespace, name })
     }
 
-    /// Parses a key that names no object, but that an API server meets when it lists a built-in resource.
+    /// Parses a key whose name is empty or contains a slash. Such a key names no object, but an API
+    /// server still reads it when it lists the built-in resource.
     pub(crate) fn misplaced(prefix: &str, key: &'k [u8]) -> Option<Self> {
-        let (group, resource, rest) = built_in(prefix, path(prefix, key)?)?;
+        let (group, resource, rest) = split_built_in(prefix, strip_key_prefix(prefix, key)?)?;
         let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
         (name.is_empty() || name.contains('/')).then_some(Self { group, resource, namespace, name })
     }
 
-    /// Parses `key` if it only differs in the name from `own`, the key of this object. This is faster than
-    /// [`ObjectKey::parse`].
-    pub(crate) fn neighbour(&self, own: &[u8], key: &'k [u8]) -> Option<Self> {
-        let name = key.strip_prefix(own.get(..own.len().checked_sub(self.name.len())?)?)?;
-        let is_whole = !name.is_empty() && memchr::memchr(b'/', name).is_none();
-        Some(Self { name: std::str::from_utf8(name).ok().filter(|_| is_whole)?, ..*self })
+    /// Parses `key` if it only differs in the name from `own_key`, the key of this object. This is
+    /// faster than [`ObjectKey::parse`].
+    pub(crate) fn neighbour(&self, own_key: &[u8], key: &'k [u8]) -> Option<Self> {
+        let name = key.strip_prefix(own_key.get(..own_key.len().checked_sub(self.name.len())?)?)?;
+        let is_valid_name = !name.is_empty() && memchr::memchr(b'/', name).is_none();
+        Some(Self { name: std::str::from_utf8(name).ok().filter(|_| is_valid_name)?, ..*self })
     }
 
-    /// Divides sorted keys below an API server's prefix into runs, each with its first object. All objects of a run have
-    /// the same resource. Reads only a few keys of each run, so some of the others may not be objects.
+    /// Divides sorted keys below an API server's prefix into runs, each with its first object. All
+    /// objects of a run have the same resource. Reads only a few keys of each run, so some of the
+    /// others may not be objects.
     pub fn runs<'v>(
         prefix: &str,
         mut keys: &'v [&'k [u8]],
@@ -92,8 +101,10 @@ impl<'k> ObjectKey<'k> {
                 let first = *keys.first()?;
                 let object = Self::parse(prefix, first);
                 let end = object
-                    .and_then(|object| object.place(first))
-                    .map_or(1, |place| keys.partition_point(|key| key.starts_with(place)));
+                    .and_then(|object| object.resource_prefix(first))
+                    .map_or(1, |resource_prefix| {
+                        keys.partition_point(|key| key.starts_with(resource_prefix))
+                    });
                 let (run, rest) = keys.split_at_checked(end.max(1))?;
                 keys = rest;
                 if let Some(object) = object {
@@ -103,14 +114,14 @@ impl<'k> ObjectKey<'k> {
         })
     }
 
-    /// Returns the beginning of `key`, the object's key, that all keys of its resource have in common. Returns `None` if
-    /// keys of other resources begin like this, too.
-    fn place(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        let namespace = if self.namespace.is_empty() { 0 } else { self.namespace.len() + 1 };
-        let place = key.get(..key.len().checked_sub(namespace + self.name.len())?)?;
+    /// Returns the beginning of `key`, the object's key, that all keys of its resource have in
+    /// common. Returns `None` if keys of other resources begin like this, too.
+    fn resource_prefix(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let namespace_len = if self.namespace.is_empty() { 0 } else { self.namespace.len() + 1 };
+        let resource_prefix = key.get(..key.len().checked_sub(namespace_len + self.name.len())?)?;
         let is_shared = ["services", "oauth", "registry"].contains(&self.resource)
-            && place.strip_suffix(b"/")?.ends_with(self.resource.as_bytes());
-        (place.ends_with(b"/") && !is_shared).then_some(place)
+            && resource_prefix.strip_suffix(b"/")?.ends_with(self.resource.as_bytes());
+        (resource_prefix.ends_with(b"/") && !is_shared).then_some(resource_prefix)
     }
 
     /// Returns whether only API servers use this object. Clients can neither get nor create it.
@@ -118,8 +129,8 @@ impl<'k> ObjectKey<'k> {
         self.group.is_empty() && INTERNAL.contains(&self.resource)
     }
 
-    /// Returns whether this is a Secret, or a custom resource of the same name, which may be as confidential. In
-    /// OpenShift, Routes have private keys, and OAuth objects have tokens.
+    /// Returns whether this is a Secret, or a custom resource of the same name, which may be as
+    /// confidential. In OpenShift, Routes have private keys, and OAuth objects have tokens.
     pub(crate) fn is_secret(&self) -> bool {
         self.resource == "secrets"
             || matches!(self.group, "route.openshift.io" | "oauth.openshift.io")
@@ -150,8 +161,8 @@ impl<'k> ObjectKey<'k> {
         (self.group, self.resource) == ("", "events")
     }
 
-    /// Finds the prefixes below which API servers store objects, in a list of all keys. Every such prefix has the
-    /// namespace `default`.
+    /// Finds the prefixes below which API servers store objects, in a list of all keys. Every such
+    /// prefix has the namespace `default`.
     pub fn prefixes<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> Vec<&'a str> {
         let prefix =
             |key: &'a [u8]| std::str::from_utf8(key.strip_suffix(b"/namespaces/default")?).ok();
@@ -159,31 +170,34 @@ impl<'k> ObjectKey<'k> {
     }
 }
 
-/// Returns the API server's default prefix if `key` is below the place of a built-in resource there. This helps if
-/// [`ObjectKey::prefixes`] finds nothing: a salvaged or filtered store can lack the namespace `default`.
+/// Returns the API server's default prefix if `key` belongs to a built-in resource below it. This
+/// helps if [`ObjectKey::prefixes`] finds nothing: a salvaged or filtered store can lack the
+/// namespace `default`.
 pub(crate) fn default_prefix(key: &[u8]) -> Option<String> {
     is_built_in(PREFIX, key).then(|| PREFIX.to_owned())
 }
 
-/// Returns whether `key` is below the place of a built-in resource of the API server with this prefix.
+/// Returns whether `key` belongs to a built-in resource of the API server with this prefix.
 pub(super) fn is_built_in(prefix: &str, key: &[u8]) -> bool {
-    path(prefix, key).is_some_and(|path| built_in(prefix, path).is_some())
+    strip_key_prefix(prefix, key).is_some_and(|path| split_built_in(prefix, path).is_some())
 }
 
 /// Returns the rest of `key` after the prefix and a slash.
-fn path<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k str> {
+fn strip_key_prefix<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k str> {
     std::str::from_utf8(key.strip_prefix(prefix.as_bytes())?).ok()?.strip_prefix('/')
 }
 
-/// Returns group and name of the built-in resource with whose place `path` begins, and the rest of `path`.
-fn built_in<'k>(prefix: &str, path: &'k str) -> Option<(&'static str, &'k str, &'k str)> {
+/// Splits the resource path of a built-in resource off `path`. Returns the group and the name of
+/// the resource, and the rest of `path`.
+fn split_built_in<'k>(prefix: &str, path: &'k str) -> Option<(&'static str, &'k str, &'k str)> {
     if prefix.ends_with(openshift::PREFIX)
-        && let Some(found) = openshift::place(path)
+        && let Some(found) = openshift::split_resource(path)
     {
         return Some(found);
     }
-    let renamed = RENAMED.iter().find_map(|(place, resource)| {
-        Some((*resource, path.strip_prefix(place)?.strip_prefix('/')?))
+
+    let renamed = RENAMED.iter().find_map(|(resource_path, resource)| {
+        Some((*resource, path.strip_prefix(resource_path)?.strip_prefix('/')?))
     });
     let (resource, rest) = renamed.or_else(|| path.split_once('/'))?;
     Some((GROUPS.get(resource)?, resource, rest))

@@ -1,5 +1,5 @@
-//! Measures `managedFields`, which record the client that last set each field. They are often the largest part of an
-//! object.
+//! Measures `managedFields`, which record the client that last set each field. They are often the
+//! largest part of an object.
 
 use serde_json::Value;
 
@@ -7,16 +7,17 @@ use super::{Stored, json};
 use crate::formats::protobuf::{Reader, Stored as Wire};
 
 /// The field of `runtime.Unknown` with the object.
-const OBJECT: u32 = 2;
+const OBJECT_FIELD: u32 = 2;
 /// The field of every object with its metadata.
-const METADATA: u32 = 1;
-/// The field of the metadata.
-const MANAGED: u32 = 17;
+const METADATA_FIELD: u32 = 1;
+/// The field of the metadata with the entries of `managedFields`.
+const MANAGED_FIELDS_FIELD: u32 = 17;
 
-/// Returns the size of `managedFields` in a stored value in bytes, or `None` if the value cannot be read.
+/// Returns the size of `managedFields` in a stored value in bytes, or `None` if the value cannot be
+/// read.
 pub(crate) fn managed_bytes(value: &[u8]) -> Option<u64> {
     match Stored::of(value) {
-        Stored::Protobuf(_) => Some(entries(value)?.map(|entry| entry.len() as u64).sum()),
+        Stored::Protobuf(_) => Some(managed_entries(value)?.map(|entry| entry.len() as u64).sum()),
         Stored::Json(text) => {
             let object = json::parse(text).ok()?;
             let managed = object.get("metadata")?.get("managedFields");
@@ -28,20 +29,20 @@ pub(crate) fn managed_bytes(value: &[u8]) -> Option<u64> {
 
 /// Returns whether two stored values are in protobuf, and have the same `managedFields`.
 pub(crate) fn have_same_managed_fields(one: &[u8], other: &[u8]) -> bool {
-    entries(one).zip(entries(other)).is_some_and(|(one, other)| one.eq(other))
+    managed_entries(one).zip(managed_entries(other)).is_some_and(|(one, other)| one.eq(other))
 }
 
 /// Returns the encoded entries of `managedFields`, if the value is in protobuf.
-fn entries(value: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
+fn managed_entries(value: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     let Stored::Protobuf(message) = Stored::of(value) else { return None };
     let stored = Reader::new(value, value.len() - message.len());
-    let object = messages(stored, OBJECT).next()?;
-    let metadata = messages(object, METADATA).next()?;
-    Some(messages(metadata, MANAGED).map(|entry| entry.bytes()))
+    let object = embedded_messages(stored, OBJECT_FIELD).next()?;
+    let metadata = embedded_messages(object, METADATA_FIELD).next()?;
+    Some(embedded_messages(metadata, MANAGED_FIELDS_FIELD).map(|entry| entry.bytes()))
 }
 
 /// Returns the embedded messages with this field number. Stops at the first damaged field.
-fn messages(mut message: Reader<'_>, number: u32) -> impl Iterator<Item = Reader<'_>> {
+fn embedded_messages(mut message: Reader<'_>, number: u32) -> impl Iterator<Item = Reader<'_>> {
     let fields = std::iter::from_fn(move || message.next().ok().flatten());
     fields.filter_map(move |field| match field.stored {
         Wire::Bytes(inner) if field.number == number => Some(inner),

@@ -1,7 +1,8 @@
 //! Decodes the Kubernetes objects that an API server stores in etcd.
 //!
-//! [`Object::decode`] decodes a value in any format of the API server, and returns the same JSON as the API server.
-//! [`ObjectKey`] parses etcd keys. This module does not depend on etcd: keys and values are just bytes.
+//! [`Object::decode`] decodes a value in any format of the API server, and returns the same JSON as
+//! the API server. [`ObjectKey`] parses etcd keys. This module does not depend on etcd: keys and
+//! values are just bytes.
 //!
 //! `view` prints objects like `kubectl get`.
 //!

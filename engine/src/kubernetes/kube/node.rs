@@ -1,7 +1,7 @@
 //! A decoded object that borrows texts from the stored value.
 //!
-//! A JSON [`Value`] has its own copy of each name and text. For an object that is only printed, creating and dropping
-//! these copies would take most of the time.
+//! A JSON [`Value`] has its own copy of each name and text. For an object that is only printed,
+//! creating and dropping these copies would take most of the time.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -26,7 +26,7 @@ pub(super) enum Node<'a> {
     Json(Map<String, Value>),
 }
 
-/// A structure while its fields are decoded.
+/// Collects the fields of a structure while they are decoded.
 #[derive(Debug, Default)]
 pub(super) struct Fields<'a> {
     known: Vec<(Name, Node<'a>)>,
@@ -37,7 +37,8 @@ pub(super) struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// Returns the value of a field.
     pub(super) fn get_mut(&mut self, name: Name) -> Option<&mut Node<'a>> {
-        // A stored list has its items one after the other, so the last field is the most likely one.
+        // A stored list has its items one after the other, so the last field is the most likely
+        // one.
         let mut known = self.known.iter_mut().rev();
         known.find(|(known, _)| known.order == name.order).map(|(_, value)| value)
     }
@@ -51,6 +52,8 @@ impl<'a> Fields<'a> {
         self.known.push((name, value));
     }
 
+    /// Finishes the structure. It becomes a [`Node::Map`] if it has unknown fields, because these
+    /// have no [`Name`].
     pub(super) fn into_node(mut self) -> Node<'a> {
         if self.unknown.is_empty() {
             self.known.stable_sort_by_key(|(name, _)| name.order);
@@ -79,8 +82,8 @@ impl<'a> Node<'a> {
         match self {
             Self::Struct(fields) => {
                 match fields.binary_search_by_key(&name.order, |(name, _)| name.order) {
-                    Ok(at) => fields[at].1 = value,
-                    Err(at) => fields.insert(at, (name, value)),
+                    Ok(index) => fields[index].1 = value,
+                    Err(index) => fields.insert(index, (name, value)),
                 }
             }
             Self::Map(fields) => drop(fields.insert(name.text.into(), value)),

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::base::time::Time;
 
-/// Maximum length of a value in bytes. An API server cannot send more than 2 MiB to etcd. In memory, a hostile object can
-/// need a hundred times its length.
-const LONGEST: usize = 4 << 20;
+/// Maximum length of a value in bytes. An API server cannot send more than 2 MiB to etcd. In
+/// memory, a hostile object can need a hundred times its length.
+const MAX_VALUE_BYTES: usize = 4 << 20;
 
 /// A Kubernetes object, with the same fields as the API server's JSON.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,13 +34,17 @@ impl Object {
     /// Decodes only some fields of a stored value, which is faster.
     ///
     /// # Errors
-    /// As [`Object::decode`], except that damage to other fields goes unnoticed.
+    /// Returns the same errors as [`Object::decode`], except that damage to other fields goes
+    /// unnoticed.
     pub fn decode_fields(value: &[u8], fields: &Fields) -> Result<Self, Error> {
         Self::decode_as(value, Part::some(fields), Types::newest())
     }
 
+    /// Decodes the selected `part` of a stored value in any format, with the protobuf `types` of a
+    /// Kubernetes version. A CustomResourceDefinition is converted to `v1`.
     pub(super) fn decode_as(value: &[u8], part: Part<'_>, types: &Types) -> Result<Self, Error> {
-        not_too_long(value)?;
+        check_length(value)?;
+
         let mut decoder = Decoder::for_json(types);
         let mut json = match Stored::of(value) {
             Stored::Protobuf(message) => {
@@ -59,11 +63,13 @@ impl Object {
             }
             Stored::Other(_) => return Err(Error::NotObject),
         };
+
         crd::to_v1(&mut json);
-        // Only protobuf is decoded with exactly these fields.
+        // Only the protobuf decoder leaves out all fields that are not selected.
         if !value.starts_with(b"k8s\0") {
             part.cut(&mut json);
         }
+
         let object = Self { json, unknown: decoder.unknown };
         let has_type = !object.kind().is_empty() && !object.api_version().is_empty();
         has_type.then_some(object).ok_or(Error::NotObject)
@@ -88,26 +94,27 @@ impl Object {
         self.json.pointer(pointer)?.as_str().filter(|text| !text.is_empty())
     }
 
-    /// Returns when a client asked to delete the object. For a Pod, it is the end of the grace period.
+    /// Returns when a client asked to delete the object. For a Pod, it is the end of the grace
+    /// period.
     pub(crate) fn terminating_since(&self) -> Option<Time> {
         Time::parse(self.text_at("/metadata/deletionTimestamp")?)
     }
 
-    /// Returns the paths of fields that may look different from the API server's JSON, because no version of
-    /// Kubernetes has the field or because its bytes do not match the type. Their name is `protobufField` with the
-    /// field number. Lists at most 1000.
+    /// Returns the paths of fields that may look different from the API server's JSON, because no
+    /// version of Kubernetes has the field or because its bytes do not match the type. Their name
+    /// is `protobufField` with the field number. Lists at most 1000.
     pub fn unknown(&self) -> &[String] {
         &self.unknown
     }
 
     /// Returns group and version, such as `apps/v1`, or only the version for the core group: `v1`.
     pub fn api_version(&self) -> &str {
-        text(&self.json, "apiVersion")
+        text_field(&self.json, "apiVersion")
     }
 
     /// Returns the kind, such as `Deployment`.
     pub fn kind(&self) -> &str {
-        text(&self.json, "kind")
+        text_field(&self.json, "kind")
     }
 
     /// Returns the metadata, or `None` for the few kinds without it.
@@ -117,21 +124,21 @@ impl Object {
 
     /// Returns the name, or an empty text if there is none.
     pub fn name(&self) -> &str {
-        self.json.get("metadata").map_or("", |metadata| text(metadata, "name"))
+        self.json.get("metadata").map_or("", |metadata| text_field(metadata, "name"))
     }
 
     /// Returns the namespace, or an empty text for a cluster-scoped object.
     pub fn namespace(&self) -> &str {
-        self.json.get("metadata").map_or("", |metadata| text(metadata, "namespace"))
+        self.json.get("metadata").map_or("", |metadata| text_field(metadata, "namespace"))
     }
 
-    /// The uid, which no other object ever has; empty without one.
+    /// Returns the uid, which no other object ever has, or an empty text if there is none.
     pub fn uid(&self) -> &str {
-        self.json.get("metadata").map_or("", |metadata| text(metadata, "uid"))
+        self.json.get("metadata").map_or("", |metadata| text_field(metadata, "uid"))
     }
 
-    /// Sets `resourceVersion`, which is not part of the stored value: it is the revision at which the object was
-    /// written.
+    /// Sets `resourceVersion`, which is not part of the stored value: it is the revision at which
+    /// the object was written.
     pub fn set_resource_version(&mut self, revision: i64) {
         if let Some(metadata) = self.json.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
@@ -139,18 +146,23 @@ impl Object {
     }
 }
 
-/// Decodes some fields of a stored value, and sets `resourceVersion`. The result borrows the texts of a value in
-/// protobuf, unlike an [`Object`].
+/// Decodes some fields of a stored value, and sets `resourceVersion`. The result borrows the texts
+/// of a value in protobuf, unlike an [`Object`].
 ///
 /// # Errors
-/// As [`Object::decode_fields`].
-pub(super) fn node<'a>(value: &'a [u8], fields: &Fields, revision: i64) -> Result<Node<'a>, Error> {
+/// Returns the same errors as [`Object::decode_fields`].
+pub(super) fn decode_node<'a>(
+    value: &'a [u8],
+    fields: &Fields,
+    revision: i64,
+) -> Result<Node<'a>, Error> {
     let Stored::Protobuf(message) = Stored::of(value) else {
         let mut object = Object::decode_fields(value, fields)?;
         object.set_resource_version(revision);
         return Ok(object.into_json().into());
     };
-    not_too_long(value)?;
+    check_length(value)?;
+
     let (types, part) = (Types::newest(), Part::some(fields));
     let mut node = Decoder::new(types).object(value, value.len() - message.len(), part)?;
     if let (Some(metadata), Some(name)) = (node.get_mut("metadata"), types.name("resourceVersion"))
@@ -160,14 +172,15 @@ pub(super) fn node<'a>(value: &'a [u8], fields: &Fields, revision: i64) -> Resul
     Ok(node)
 }
 
-pub(super) fn not_too_long(value: &[u8]) -> Result<(), Error> {
-    if value.len() > LONGEST {
-        return Err(Error::TooLong { bytes: LONGEST });
+/// Fails if `value` is longer than [`MAX_VALUE_BYTES`].
+pub(super) fn check_length(value: &[u8]) -> Result<(), Error> {
+    if value.len() > MAX_VALUE_BYTES {
+        return Err(Error::TooLong { bytes: MAX_VALUE_BYTES });
     }
     Ok(())
 }
 
-fn text<'a>(json: &'a Value, name: &str) -> &'a str {
+fn text_field<'a>(json: &'a Value, name: &str) -> &'a str {
     json.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 

@@ -1,40 +1,48 @@
-//! Selects the fields of an object to decode. A list of objects needs only a few, and skipping the others is almost
-//! free.
+//! Selects the fields of an object to decode. A list of objects needs only a few, and skipping the
+//! others is almost free.
 
 use serde_json::Value;
 
-/// Selects fields by their paths, such as `metadata.labels`. The path of a field in list items does not contain an
-/// index.
+/// Selects fields by their paths, such as `metadata.labels`. The path of a field in list items does
+/// not contain an index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
+    /// The selection within each listed field. An empty selection excludes the field.
     named: Vec<(String, Fields)>,
     /// Whether fields that are not listed here are included.
-    others: bool,
-    /// What is selected of each item, if only a list is expected here. Any other value is then included whole.
+    includes_others: bool,
+    /// What is selected of each item, if only a list is expected here. Any other value is then
+    /// included whole.
     items: Option<Box<Fields>>,
 }
 
 impl Fields {
-    /// Selects the fields at these paths, with everything in them. `apiVersion` and `kind` are always included.
+    /// Selects the fields at these paths, with everything in them. `apiVersion` and `kind` are
+    /// always included.
     pub fn only<'p>(paths: impl IntoIterator<Item = &'p str>) -> Self {
-        Self::of(paths, false)
+        Self::with_exceptions(paths, false)
     }
 
     /// Selects all fields except those at these paths.
     pub fn without<'p>(paths: impl IntoIterator<Item = &'p str>) -> Self {
-        Self::of(paths, true)
+        Self::with_exceptions(paths, true)
     }
 
-    fn of<'p>(paths: impl IntoIterator<Item = &'p str>, others: bool) -> Self {
-        let mut all = Self::all_or_none(others);
+    /// Selects everything except `paths` if `includes_others` is true, and otherwise only `paths`.
+    fn with_exceptions<'p>(
+        paths: impl IntoIterator<Item = &'p str>,
+        includes_others: bool,
+    ) -> Self {
+        let mut selection = Self::all_or_none(includes_others);
         for path in paths {
-            *path.split('.').fold(&mut all, Self::field_mut) = Self::all_or_none(!others);
+            *path.split('.').fold(&mut selection, Self::field_mut) =
+                Self::all_or_none(!includes_others);
         }
-        all
+        selection
     }
 
     fn all_or_none(is_all: bool) -> Self {
-        Self { others: is_all, ..Self::default() }
+        Self { includes_others: is_all, ..Self::default() }
     }
 
     /// Adds the field at `path`, with everything in it.
@@ -42,6 +50,7 @@ impl Fields {
         path.split('.').fold(self, Self::field_mut).include_all();
     }
 
+    /// Removes the field at `path` from the selection.
     pub(super) fn exclude(&mut self, path: &str) {
         *path.split('.').fold(self, Self::field_mut) = Self::all_or_none(false);
     }
@@ -50,8 +59,9 @@ impl Fields {
         *self = Self::all_or_none(true);
     }
 
+    /// Returns whether nothing is selected.
     pub(super) fn is_empty(&self) -> bool {
-        !self.others && self.named.is_empty() && self.items.is_none()
+        !self.includes_others && self.named.is_empty() && self.items.is_none()
     }
 
     /// Returns the selection within a field, so that it can be changed.
@@ -59,7 +69,7 @@ impl Fields {
         let known = self.named.iter().position(|(known, _)| known == name);
         let position = known.unwrap_or(self.named.len());
         if known.is_none() {
-            self.named.push((name.to_owned(), Self::all_or_none(self.others)));
+            self.named.push((name.to_owned(), Self::all_or_none(self.includes_others)));
         }
         &mut self.named[position].1
     }
@@ -67,15 +77,19 @@ impl Fields {
     /// Returns the selection within each item of a list, so that it can be extended.
     pub(super) fn items_mut(&mut self) -> &mut Self {
         // What was selected so far applies to the items. Any other value is included whole anyway.
-        let Self { named, others, items } = self;
+        let Self { named, includes_others, items } = self;
         items.get_or_insert_with(|| {
-            Box::new(Self { named: std::mem::take(named), others: *others, items: None })
+            Box::new(Self {
+                named: std::mem::take(named),
+                includes_others: *includes_others,
+                items: None,
+            })
         })
     }
 
     /// Returns the selection within the items of the list `name`, or `None` for all of it.
     pub(super) fn of_items(&self, name: &str) -> Option<Self> {
-        Part::some(self).of(name).map_or(Some(Self::default()), |list| list.items().0.cloned())
+        Part::some(self).field(name).map_or(Some(Self::default()), |list| list.items().0.cloned())
     }
 
     /// Removes everything from an object that is not selected.
@@ -99,32 +113,32 @@ impl<'f> Part<'f> {
     pub(super) fn cut(self, object: &mut Value) {
         if let (Some(_), Value::Object(fields)) = (self.0, object) {
             fields.retain(|name, value| {
-                ["apiVersion", "kind"].contains(&name.as_str()) || self.keeps(name, value)
+                ["apiVersion", "kind"].contains(&name.as_str()) || self.cut_field(name, value)
             });
         }
     }
 
     /// Returns whether a field is selected, and removes everything from it that is not.
-    fn keeps(self, name: &str, value: &mut Value) -> bool {
-        let Some(part) = self.of(name) else { return false };
+    fn cut_field(self, name: &str, value: &mut Value) -> bool {
+        let Some(part) = self.field(name) else { return false };
         if part.0.is_some() {
             let (part, items) = match value {
                 Value::Array(items) => (part.items(), items.as_mut_slice()),
-                one => (part, std::slice::from_mut(one)),
+                single => (part, std::slice::from_mut(single)),
             };
             for fields in items.iter_mut().filter_map(Value::as_object_mut) {
-                fields.retain(|name, value| part.keeps(name, value));
+                fields.retain(|name, value| part.cut_field(name, value));
             }
         }
         true
     }
 
     /// Returns the selected part of a field, or `None` if it is not selected.
-    pub(super) fn of(self, name: &str) -> Option<Self> {
+    pub(super) fn field(self, name: &str) -> Option<Self> {
         let Some(fields) = self.0.filter(|it| it.items.is_none()) else { return Some(Self::ALL) };
         match fields.named.iter().find(|(named, _)| named == name) {
             Some((_, inner)) => (!inner.is_empty()).then_some(Self(Some(inner))),
-            None => fields.others.then_some(Self::ALL),
+            None => fields.includes_others.then_some(Self::ALL),
         }
     }
 
@@ -140,7 +154,7 @@ impl<'f> Part<'f> {
 
     /// Returns whether anything at `path` is selected.
     pub(super) fn has(self, path: &str) -> bool {
-        path.split('.').try_fold(self, Self::of).is_some()
+        path.split('.').try_fold(self, Self::field).is_some()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the key prefixes below which API servers store objects.
 //!
-//! A store can have several. OpenShift has two, an aggregated API server has its own, and clusters can share an etcd.
+//! A store can have several. OpenShift has two, an aggregated API server has its own, and clusters
+//! can share an etcd.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,9 @@ use super::{
 };
 use crate::base::collections::CollectTree;
 
-/// Maximum number of parts between a prefix and the name of an object, such as group, resource and namespace.
-const PARTS: usize = 3;
+/// Maximum number of path segments between a prefix and the name of an object, such as group,
+/// resource and namespace.
+const MAX_MIDDLE_SEGMENTS: usize = 3;
 
 /// The known prefixes of a store. A key belongs to the longest one that can be its prefix.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +31,8 @@ impl Prefixes {
         let given = chosen.map(|prefix| prefix.trim_end_matches('/'));
         // An API server puts a slash in front of its prefix if there is none.
         let rooted = given.filter(|prefix| !prefix.is_empty() && !prefix.starts_with('/'));
-        let forms = given.map(str::to_owned).into_iter().chain(rooted.map(|one| format!("/{one}")));
+        let forms =
+            given.map(str::to_owned).into_iter().chain(rooted.map(|prefix| format!("/{prefix}")));
         Self {
             known: forms.map(|prefix| (prefix, true)).collect_map(),
             is_chosen: chosen.is_some(),
@@ -39,7 +42,7 @@ impl Prefixes {
     /// Adds a prefix.
     pub(crate) fn add(&mut self, prefix: &str) {
         self.known.entry(prefix.to_owned()).or_insert(!self.is_chosen);
-        // No key shows this prefix once its last object is deleted.
+        // OpenShift has a second prefix, which no key shows once its last object is deleted.
         if prefix == openshift::KUBERNETES_PREFIX {
             self.add(openshift::PREFIX);
         }
@@ -60,11 +63,11 @@ impl Prefixes {
         found.retain(|prefix| {
             // A ConfigMap `default` in a namespace called `namespaces` has such a key, too.
             let key = format!("{prefix}/namespaces/default");
-            let is_own = self.find(key.as_bytes()).is_none_or(|(owner, _)| owner == *prefix);
-            if is_own {
+            let is_prefix = self.find(key.as_bytes()).is_none_or(|(owner, _)| owner == *prefix);
+            if is_prefix {
                 self.add(prefix);
             }
-            is_own
+            is_prefix
         });
         found
     }
@@ -74,9 +77,10 @@ impl Prefixes {
         self.known.get(prefix) == Some(&true)
     }
 
-    /// Returns the prefix of a key and the object that it names, whether that prefix is read or not.
+    /// Returns the prefix of a key and the object that it names, whether that prefix is read or
+    /// not.
     pub(crate) fn find<'k>(&self, key: &'k [u8]) -> Option<(&'k str, ObjectKey<'k>)> {
-        let prefix = candidates(key).find(|prefix| self.known.contains_key(*prefix))?;
+        let prefix = candidate_prefixes(key).find(|prefix| self.known.contains_key(*prefix))?;
         Some((prefix, ObjectKey::parse(prefix, key)?))
     }
 
@@ -87,12 +91,12 @@ impl Prefixes {
 }
 
 /// Iterates over the beginnings of `key` that can be its prefix, the longest first.
-fn candidates(key: &[u8]) -> impl Iterator<Item = &str> {
+fn candidate_prefixes(key: &[u8]) -> impl Iterator<Item = &str> {
     let key = std::str::from_utf8(key).unwrap_or_default();
-    key.rmatch_indices('/').skip(1).take(PARTS).filter_map(|(end, _)| key.get(..end))
+    key.rmatch_indices('/').skip(1).take(MAX_MIDDLE_SEGMENTS).filter_map(|(end, _)| key.get(..end))
 }
 
-/// What a key holds that is below no known prefix.
+/// Classifies the value of a key that is below no known prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Held<'k> {
     /// An object of the API server with this prefix.
@@ -104,20 +108,25 @@ pub(crate) enum Held<'k> {
 }
 
 impl<'k> Held<'k> {
-    /// Looks at a key and its value.
+    /// Classifies a key and its value. The prefix is derived from the type and the namespace of the
+    /// object, or from the key alone if the value cannot be decoded, for example because it is
+    /// encrypted.
     pub(crate) fn of(key: &'k [u8], value: &[u8]) -> Self {
-        let is_certain = match Stored::of(value) {
+        let is_kubernetes_format = match Stored::of(value) {
             Stored::Protobuf(_) | Stored::Encrypted(_) => true,
             // Other programs store JSON and CBOR, too. Most of it need not be parsed.
-            Stored::Json(_) | Stored::Cbor(_) if names_type(value) => false,
+            Stored::Json(_) | Stored::Cbor(_) if mentions_api_version(value) => false,
             _ => return Self::Other,
         };
+
         let fields = Fields::only(["metadata.name", "metadata.namespace"]);
         let object = Object::decode_fields(value, &fields).ok();
         let prefix = match object.filter(|object| !object.name().is_empty()) {
             Some(object) => prefix_of(key, &object),
-            // The shortest, because a namespace can have the name of a resource.
-            None if is_certain => candidates(key).filter(|one| is_built_in(one, key)).last(),
+            // The shortest prefix wins, because a namespace can have the name of a resource.
+            None if is_kubernetes_format => {
+                candidate_prefixes(key).filter(|prefix| is_built_in(prefix, key)).last()
+            }
             None => return Self::Other,
         };
         prefix.map_or(Self::Stray, Self::Below)
@@ -126,7 +135,8 @@ impl<'k> Held<'k> {
 
 #[cfg(feature = "search")]
 impl<'k> ObjectKey<'k> {
-    /// The object of one record, without a survey of the other keys.
+    /// Parses the key of one record without knowing the prefixes of the store. If the record shows
+    /// no prefix, this assumes the default one.
     pub(crate) fn of_record(key: &'k [u8], value: &[u8]) -> Option<Self> {
         match Held::of(key, value) {
             Held::Below(prefix) => Self::parse(prefix, key),
@@ -136,21 +146,23 @@ impl<'k> ObjectKey<'k> {
     }
 }
 
-fn names_type(value: &[u8]) -> bool {
+fn mentions_api_version(value: &[u8]) -> bool {
     memchr::memmem::find(value, b"apiVersion").is_some()
 }
 
-/// Returns the prefix below which `key` names `object`.
+/// Returns the prefix below which `key` names `object`. The namespace must match, and so must the
+/// group or the resource. A matching group counts more than a matching resource.
 fn prefix_of<'k>(key: &'k [u8], object: &Object) -> Option<&'k str> {
     let group = object.api_version().split_once('/').unwrap_or_default().0;
     let resource = plural(object.kind());
-    let fitting = candidates(key).filter_map(|prefix| {
-        let named = ObjectKey::parse(prefix, key)?;
+    let matching = candidate_prefixes(key).filter_map(|prefix| {
+        let parsed = ObjectKey::parse(prefix, key)?;
         // The definition of a custom resource may choose any plural.
-        let fit = (!group.is_empty() && named.group == group, named.resource == resource);
-        (named.namespace == object.namespace() && fit != (false, false)).then_some((fit, prefix))
+        let score = (!group.is_empty() && parsed.group == group, parsed.resource == resource);
+        (parsed.namespace == object.namespace() && score != (false, false))
+            .then_some((score, prefix))
     });
-    fitting.max_by_key(|(fit, _)| *fit).map(|(_, prefix)| prefix)
+    matching.max_by_key(|(score, _)| *score).map(|(_, prefix)| prefix)
 }
 
 #[cfg(test)]

@@ -10,8 +10,9 @@ use crate::{
     formats::protobuf::{Reader, Stored},
 };
 
-/// Go's zero time, 1 January of the year 1, which means "not set".
+/// Go's zero time, 1 January of the year 1, in Unix seconds. It means "not set".
 pub(super) const ZERO_TIME: i64 = -62_135_596_800;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Decodes a message of a special type. Returns `None` if its bytes do not match the type.
 ///
@@ -19,9 +20,9 @@ pub(super) const ZERO_TIME: i64 = -62_135_596_800;
 /// If the bytes are not a valid message.
 pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
     match kind {
-        Kind::Time | Kind::MicroTime => time(kind, message),
-        Kind::IntOrString => int_or_string(message),
-        Kind::Quantity => Ok(only(message)?.and_then(|amount| match amount {
+        Kind::Time | Kind::MicroTime => decode_time(kind, message),
+        Kind::IntOrString => decode_int_or_string(message),
+        Kind::Quantity => Ok(single_field(message)?.and_then(|amount| match amount {
             Some(amount) => std::str::from_utf8(amount).ok().map(Node::from),
             None => Some("0".into()),
         })),
@@ -31,11 +32,12 @@ pub(super) fn show(kind: Kind, message: Reader<'_>) -> Result<Option<Node<'_>>, 
 
 /// Like [`show`], for a message that holds JSON or CBOR.
 pub(super) fn embedded(message: Reader<'_>) -> Result<Option<Value>, Error> {
-    Ok(only(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
+    Ok(single_field(message)?.and_then(|text| text.map_or(Some(Value::Null), json::embedded)))
 }
 
-/// Decodes a time: seconds in field 1, nanoseconds in field 2. A message without fields is the zero time.
-fn time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Error> {
+/// Decodes a time: seconds in field 1, nanoseconds in field 2. A message without fields is the zero
+/// time.
+fn decode_time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Error> {
     let (mut seconds, mut nanos) = (ZERO_TIME, 0);
     while let Some(field) = message.next()? {
         match (field.number, field.stored) {
@@ -44,20 +46,22 @@ fn time(kind: Kind, mut message: Reader<'_>) -> Result<Option<Node<'static>>, Er
             _ => return Ok(None),
         }
     }
+
     let time = Time::from_seconds(seconds);
     Ok(match kind {
         _ if seconds == ZERO_TIME && nanos == 0 => Some(Node::Null),
         // Older API servers stored nanoseconds. All of them cut these off when they show the time.
-        Kind::MicroTime if nanos < 1_000_000_000 => {
+        Kind::MicroTime if nanos < NANOS_PER_SECOND => {
             Some(format!("{:.6}", time.plus(Duration::from_micros(nanos / 1000))).into())
         }
-        Kind::Time if nanos < 1_000_000_000 => Some(time.to_string().into()),
+        Kind::Time if nanos < NANOS_PER_SECOND => Some(time.to_string().into()),
         _ => None,
     })
 }
 
-/// Field 1 says which other field is used: 0 for the number in field 2, 1 for the text in field 3.
-fn int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
+/// Decodes an `IntOrString`. Field 1 says which other field is used: 0 for the number in field 2, 1
+/// for the text in field 3.
+fn decode_int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
     let (mut kind, mut number, mut text) = (0, 0, Cow::Borrowed(""));
     while let Some(field) = message.next()? {
         match (field.number, field.stored) {
@@ -74,15 +78,15 @@ fn int_or_string(mut message: Reader<'_>) -> Result<Option<Node<'_>>, Error> {
     })
 }
 
-/// Returns the bytes of field 1. The inner `None` means that the field is absent, the outer one that there are other
-/// fields.
-fn only(mut message: Reader<'_>) -> Result<Option<Option<&[u8]>>, Error> {
-    let mut only = None;
+/// Returns the bytes of field 1. The inner `None` means that the field is absent, the outer one
+/// that there are other fields.
+fn single_field(mut message: Reader<'_>) -> Result<Option<Option<&[u8]>>, Error> {
+    let mut content = None;
     while let Some(field) = message.next()? {
-        match (field.number, field.stored, only) {
-            (1, Stored::Bytes(value), None) => only = Some(value.bytes()),
+        match (field.number, field.stored, content) {
+            (1, Stored::Bytes(value), None) => content = Some(value.bytes()),
             _ => return Ok(None),
         }
     }
-    Ok(Some(only))
+    Ok(Some(content))
 }

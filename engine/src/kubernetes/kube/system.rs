@@ -1,11 +1,12 @@
-//! Recognises the objects with which a cluster describes itself. Another cluster has its own, and applying the old ones conflicts with them.
+//! Recognises the objects with which a cluster describes itself. Another cluster has its own, and
+//! applying the old ones conflicts with them.
 
 use serde_json::Value;
 
 use super::Object;
 
 /// The kinds in which components report their current state, by group.
-const REPORTS: [(&str, &[&str]); 5] = [
+const STATE_KINDS: [(&str, &[&str]); 5] = [
     ("certificates.k8s.io", &["CertificateSigningRequest", "PodCertificateRequest"]),
     ("coordination.k8s.io", &["LeaseCandidate"]),
     ("internal.apiserver.k8s.io", &["StorageVersion"]),
@@ -13,7 +14,7 @@ const REPORTS: [(&str, &[&str]); 5] = [
     ("storage.k8s.io", &["CSINode", "CSIStorageCapacity", "VolumeAttachment"]),
 ];
 /// The objects that every API server creates, by kind, namespace and name.
-const BUILT_IN: [(&str, &str, &str); 8] = [
+const BUILT_IN_OBJECTS: [(&str, &str, &str); 8] = [
     ("ConfigMap", "kube-system", "extension-apiserver-authentication"),
     ("ConfigMap", "kube-system", "kube-apiserver-legacy-service-account-token-tracking"),
     ("EndpointSlice", "default", "kubernetes"),
@@ -28,7 +29,8 @@ const ROLE_MANAGERS: [&str; 3] =
     ["clusterrole-aggregation-controller", "kube-apiserver", "kube-controller-manager"];
 
 impl Object {
-    /// Returns whether the API server, a kubelet or another component creates this object for itself.
+    /// Returns whether the API server, a kubelet or another component creates this object for
+    /// itself.
     pub(super) fn is_system_object(&self) -> bool {
         let group = self.api_version().split_once('/').unwrap_or_default().0;
         let has = |pointer| self.text_at(pointer).is_some_and(|text| !text.is_empty());
@@ -44,19 +46,24 @@ impl Object {
             ("rbac.authorization.k8s.io", _) => self.is_default_rbac(),
             (group, kind) => {
                 let is_kubernetes = group.is_empty() || group.ends_with(".k8s.io");
-                REPORTS.iter().any(|(own, kinds)| *own == group && kinds.contains(&kind))
-                    || (is_kubernetes && BUILT_IN.contains(&(kind, self.namespace(), self.name())))
+                STATE_KINDS
+                    .iter()
+                    .any(|(state_group, kinds)| *state_group == group && kinds.contains(&kind))
+                    || (is_kubernetes
+                        && BUILT_IN_OBJECTS.contains(&(kind, self.namespace(), self.name())))
             }
         }
     }
 
-    /// A default role or binding that somebody has changed is part of the configuration.
+    /// Returns whether this is a default role or binding that only the control plane has written.
+    /// One that somebody has changed is part of the cluster's configuration.
     fn is_default_rbac(&self) -> bool {
-        let updates = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
+        let autoupdate = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
         let managers = self.json().pointer("/metadata/managedFields").and_then(Value::as_array);
-        let is_own = |entry: &Value| ROLE_MANAGERS.iter().any(|name| entry["manager"] == *name);
+        let is_role_manager =
+            |entry: &Value| ROLE_MANAGERS.iter().any(|name| entry["manager"] == *name);
         self.text_at("/metadata/labels/kubernetes.io~1bootstrapping") == Some("rbac-defaults")
-            && self.text_at(updates) == Some("true")
-            && managers.into_iter().flatten().all(is_own)
+            && self.text_at(autoupdate) == Some("true")
+            && managers.into_iter().flatten().all(is_role_manager)
     }
 }

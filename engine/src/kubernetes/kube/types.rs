@@ -1,21 +1,25 @@
 //! The types that API servers store in protobuf: the number, JSON name and format of each field.
 //!
-//! `testdata/kube/types` generates `types.txt` from the tags of the Go types of Kubernetes and OpenShift. A protobuf descriptor is not
-//! sufficient, because it does not say which empty fields Go omits, and which structures are embedded in their
-//! parent.
+//! `testdata/kube/types` generates `types.txt` from the tags of the Go types of Kubernetes and
+//! OpenShift. A protobuf descriptor is not sufficient, because it does not say which empty fields
+//! Go omits, and which structures are embedded in their parent.
 
 use std::{collections::HashMap, sync::LazyLock};
 
 use crate::base::collections::StableSort;
 
-const TEXT: &str = include_str!("types.txt");
+const TYPES_TXT: &str = include_str!("types.txt");
+
+/// The number of fields that [`Message::find`] tries in order before it uses a binary search.
+const LOOKAHEAD: usize = 4;
 
 /// The types of all versions, each in its newest form.
-static NEWEST: LazyLock<Types> = LazyLock::new(|| Types::parse(TEXT, None));
+static NEWEST: LazyLock<Types> = LazyLock::new(|| Types::parse(TYPES_TXT, None));
 
 /// All types of one version of Kubernetes.
 #[derive(Debug)]
 pub(super) struct Types {
+    /// The index in `messages` for each API version and kind.
     kinds: HashMap<(&'static str, &'static str), usize>,
     messages: Vec<Message>,
     /// The JSON names of all fields, sorted.
@@ -38,7 +42,7 @@ pub(super) struct Message {
     pub(super) always: Vec<usize>,
 }
 
-/// A field.
+/// A field of a message.
 #[derive(Debug)]
 pub(super) struct Field {
     pub(super) number: u32,
@@ -55,6 +59,7 @@ pub(super) struct Field {
 /// How JSON treats an empty value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Empty {
+    /// Shows it.
     Shown,
     /// Omits it, unless it is a structure, like Go's `omitempty`.
     Omitted,
@@ -83,17 +88,19 @@ pub(super) enum Kind {
     Bytes,
     /// A message, by its index in `messages`.
     Message(usize),
-    /// A message that contains only a list or a map, by its index in `messages`. JSON has just the content.
+    /// A message that contains only a list or a map, by its index in `messages`. JSON has just the
+    /// content.
     Wrapped(usize),
     Time,
     MicroTime,
     Quantity,
     IntOrString,
-    /// A message that contains only JSON, such as `RawExtension` or `FieldsV1`. JSON has just the content.
+    /// A message that contains only JSON, such as `RawExtension` or `FieldsV1`. JSON has just the
+    /// content.
     Json,
 }
 
-/// The names of the fields of all built-in types. Protobuf stores numbers in their place.
+/// Returns the names of the fields of all built-in types. Protobuf stores numbers in their place.
 #[cfg(feature = "search")]
 pub(crate) fn field_names() -> &'static [&'static str] {
     &Types::newest().names
@@ -105,15 +112,16 @@ impl Types {
         &NEWEST
     }
 
-    /// Returns the types of one minor version of Kubernetes 1, to decode and encode objects as it does.
+    /// Returns the types of one minor version of Kubernetes 1, to decode and encode objects as it
+    /// does.
     #[cfg(feature = "testkit")]
     pub(super) fn of_version(minor: u32) -> Self {
-        Self::parse(TEXT, Some(minor))
+        Self::parse(TYPES_TXT, Some(minor))
     }
 
     /// Returns the message for a kind, or `None` if no version has the kind.
     pub(super) fn kind(&self, api_version: &str, kind: &str) -> Option<&Message> {
-        self.kinds.get(&(api_version, kind)).map(|at| self.message(*at))
+        self.kinds.get(&(api_version, kind)).map(|index| self.message(*index))
     }
 
     /// Returns group and name of every kind.
@@ -140,49 +148,58 @@ impl Types {
         pod.fields.first().map(|field| field.kind)
     }
 
-    pub(super) fn message(&self, at: usize) -> &Message {
-        static NONE: Message = Message { fields: Vec::new(), always: Vec::new() };
-        self.messages.get(at).unwrap_or(&NONE)
+    /// Returns the message at `index`, or one without fields if there is none.
+    pub(super) fn message(&self, index: usize) -> &Message {
+        static EMPTY: Message = Message { fields: Vec::new(), always: Vec::new() };
+        self.messages.get(index).unwrap_or(&EMPTY)
     }
 
+    /// Parses `types.txt` for one minor version, or merges all versions if `minor` is `None`. An
+    /// unindented line starts a message or the list of kinds, and the indented lines after it are
+    /// its fields or the kinds.
     fn parse(text: &'static str, minor: Option<u32>) -> Self {
-        let owners = || text.lines().filter(|line| !line.starts_with([' ', '#']));
-        let names: HashMap<&str, usize> =
-            owners().enumerate().map(|(at, line)| (first_word(line), at)).collect();
+        let headings = || text.lines().filter(|line| !line.starts_with([' ', '#']));
+        let message_indexes: HashMap<&str, usize> =
+            headings().enumerate().map(|(index, line)| (first_word(line), index)).collect();
         let mut types = Self { kinds: HashMap::new(), messages: Vec::new(), names: Vec::new() };
+
         // The newer and the older type of each field whose type has changed.
-        let mut changed = Vec::new();
-        let mut owner = "";
+        let mut changed_types = Vec::new();
+        let mut heading = "";
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let Some(line) = line.strip_prefix(' ') else {
-                owner = first_word(line);
+                heading = first_word(line);
                 types.messages.push(Message::default());
                 continue;
             };
-            let (line, span) = Span::of(line);
-            if minor.is_some_and(|minor| !span.contains(minor)) {
+            let (line, versions) = VersionRange::split_off(line);
+            if minor.is_some_and(|minor| !versions.contains(minor)) {
                 continue;
             }
-            if owner == "kinds" {
+
+            if heading == "kinds" {
                 let (api_version, message) = line.split_once(' ').unwrap_or_default();
                 let kind = message.rsplit('.').next().unwrap_or_default();
-                let at = names.get(message).copied().unwrap_or_default();
-                types.kinds.insert((api_version, kind), at);
+                let index = message_indexes.get(message).copied().unwrap_or_default();
+                types.kinds.insert((api_version, kind), index);
             } else if let (Some(message), Some(mut field)) =
-                (types.messages.last_mut(), Field::parse(line, owner, &names))
+                (types.messages.last_mut(), Field::parse(line, heading, &message_indexes))
             {
-                // A field that the newest version no longer has is only shown if it is stored.
-                // So is a newer one that Go always stores, because its absence shows that an older version wrote the object.
+                // A field that the newest version no longer has is only shown if it is stored. So
+                // is a newer one that Go always stores, because its absence shows that an older
+                // version wrote the object.
                 let is_always_stored = field.count == Count::One
                     && matches!(field.kind, Kind::Bool | Kind::Integer | Kind::Text);
-                let is_newer = span.first.is_some() && is_always_stored;
-                field.always &= minor.is_some() || (span.last.is_none() && !is_newer);
-                changed.extend(message.add(field));
+                let is_newer = versions.first.is_some() && is_always_stored;
+                field.always &= minor.is_some() || (versions.last.is_none() && !is_newer);
+                changed_types.extend(message.add(field));
             }
         }
-        for (newer, older) in changed {
+
+        for (newer, older) in changed_types {
             types.inherit(newer, older);
         }
+
         let fields = types.messages.iter().flat_map(|message| &message.fields);
         types.names = fields.filter_map(|field| Some(field.name?.text)).collect();
         types.names.sort_unstable();
@@ -192,7 +209,7 @@ impl Types {
                 name.order = types.names.binary_search(&name.text).unwrap_or_default();
             }
             let always = message.fields.iter().enumerate().filter(|(_, field)| field.always);
-            message.always = always.map(|(at, _)| at).collect();
+            message.always = always.map(|(index, _)| index).collect();
         }
         types
     }
@@ -200,10 +217,10 @@ impl Types {
     /// Adds the fields of an older type that the newer one lacks.
     fn inherit(&mut self, newer: usize, older: usize) {
         let known = &self.message(newer).fields;
-        let is_new = |field: &&Field| known.iter().all(|known| known.number != field.number);
-        let dropped = |field: &Field| Field { always: false, ..*field };
+        let is_missing = |field: &&Field| known.iter().all(|known| known.number != field.number);
+        let as_optional = |field: &Field| Field { always: false, ..*field };
         let added: Vec<Field> =
-            self.message(older).fields.iter().filter(is_new).map(dropped).collect();
+            self.message(older).fields.iter().filter(is_missing).map(as_optional).collect();
         if let Some(message) = self.messages.get_mut(newer) {
             message.fields.extend(added);
             message.fields.stable_sort_by_key(|field| field.number);
@@ -212,19 +229,20 @@ impl Types {
 }
 
 impl Message {
-    /// Returns the field with a number, and its index. The search begins at `from`, because stored fields are sorted
-    /// by number.
-    pub(super) fn find(&self, number: u32, from: usize) -> Option<(usize, &Field)> {
-        let ahead = self.fields.get(from..)?.iter().take(4);
+    /// Returns the field with a number, and its index. The search begins at `start`, because stored
+    /// fields are sorted by number.
+    pub(super) fn find(&self, number: u32, start: usize) -> Option<(usize, &Field)> {
+        let ahead = self.fields.get(start..)?.iter().take(LOOKAHEAD);
         let near = ahead.enumerate().find(|(_, field)| field.number == number);
         if let Some((ahead, field)) = near {
-            return Some((from + ahead, field));
+            return Some((start + ahead, field));
         }
-        let at = self.fields.binary_search_by_key(&number, |field| field.number).ok()?;
-        self.fields.get(at).map(|field| (at, field))
+        let index = self.fields.binary_search_by_key(&number, |field| field.number).ok()?;
+        self.fields.get(index).map(|field| (index, field))
     }
 
-    /// Adds a field. The first one with a number is the newest and wins. Returns the types of both if they differ.
+    /// Adds a field. The first one with a number is the newest and wins. If the two have different
+    /// message types, returns the indexes of the newer and the older type.
     fn add(&mut self, field: Field) -> Option<(usize, usize)> {
         match self.fields.last() {
             Some(newer) if newer.number == field.number => match (newer.kind, field.kind) {
@@ -242,8 +260,13 @@ impl Message {
 }
 
 impl Field {
-    /// Parses `NAME NUMBER FORM`.
-    fn parse(line: &'static str, owner: &str, names: &HashMap<&str, usize>) -> Option<Self> {
+    /// Parses the line `NAME NUMBER FORM` of a field in the message `owner`. The last character of
+    /// the name gives its [`Empty`], and the first character of the form gives its [`Count`].
+    fn parse(
+        line: &'static str,
+        owner: &str,
+        message_indexes: &HashMap<&str, usize>,
+    ) -> Option<Self> {
         let mut words = line.split(' ');
         let (name, number, form) = (words.next()?, words.next()?.parse().ok()?, words.next()?);
         let empty = match name.as_bytes().last() {
@@ -252,6 +275,7 @@ impl Field {
             _ => Empty::Shown,
         };
         let name = name.trim_end_matches(['?', '!']);
+
         let count = match form.as_bytes().first() {
             Some(b'*') => Count::Optional,
             Some(b'[') => Count::List,
@@ -259,10 +283,11 @@ impl Field {
             _ => Count::One,
         };
         let form = form.trim_start_matches(['*', '[', ']', '{', '}']);
+
         let message = |name: &str| {
             // A name that begins with a dot is in the same package as its owner.
             let package = owner.split('.').next().filter(|_| name.starts_with('.'));
-            names.get(format!("{}{name}", package.unwrap_or_default()).as_str()).copied()
+            message_indexes.get(format!("{}{name}", package.unwrap_or_default()).as_str()).copied()
         };
         let kind = match form {
             "bool" => Kind::Bool,
@@ -279,6 +304,7 @@ impl Field {
                 None => Kind::Message(message(other)?),
             },
         };
+
         let always = match (empty, count) {
             (Empty::Shown, _) => true,
             // Go never omits a structure.
@@ -300,14 +326,14 @@ impl Kind {
 
 /// The range of minor versions to which a line applies. It may be open on either side.
 #[derive(Clone, Copy, Debug, Default)]
-struct Span {
+struct VersionRange {
     first: Option<u32>,
     last: Option<u32>,
 }
 
-impl Span {
+impl VersionRange {
     /// Splits the versions off the end of a line, such as `19-24`, `19-` or `-24`.
-    fn of(line: &'static str) -> (&'static str, Self) {
+    fn split_off(line: &'static str) -> (&'static str, Self) {
         let (rest, word) = line.rsplit_once(' ').unwrap_or_default();
         match word.split_once('-') {
             Some((first, last)) if !word.contains(['/', '.']) => {

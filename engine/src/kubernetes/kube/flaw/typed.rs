@@ -1,4 +1,5 @@
-//! Checks JSON that an API server reads into Go types. It ignores unknown fields, and takes `null` for anything.
+//! Checks JSON that an API server reads into Go types. It ignores unknown fields, and takes `null`
+//! for anything.
 
 use base64::{
     Engine as _, alphabet,
@@ -6,7 +7,7 @@ use base64::{
 };
 use serde_json::Value;
 
-use super::{CRASHES, Flaw, Search, all, below, quantity};
+use super::{CheckResult, Flaw, PANICS_IF_MISSING, in_field, quantity, worst_flaw};
 use crate::{
     base::time::Time,
     kubernetes::kube::{
@@ -59,57 +60,73 @@ const API_SERVICE: Extension = Extension {
 };
 
 impl Extension {
-    pub(super) fn at(key: &ObjectKey<'_>) -> Option<Self> {
+    /// Returns the description of the kind at `key`, if it is a CustomResourceDefinition or an
+    /// APIService.
+    pub(super) fn for_key(key: &ObjectKey<'_>) -> Option<Self> {
         match (key.group, key.resource) {
             ("apiregistration.k8s.io", "apiservices") => Some(API_SERVICE),
             _ => key.is_definition().then_some(DEFINITION),
         }
     }
 
-    pub(super) fn check(&self, object: &Value) -> Search {
-        let defined = object["spec"]["names"]["kind"].as_str();
-        if self.kind == DEFINITION.kind && defined.is_none_or(str::is_empty) {
-            return below("spec.names.kind", Err(Flaw::fatal(CRASHES)));
+    /// Checks the metadata and the listed fields of `object`.
+    pub(super) fn check(&self, object: &Value) -> CheckResult {
+        let defined_kind = object["spec"]["names"]["kind"].as_str();
+        if self.kind == DEFINITION.kind && defined_kind.is_none_or(str::is_empty) {
+            return in_field("spec.names.kind", Err(Flaw::fatal(PANICS_IF_MISSING)));
         }
         let metadata = Types::newest().metadata().map(|kind| ("metadata", kind));
-        all(metadata.iter().chain(self.fields).map(|(path, kind)| at(path, *kind, object)))
+        worst_flaw(
+            metadata.iter().chain(self.fields).map(|(path, kind)| check_path(path, *kind, object)),
+        )
     }
 }
 
-fn at(path: &str, kind: Kind, json: &Value) -> Search {
+/// Checks that the values at `path` in `json` have the type `kind`.
+fn check_path(path: &str, kind: Kind, json: &Value) -> CheckResult {
     match (path.split_once('.').unwrap_or((path, "")), json) {
-        (("", _), _) | (_, Value::Null) => value(kind, json),
-        (("[]", rest), Value::Array(items)) => all(items.iter().map(|item| at(rest, kind, item))),
+        (("", _), _) | (_, Value::Null) => check_value(kind, json),
+        (("[]", rest), Value::Array(items)) => {
+            worst_flaw(items.iter().map(|item| check_path(rest, kind, item)))
+        }
         (("[]", _), _) => Err(Flaw::fatal("not a list")),
-        ((name, rest), Value::Object(_)) => below(name, at(rest, kind, &json[name])),
+        ((name, rest), Value::Object(_)) => in_field(name, check_path(rest, kind, &json[name])),
         _ => Err(Flaw::fatal("not a map")),
     }
 }
 
 /// Checks the fields of `object`, whose depth the parser has limited.
-pub(super) fn message(of: &Message, object: &Value) -> Search {
-    all(of.fields.iter().map(|one| match one.name {
-        Some(name) => below(name.text, field(one, &object[name.text])),
-        None => value(one.kind, object),
+pub(super) fn check_message(message: &Message, object: &Value) -> CheckResult {
+    worst_flaw(message.fields.iter().map(|field| match field.name {
+        Some(name) => in_field(name.text, check_field(field, &object[name.text])),
+        None => check_value(field.kind, object),
     }))
 }
 
-fn field(of: &Field, json: &Value) -> Search {
-    match (of.count, json) {
-        (Count::One | Count::Optional, _) | (_, Value::Null) => value(of.kind, json),
-        (Count::List, _) => at("[]", of.kind, json),
-        (Count::Map, Value::Object(entries)) => all(entries.values().map(|it| value(of.kind, it))),
+/// Checks the value of a field, or each value in it if the field is a list or a map.
+fn check_field(field: &Field, json: &Value) -> CheckResult {
+    match (field.count, json) {
+        (Count::One | Count::Optional, _) | (_, Value::Null) => check_value(field.kind, json),
+        (Count::List, _) => check_path("[]", field.kind, json),
+        (Count::Map, Value::Object(entries)) => {
+            worst_flaw(entries.values().map(|it| check_value(field.kind, it)))
+        }
         (Count::Map, _) => Err(Flaw::fatal("not a map")),
     }
 }
 
-fn value(kind: Kind, json: &Value) -> Search {
+/// Checks that Go can read `json` into the type `kind`.
+fn check_value(kind: Kind, json: &Value) -> CheckResult {
     let (types, text) = (Types::newest(), json.as_str());
     let (fits, expected) = match kind {
         _ if json.is_null() => return Ok(None),
         Kind::Json => return Ok(None),
-        Kind::Wrapped(at) => return all(types.message(at).fields.iter().map(|it| field(it, json))),
-        Kind::Message(at) if json.is_object() => return message(types.message(at), json),
+        Kind::Wrapped(index) => {
+            return worst_flaw(types.message(index).fields.iter().map(|it| check_field(it, json)));
+        }
+        Kind::Message(index) if json.is_object() => {
+            return check_message(types.message(index), json);
+        }
         Kind::Message(_) => (false, "a map"),
         Kind::Bool => (json.is_boolean(), "true or false"),
         Kind::Integer => (json.is_i64(), "an integer"),
@@ -128,7 +145,10 @@ fn is_base64(text: &str) -> bool {
     BASE64.decode(text.replace(['\r', '\n'], "")).is_ok()
 }
 
-/// Go accepts less than RFC 3339 allows.
+/// Returns whether Go can parse a time. It accepts less than RFC 3339 allows: `T` and `Z` must be
+/// upper case.
 fn is_time(text: &str) -> bool {
-    text.find('T') == Some(10) && !text.ends_with('z') && Time::parse(text).is_some()
+    text.find('T') == Some("2006-01-02".len())
+        && !text.ends_with('z')
+        && Time::parse(text).is_some()
 }

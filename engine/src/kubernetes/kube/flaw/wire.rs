@@ -1,6 +1,6 @@
 //! Follows a value in protobuf as the generated Go code does, without keeping anything of it.
 
-use super::{Flaw, Search, below, is_json, quantity};
+use super::{CheckResult, Flaw, in_field, is_json, quantity};
 use crate::{
     formats::protobuf::{BYTES, Fault, GROUP_END, GROUP_START, INTEGER, Key, Reader, Stored},
     kubernetes::kube::{
@@ -15,43 +15,51 @@ pub(super) struct Envelope<'a> {
     pub(super) api_version: &'a [u8],
     pub(super) kind: &'a [u8],
     pub(super) object: Reader<'a>,
-    pub(super) doubt: Option<Box<Flaw>>,
+    /// The first non-fatal flaw of the envelope itself.
+    pub(super) non_fatal: Option<Box<Flaw>>,
 }
 
 impl<'a> Envelope<'a> {
     pub(super) fn read(stored: Reader<'a>) -> Result<Self, Box<Flaw>> {
-        let mut doubt = None;
-        let [names, object, ..] = flat(stored, [BYTES; 4], &mut doubt)?.map(inner);
-        let [api_version, kind] = flat(names, [BYTES; 2], &mut doubt)?.map(|it| inner(it).bytes());
-        Ok(Self { api_version, kind, object, doubt })
+        let mut non_fatal = None;
+        let [type_meta, object, ..] = read_fields(stored, [BYTES; 4], &mut non_fatal)?.map(content);
+        let [api_version, kind] =
+            read_fields(type_meta, [BYTES; 2], &mut non_fatal)?.map(|it| content(it).bytes());
+        Ok(Self { api_version, kind, object, non_fatal })
     }
 }
 
 /// Checks a message that has `depth` others around it.
-pub(super) fn message(of: &Message, mut reader: Reader<'_>, depth: usize) -> Search {
+pub(super) fn check_message(
+    message: &Message,
+    mut reader: Reader<'_>,
+    depth: usize,
+) -> CheckResult {
     if depth > MAX_DEPTH {
-        return Ok(Flaw::doubt("not checked: nested deeper than 128 levels"));
+        return Ok(Flaw::non_fatal("not checked: nested deeper than 128 levels"));
     }
-    let (mut doubt, mut from) = (None, 0);
+
+    let (mut non_fatal, mut search_start) = (None, 0);
     while let Some(key) = reader.key()? {
-        let Some((at, known)) = of.find(key.number, from) else {
-            skip(&mut reader, key, &mut doubt)?;
+        let Some((index, field)) = message.find(key.number, search_start) else {
+            skip_unknown(&mut reader, key, &mut non_fatal)?;
             continue;
         };
-        from = at;
-        let found = field(known, key, &mut reader, depth);
+        search_start = index;
+        let found = check_field(field, key, &mut reader, depth);
         if !matches!(found, Ok(None)) {
-            doubt = doubt.or(below(known.name.map_or("", |name| name.text), found)?);
+            non_fatal = non_fatal.or(in_field(field.name.map_or("", |name| name.text), found)?);
         }
     }
-    Ok(doubt)
+    Ok(non_fatal)
 }
 
-fn field(of: &Field, key: Key, reader: &mut Reader<'_>, depth: usize) -> Search {
-    match (of.count, wire_type(of.kind), reader.value(key)?) {
-        (Count::Map, _, Stored::Bytes(inner)) => entry(of.kind, inner, depth),
-        (Count::Map, ..) => Err(mistyped(key)),
-        (_, BYTES, Stored::Bytes(inner)) => value(of.kind, inner, depth),
+/// Reads the value that follows `key`, and checks it against the type of `field`.
+fn check_field(field: &Field, key: Key, reader: &mut Reader<'_>, depth: usize) -> CheckResult {
+    match (field.count, wire_type(field.kind), reader.value(key)?) {
+        (Count::Map, _, Stored::Bytes(inner)) => check_map_entry(field.kind, inner, depth),
+        (Count::Map, ..) => Err(wrong_wire_type(key)),
+        (_, BYTES, Stored::Bytes(inner)) => check_value(field.kind, inner, depth),
         (_, INTEGER, Stored::Integer(_)) => Ok(None),
         (Count::List, INTEGER, Stored::Bytes(mut packed)) => {
             while !packed.bytes().is_empty() {
@@ -59,60 +67,64 @@ fn field(of: &Field, key: Key, reader: &mut Reader<'_>, depth: usize) -> Search 
             }
             Ok(None)
         }
-        _ => Err(mistyped(key)),
+        _ => Err(wrong_wire_type(key)),
     }
 }
 
-/// Checks an entry of a map. Here, Go takes the wire types for granted.
-fn entry(kind: Kind, mut reader: Reader<'_>, depth: usize) -> Search {
-    let mut doubt = None;
+/// Checks an entry of a map. Go reads its key and value with the expected wire types, whatever the
+/// stored ones are, so a mismatch alone is not fatal.
+fn check_map_entry(kind: Kind, mut reader: Reader<'_>, depth: usize) -> CheckResult {
+    let mut non_fatal = None;
     while let Some(key) = reader.key()? {
         let kind = match key.number {
             1 => Kind::Text,
             2 => kind,
             _ => {
-                skip(&mut reader, key, &mut doubt)?;
+                skip_unknown(&mut reader, key, &mut non_fatal)?;
                 continue;
             }
         };
         let wire_type = wire_type(kind);
         if key.wire_type != wire_type {
-            doubt = doubt.or_else(|| Flaw::doubt(mistyped(key).reason));
+            non_fatal = non_fatal.or_else(|| Flaw::non_fatal(wrong_wire_type(key).reason));
         }
         if let Stored::Bytes(inner) = reader.value(Key { wire_type, ..key })? {
-            doubt = doubt.or(value(kind, inner, depth)?);
+            non_fatal = non_fatal.or(check_value(kind, inner, depth)?);
         }
     }
-    Ok(doubt)
+    Ok(non_fatal)
 }
 
-fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
-    let mut doubt = None;
+/// Checks the content of a length-delimited field of the type `kind`.
+fn check_value(kind: Kind, reader: Reader<'_>, depth: usize) -> CheckResult {
+    let mut non_fatal = None;
     match kind {
         Kind::Bool | Kind::Integer | Kind::Text | Kind::Bytes => {}
-        Kind::Message(at) | Kind::Wrapped(at) => {
-            return message(Types::newest().message(at), reader, depth + 1);
+        Kind::Message(index) | Kind::Wrapped(index) => {
+            return check_message(Types::newest().message(index), reader, depth + 1);
         }
         Kind::Time | Kind::MicroTime => {
-            flat(reader, [INTEGER; 2], &mut doubt)?;
+            read_fields(reader, [INTEGER; 2], &mut non_fatal)?;
         }
         Kind::IntOrString => {
-            let [which, ..] = flat(reader, [INTEGER, INTEGER, BYTES], &mut doubt)?;
-            if let Some(Stored::Integer(2..)) = which {
+            let [discriminant, ..] =
+                read_fields(reader, [INTEGER, INTEGER, BYTES], &mut non_fatal)?;
+            if let Some(Stored::Integer(2..)) = discriminant {
                 return Err(Flaw::fatal(
                     "neither a number nor a string, so the API server cannot return the object as JSON",
                 ));
             }
         }
         Kind::Quantity => {
-            if let [Some(Stored::Bytes(text))] = flat(reader, [BYTES], &mut doubt)?
+            if let [Some(Stored::Bytes(text))] = read_fields(reader, [BYTES], &mut non_fatal)?
                 && !str::from_utf8(text.bytes()).is_ok_and(quantity::is_valid)
             {
                 return Err(Flaw::fatal("not a quantity"));
             }
         }
         Kind::Json => {
-            let [text] = flat(reader, [BYTES], &mut doubt)?.map(|it| inner(it).bytes());
+            let [text] =
+                read_fields(reader, [BYTES], &mut non_fatal)?.map(|it| content(it).bytes());
             let is_cbor = || {
                 json::embedded(text).is_some() || cbor::parse(text).is_ok_and(|it| it.is_object())
             };
@@ -123,53 +135,63 @@ fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
             }
         }
     }
-    Ok(doubt)
+    Ok(non_fatal)
 }
 
-/// Reads a message whose fields are numbered from 1 and have these wire types.
-fn flat<'a, const N: usize>(
+/// Reads a message whose fields are numbered from 1 and have these wire types. An unknown field is
+/// skipped, and noted in `non_fatal`.
+fn read_fields<'a, const N: usize>(
     mut reader: Reader<'a>,
     wire_types: [u64; N],
-    doubt: &mut Option<Box<Flaw>>,
+    non_fatal: &mut Option<Box<Flaw>>,
 ) -> Result<[Option<Stored<'a>>; N], Box<Flaw>> {
     let mut fields = [None; N];
     while let Some(key) = reader.key()? {
-        match (1..).zip(fields.iter_mut().zip(wire_types)).find(|(it, _)| *it == key.number) {
-            Some((_, (field, own))) if own == key.wire_type => *field = Some(reader.value(key)?),
-            Some(_) => return Err(mistyped(key)),
-            None => skip(&mut reader, key, doubt)?,
+        match (1..).zip(fields.iter_mut().zip(wire_types)).find(|(number, _)| *number == key.number)
+        {
+            Some((_, (field, expected))) if expected == key.wire_type => {
+                *field = Some(reader.value(key)?)
+            }
+            Some(_) => return Err(wrong_wire_type(key)),
+            None => skip_unknown(&mut reader, key, non_fatal)?,
         }
     }
     Ok(fields)
 }
 
-/// Passes over a field that no known release has. It may be a group of others.
+/// Skips a field that no known release has, and notes it in `non_fatal` unless that already holds a
+/// flaw. The field may be a protobuf group of other fields.
 #[cold]
-fn skip(reader: &mut Reader<'_>, mut key: Key, doubt: &mut Option<Box<Flaw>>) -> Result<(), Fault> {
-    if doubt.is_none() {
-        *doubt = Flaw::doubt(format!(
+fn skip_unknown(
+    reader: &mut Reader<'_>,
+    mut key: Key,
+    non_fatal: &mut Option<Box<Flaw>>,
+) -> Result<(), Fault> {
+    if non_fatal.is_none() {
+        *non_fatal = Flaw::non_fatal(format!(
             "field number {} is unknown: the object is damaged or comes from a newer release",
             key.number
         ));
     }
-    let mut groups = 0_usize;
+
+    let mut open_groups = 0_usize;
     loop {
         match key.wire_type {
-            GROUP_START => groups += 1,
-            GROUP_END if groups > 0 => groups -= 1,
+            GROUP_START => open_groups += 1,
+            GROUP_END if open_groups > 0 => open_groups -= 1,
             _ => {
                 reader.value(key)?;
             }
         }
-        if groups == 0 {
+        if open_groups == 0 {
             return Ok(());
         }
         key = reader.key()?.ok_or(Fault::Bytes(reader.offset(), key))?;
     }
 }
 
-/// The content of a field; an absent one is empty.
-fn inner(field: Option<Stored<'_>>) -> Reader<'_> {
+/// Returns the content of a length-delimited field. An absent field is empty.
+fn content(field: Option<Stored<'_>>) -> Reader<'_> {
     match field {
         Some(Stored::Bytes(inner)) => inner,
         _ => Reader::new(&[], 0),
@@ -180,7 +202,7 @@ fn wire_type(kind: Kind) -> u64 {
     if matches!(kind, Kind::Bool | Kind::Integer) { INTEGER } else { BYTES }
 }
 
-fn mistyped(Key { number, wire_type, offset }: Key) -> Box<Flaw> {
+fn wrong_wire_type(Key { number, wire_type, offset }: Key) -> Box<Flaw> {
     Flaw::fatal(format!(
         "damaged protobuf at byte {offset}: wrong wire type {wire_type} for field {number}"
     ))

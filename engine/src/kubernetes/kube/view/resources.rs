@@ -141,7 +141,9 @@ impl Resources {
         mut groups: impl Iterator<Item = &'g str>,
     ) -> Self {
         let mut resources = Self::default();
-        if groups.any(openshift::is_own) || custom.iter().any(|one| openshift::is_own(&one.group)) {
+        if groups.any(openshift::is_own_group)
+            || custom.iter().any(|one| openshift::is_own(&one.group))
+        {
             // Some of them became custom resources in OpenShift 4.
             let is_custom = |own: &Resource| {
                 custom.iter().any(|one| (&one.group, &one.plural) == (&own.group, &own.plural))

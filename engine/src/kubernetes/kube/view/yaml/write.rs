@@ -32,7 +32,7 @@ pub(crate) fn write_stored(
     revision: i64,
     place: Place,
 ) -> Result<String, Error> {
-    Ok(written(&object::node(value, fields, revision)?, place))
+    Ok(written(&object::decode_node(value, fields, revision)?, place))
 }
 
 fn written(value: &Node<'_>, place: Place) -> String {
