@@ -6,13 +6,13 @@ use super::lookup::Lookup as _;
 use crate::base::time::Time;
 
 /// The longest duration that Go has, in seconds: 292 years.
-const LONGEST: u64 = i64::MAX as u64 / 1_000_000_000;
+const MAX_DURATION_SECONDS: u64 = i64::MAX as u64 / 1_000_000_000;
 
 /// The time relative to which ages are computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now(pub(super) Time);
 
-/// A timestamp. Comparisons put the latest one last.
+/// A parsed timestamp of an object. Comparisons put the latest one last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stamp {
     /// It is absent, or Go's zero time.
@@ -58,41 +58,43 @@ pub(super) fn is_zero(stamp: &str) -> bool {
     stamp.is_empty() || stamp.starts_with("0001-01-01T00:00:00Z")
 }
 
-/// Formats the time between two moments.
+/// Formats the duration from `from` to `to`. Like a duration in Go, it is at most 292 years.
 pub(super) fn between(from: Time, to: Time) -> String {
     let seconds = |later: Time, earlier: Time| {
-        i64::try_from(later.since(earlier).as_secs().min(LONGEST)).unwrap_or(i64::MAX)
+        i64::try_from(later.since(earlier).as_secs().min(MAX_DURATION_SECONDS)).unwrap_or(i64::MAX)
     };
-    human(seconds(to, from) - seconds(from, to))
+    human_duration(seconds(to, from) - seconds(from, to))
 }
 
-/// Formats a duration with two or three significant digits, like `HumanDuration` of k8s.io/apimachinery.
-pub(super) fn human(seconds: i64) -> String {
+/// Formats a duration with two or three significant digits, like `HumanDuration` of
+/// k8s.io/apimachinery.
+pub(super) fn human_duration(seconds: i64) -> String {
     let (minutes, hours) = (seconds / 60, seconds / 3600);
     let (days, years) = (hours / 24, hours / 24 / 365);
     // Every row of a table has an age, and `format!` would be a large part of the time for a row.
-    let two = |whole: i64, unit, rest: i64, small| {
+    let two_units = |whole: i64, unit, rest: i64, rest_unit| {
         let mut text = String::with_capacity(8);
         text.extend([itoa::Buffer::new().format(whole), unit]);
         if rest != 0 {
-            text.extend([itoa::Buffer::new().format(rest), small]);
+            text.extend([itoa::Buffer::new().format(rest), rest_unit]);
         }
         text
     };
-    let one = |whole, unit| two(whole, unit, 0, "");
+    let one_unit = |whole, unit| two_units(whole, unit, 0, "");
+
     match seconds {
         // The clocks of two machines may differ slightly.
         ..=-2 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),
-        0..120 => one(seconds, "s"),
-        _ if minutes < 10 => two(minutes, "m", seconds % 60, "s"),
-        _ if minutes < 180 => one(minutes, "m"),
-        _ if hours < 8 => two(hours, "h", minutes % 60, "m"),
-        _ if hours < 48 => one(hours, "h"),
-        _ if days < 8 => two(days, "d", hours % 24, "h"),
-        _ if years < 2 => one(days, "d"),
-        _ if years < 8 => two(years, "y", days % 365, "d"),
-        _ => one(years, "y"),
+        0..120 => one_unit(seconds, "s"),
+        _ if minutes < 10 => two_units(minutes, "m", seconds % 60, "s"),
+        _ if minutes < 180 => one_unit(minutes, "m"),
+        _ if hours < 8 => two_units(hours, "h", minutes % 60, "m"),
+        _ if hours < 48 => one_unit(hours, "h"),
+        _ if days < 8 => two_units(days, "d", hours % 24, "h"),
+        _ if years < 2 => one_unit(days, "d"),
+        _ if years < 8 => two_units(years, "y", days % 365, "d"),
+        _ => one_unit(years, "y"),
     }
 }
 
@@ -124,7 +126,7 @@ mod tests {
             (8 * 365 * DAY - 1, "7y364d"),
             (8 * 365 * DAY, "8y"),
         ] {
-            assert_eq!(human(seconds), text);
+            assert_eq!(human_duration(seconds), text);
         }
     }
 }

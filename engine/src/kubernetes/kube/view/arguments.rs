@@ -7,13 +7,13 @@ use super::{
     resources::{Resource, Resources},
 };
 
-/// Requested objects: all of a resource, or a single one.
+/// A request from the command line, for all objects of a resource or for a single one.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Asked {
     /// The resource.
     pub resource: Arc<Resource>,
-    /// Whether Events are requested as `events.k8s.io`.
+    /// Whether Events are requested in their second API group, `events.k8s.io`.
     pub is_second_view: bool,
     /// The API version in which the objects must be stored; `None` for any.
     pub version: Option<String>,
@@ -32,39 +32,44 @@ impl Asked {
     /// If there is no such resource, or an argument is invalid.
     pub fn parse(arguments: &[String], resources: &Resources) -> Result<Vec<Self>, Error> {
         let mut asked: Vec<Self> = Vec::new();
-        let mut types: Vec<Self> = Vec::new();
+        let mut last_types: Vec<Self> = Vec::new();
         for argument in arguments {
-            if let Some((kind, name)) = argument.split_once('/') {
-                if name.is_empty() || name.contains('/') || kind.contains(',') {
+            if let Some((type_name, name)) = argument.split_once('/') {
+                if name.is_empty() || name.contains('/') || type_name.contains(',') {
                     return Err(Error::Argument(argument.clone()));
                 }
-                types.clear();
-                asked.extend(named(&of(kind, resources)?, name));
+                last_types.clear();
+                asked.extend(with_name(&parse_types(type_name, resources)?, name));
                 continue;
             }
-            match of(argument, resources) {
+            match parse_types(argument, resources) {
                 Ok(found) => {
                     asked.extend(found.iter().cloned());
-                    types = found;
+                    last_types = found;
                 }
-                Err(error) if types.is_empty() => return Err(error),
+                Err(error) if last_types.is_empty() => return Err(error),
                 Err(_) => {
                     // With names, the previous types no longer request all objects.
-                    let plain: HashSet<_> = types.iter().map(Self::identity).collect();
-                    asked.retain(|one| one.name.is_some() || !plain.contains(&one.identity()));
-                    asked.extend(named(&types, argument));
+                    let whole_types: HashSet<_> = last_types.iter().map(Self::identity).collect();
+                    asked.retain(|request| {
+                        request.name.is_some() || !whole_types.contains(&request.identity())
+                    });
+                    asked.extend(with_name(&last_types, argument));
                 }
             }
         }
+
         if arguments.is_empty() {
-            asked = of("all", resources)?;
+            asked = parse_types("all", resources)?;
         }
-        let explicit = asked.iter().filter(|one| !one.is_implied);
+
+        // Remove duplicates. A request is only implied if no argument makes it explicitly.
+        let explicit = asked.iter().filter(|request| !request.is_implied);
         let explicit: HashSet<_> = explicit.map(Self::identity).collect();
         let mut seen = HashSet::new();
-        asked.retain_mut(|one| {
-            one.is_implied &= !explicit.contains(&one.identity());
-            seen.insert(one.identity())
+        asked.retain_mut(|request| {
+            request.is_implied &= !explicit.contains(&request.identity());
+            seen.insert(request.identity())
         });
         Ok(asked)
     }
@@ -78,14 +83,15 @@ impl Asked {
         resource
     }
 
-    /// Returns everything that distinguishes this from other requests for the same list of resources.
+    /// Returns everything that distinguishes this from other requests for the same list of
+    /// resources.
     fn identity(&self) -> (*const Resource, bool, Option<String>, Option<String>) {
         (Arc::as_ptr(&self.resource), self.is_second_view, self.version.clone(), self.name.clone())
     }
 }
 
 /// Parses a list of types, separated by commas.
-fn of(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
+fn parse_types(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
     let mut found = Vec::new();
     for name in types.split(',') {
         if name == "all" {
@@ -107,10 +113,11 @@ fn of(types: &str, resources: &Resources) -> Result<Vec<Asked>, Error> {
     Ok(found)
 }
 
-fn named(types: &[Asked], name: &str) -> Vec<Asked> {
+/// Returns a request for the object called `name` of each of the `types`.
+fn with_name(types: &[Asked], name: &str) -> Vec<Asked> {
     types
         .iter()
-        .map(|one| Asked { name: Some(name.to_owned()), is_implied: false, ..one.clone() })
+        .map(|request| Asked { name: Some(name.to_owned()), is_implied: false, ..request.clone() })
         .collect()
 }
 

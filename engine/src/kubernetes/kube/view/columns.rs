@@ -1,4 +1,4 @@
-//! `-o custom-columns=NAME:.metadata.name,NODE:.spec.nodeName`.
+//! Prints custom columns, such as `-o custom-columns=NAME:.metadata.name,NODE:.spec.nodeName`.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     Error,
-    jsonpath::{Budget, Path, shown},
+    jsonpath::{Budget, Path, format_value},
 };
 use crate::kubernetes::kube::Fields;
 
@@ -19,7 +19,8 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// Parses a list of `HEADER:PATH`, separated by commas. `has_headers` says whether to print the headers.
+    /// Parses a list of `HEADER:PATH`, separated by commas. `has_headers` says whether to print the
+    /// headers.
     ///
     /// # Errors
     /// If an item of the list is invalid.
@@ -29,7 +30,7 @@ impl Columns {
         for column in text.split(',') {
             let parts = column.split_once(':').ok_or_else(|| Error::Column(column.to_owned()))?;
             headers.push(parts.0);
-            paths.push(Path::relaxed(parts.1)?);
+            paths.push(Path::parse_relaxed(parts.1)?);
         }
         Ok(Self { header: has_headers.then(|| headers.join("\t")), paths })
     }
@@ -46,7 +47,8 @@ impl Columns {
         fields
     }
 
-    /// Formats the row of an object.
+    /// Formats the row of an object, with tabs between its cells. Several values in a cell are
+    /// joined by commas.
     pub(super) fn row(&self, object: &Value) -> Result<String, Error> {
         let mut cells = Vec::with_capacity(self.paths.len());
         for path in &self.paths {
@@ -66,8 +68,8 @@ fn go_text(value: &Value) -> String {
         Value::Null => text.push_str("<nil>"),
         Value::Object(map) => {
             text.push_str("map[");
-            for (at, (name, value)) in map.iter().enumerate() {
-                let space = if at == 0 { "" } else { " " };
+            for (index, (name, value)) in map.iter().enumerate() {
+                let space = if index == 0 { "" } else { " " };
                 let _ = write!(text, "{space}{name}:{}", go_text(value));
             }
             text.push(']');
@@ -76,7 +78,7 @@ fn go_text(value: &Value) -> String {
             let items: Vec<String> = items.iter().map(go_text).collect();
             let _ = write!(text, "[{}]", items.join(" "));
         }
-        other => text = shown(other),
+        other => text = format_value(other),
     }
     text
 }

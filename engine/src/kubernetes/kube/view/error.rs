@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Why objects cannot be selected or printed.
+/// Describes why objects cannot be selected or printed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

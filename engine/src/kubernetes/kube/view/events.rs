@@ -1,5 +1,6 @@
-//! The second view of Events. API servers store them as `v1`, and also serve them as `events.k8s.io/v1`, with other names
-//! for some fields.
+//! Converts Events between their two API groups. API servers store them as `v1`, and also serve
+//! them as `events.k8s.io/v1`, with other names for some fields. The latter is called the *second
+//! view* here.
 
 use serde_json::Value;
 
@@ -47,7 +48,8 @@ pub(super) fn restore_names(event: &mut Value) {
     rename(event, (API_VERSION, "v1"), RENAMED.map(|(core, other)| (other, core)));
 }
 
-/// Changes the API version and the names of an Event, and returns its fields.
+/// Changes the API version and the names of an Event, and returns its fields. Returns `None` if
+/// `event` is not an Event of the version `from`.
 fn rename<'e>(
     event: &'e mut Value,
     (from, to): (&str, &str),

@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::{Error, events, lookup::Lookup, resources::Resource};
 use crate::kubernetes::kube::Fields;
 
-/// The fields by which API servers can select, besides name and namespace.
-const KNOWN: [(&str, &[&str]); 12] = [
+/// The fields by which API servers can select each kind, besides name and namespace.
+const SELECTABLE_FIELDS: [(&str, &[&str]); 12] = [
     (
         "Pod",
         &[
@@ -54,6 +54,7 @@ pub struct FieldSelector {
     terms: Vec<Term>,
 }
 
+/// One requirement of a selector: `field=value`, or `field!=value` if `is_equal` is false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Term {
     field: String,
@@ -62,19 +63,20 @@ struct Term {
 }
 
 impl FieldSelector {
-    /// Parses a selector. An empty one selects everything. A backslash escapes a comma, `=` or backslash in a value.
+    /// Parses a selector. An empty one selects everything. A backslash escapes a comma, `=` or
+    /// backslash in a value.
     ///
     /// # Errors
     /// If the text is not a valid selector.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let mut terms = Vec::new();
-        for term in split(text).into_iter().filter(|term| !term.is_empty()) {
-            let wrong = || Error::FieldSelector(term.clone());
-            let at = term.find('=').ok_or_else(wrong)?;
-            let (field, value) = (&term[..at], &term[at + 1..]);
+        for term in split_terms(text).into_iter().filter(|term| !term.is_empty()) {
+            let invalid = || Error::FieldSelector(term.clone());
+            let equals_index = term.find('=').ok_or_else(invalid)?;
+            let (field, value) = (&term[..equals_index], &term[equals_index + 1..]);
             let is_equal = !field.ends_with('!');
             let value = value.strip_prefix('=').filter(|_| is_equal).unwrap_or(value);
-            let value = unescape(value).ok_or_else(wrong)?;
+            let value = unescape(value).ok_or_else(invalid)?;
             terms.push(Term { field: field.trim_end_matches('!').to_owned(), value, is_equal });
         }
         Ok(Self { terms })
@@ -85,18 +87,18 @@ impl FieldSelector {
     /// # Errors
     /// If they cannot.
     pub fn check(&self, resource: &Resource) -> Result<(), Error> {
-        let known = fields(resource);
-        match self.terms.iter().find(|term| !known.contains(&term.field.as_str())) {
+        let selectable = selectable_fields(resource);
+        match self.terms.iter().find(|term| !selectable.contains(&term.field.as_str())) {
             None => Ok(()),
             Some(term) => Err(Error::Field {
                 resource: resource.full_name(),
                 field: term.field.clone(),
-                known: known.join(", "),
+                known: selectable.join(", "),
             }),
         }
     }
 
-    /// Returns whether an object may match of which only the namespace and the name are known.
+    /// Returns whether an object may match, judging only by its namespace and name.
     pub(crate) fn may_match(&self, namespace: &str, name: &str) -> bool {
         self.terms.iter().all(|term| match term.field.as_str() {
             "metadata.namespace" => (namespace == term.value) == term.is_equal,
@@ -119,12 +121,14 @@ impl FieldSelector {
 
     /// Returns whether an object matches.
     pub fn matches(&self, object: &Value) -> bool {
-        self.terms.iter().all(|term| (value(object, &term.field) == term.value) == term.is_equal)
+        self.terms
+            .iter()
+            .all(|term| (field_value(object, &term.field) == term.value) == term.is_equal)
     }
 }
 
 /// Returns the fields by which an API server can select objects of a resource.
-fn fields(resource: &Resource) -> Vec<&str> {
+fn selectable_fields(resource: &Resource) -> Vec<&str> {
     let mut fields = vec!["metadata.name"];
     if resource.namespaced {
         fields.push("metadata.namespace");
@@ -134,14 +138,16 @@ fn fields(resource: &Resource) -> Vec<&str> {
         fields.extend(paths.map(|field| field.text("jsonPath").trim_start_matches('.')));
     } else if resource.group == events::GROUP {
         fields.extend(events::SELECTABLE);
-    } else if let Some((_, own)) = KNOWN.iter().find(|(kind, _)| *kind == resource.kind) {
-        fields.extend(*own);
+    } else if let Some((_, kind_fields)) =
+        SELECTABLE_FIELDS.iter().find(|(kind, _)| *kind == resource.kind)
+    {
+        fields.extend(*kind_fields);
     }
     fields
 }
 
 /// Returns the value of a field, as an API server compares it.
-fn value(object: &Value, field: &str) -> String {
+fn field_value(object: &Value, field: &str) -> String {
     match field {
         "source" => {
             let component = object.text("source.component");
@@ -152,12 +158,12 @@ fn value(object: &Value, field: &str) -> String {
         "status.successful" => object.int("status.succeeded").to_string(),
         "spec.unschedulable" | "spec.hostNetwork" => object.is_true(field).to_string(),
         "status.replicas" => object.int(field).to_string(),
-        _ => object.word_or(field, ""),
+        _ => object.display_or(field, ""),
     }
 }
 
 /// Splits the text at commas that are not escaped.
-fn split(text: &str) -> Vec<String> {
+fn split_terms(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut is_escaped = false;
     for c in text.chars() {
@@ -171,18 +177,19 @@ fn split(text: &str) -> Vec<String> {
     parts
 }
 
-/// Removes the backslashes from a value. Returns `None` if one escapes nothing, or if an `=` is not escaped.
+/// Removes the backslashes from a value. Returns `None` if one escapes nothing, or if an `=` is not
+/// escaped.
 fn unescape(value: &str) -> Option<String> {
-    let mut plain = String::new();
+    let mut unescaped = String::new();
     let mut chars = value.chars();
     while let Some(c) = chars.next() {
-        plain.push(match c {
+        unescaped.push(match c {
             '\\' => chars.next().filter(|c| matches!(c, '\\' | ',' | '='))?,
             '=' => return None,
             c => c,
         });
     }
-    Some(plain)
+    Some(unescaped)
 }
 
 #[cfg(test)]

@@ -12,25 +12,26 @@ use super::number;
 
 /// Formats a value on one line.
 pub(super) fn compact(value: &Value) -> String {
-    written(value, CompactFormatter)
+    to_go_json(value, CompactFormatter)
 }
 
 /// Formats a value with an indentation of four spaces.
 pub(super) fn indented(value: &Value) -> String {
-    written(value, PrettyFormatter::with_indent(b"    "))
+    to_go_json(value, PrettyFormatter::with_indent(b"    "))
 }
 
-fn written(value: &Value, formatter: impl Formatter) -> String {
+fn to_go_json(value: &Value, formatter: impl Formatter) -> String {
     let mut text = Vec::new();
     // Writing to memory cannot fail, and every value can be serialised.
-    let _ = value.serialize(&mut Serializer::with_formatter(&mut text, Go(formatter)));
+    let _ = value.serialize(&mut Serializer::with_formatter(&mut text, GoFormatter(formatter)));
     String::from_utf8(text).unwrap_or_default()
 }
 
 /// Adds Go's numbers and escapes to another formatter.
-struct Go<F>(F);
+struct GoFormatter<F>(F);
 
-macro_rules! as_inner {
+/// Defines methods of [`Formatter`] that call the same method of the wrapped formatter.
+macro_rules! delegate {
     ($($name:ident($($argument:ident: $kind:ty),*);)*) => {
         $(fn $name<W: ?Sized + Write>(&mut self, out: &mut W, $($argument: $kind),*) -> io::Result<()> {
             self.0.$name(out, $($argument),*)
@@ -38,8 +39,8 @@ macro_rules! as_inner {
     };
 }
 
-impl<F: Formatter> Formatter for Go<F> {
-    as_inner! {
+impl<F: Formatter> Formatter for GoFormatter<F> {
+    delegate! {
         begin_array();
         end_array();
         begin_array_value(first: bool);
@@ -60,9 +61,9 @@ impl<F: Formatter> Formatter for Go<F> {
         out: &mut W,
         mut text: &str,
     ) -> io::Result<()> {
-        let escaped = |c| matches!(c, '<' | '>' | '&' | '\u{2028}' | '\u{2029}');
-        while let Some(at) = text.find(escaped) {
-            let (before, rest) = text.split_at(at);
+        let needs_escape = |c| matches!(c, '<' | '>' | '&' | '\u{2028}' | '\u{2029}');
+        while let Some(index) = text.find(needs_escape) {
+            let (before, rest) = text.split_at(index);
             out.write_all(before.as_bytes())?;
             let mut chars = rest.chars();
             write!(out, "\\u{:04x}", chars.next().map_or(0, u32::from))?;

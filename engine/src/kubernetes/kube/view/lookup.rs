@@ -50,8 +50,8 @@ pub(super) trait Lookup {
         }
     }
 
-    /// Formats a text or number, or returns `absent` if there is none.
-    fn word_or(&self, path: &str, absent: &str) -> String {
+    /// Formats a value, without quotes if it is a string, or returns `absent` if there is none.
+    fn display_or(&self, path: &str, absent: &str) -> String {
         match self.at(path) {
             Value::Null => absent.to_owned(),
             Value::String(text) => text.clone(),

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-/// Formats a number like `%v` and YAML: with the fewest digits, and with an exponent from a million on.
+/// Formats a number like `%v` and YAML: with the fewest digits, and with an exponent from a million
+/// on.
 pub(super) fn float(value: f64) -> String {
-    let (digits, exponent) = shortest(value);
+    let (digits, exponent) = shortest_digits(value);
     if value == 0.0 || (-4..6).contains(&exponent) {
         return format!("{value}");
     }
@@ -13,31 +14,34 @@ pub(super) fn float(value: f64) -> String {
 
 /// Formats a number like `encoding/json`.
 pub(super) fn json(value: f64) -> String {
-    let (digits, exponent) = shortest(value);
+    let (digits, exponent) = shortest_digits(value);
     if value == 0.0 || (-6..21).contains(&exponent) {
         return format!("{value}");
     }
     scientific(&digits, exponent, 1)
 }
 
-/// Formats a number like `%v` after a round trip through JSON, which turns whole numbers into integers.
-pub(super) fn sent(value: f64) -> String {
+/// Formats a number like `%v` after a round trip through JSON, which turns whole numbers into
+/// integers.
+pub(super) fn after_round_trip(value: f64) -> String {
     let text = json(value);
     let is_whole = text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
     if is_whole { text } else { float(value) }
 }
 
 /// Returns the mantissa with its sign, and the decimal exponent.
-fn shortest(value: f64) -> (String, i32) {
+fn shortest_digits(value: f64) -> (String, i32) {
     let text = format!("{value:e}");
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     (digits.to_owned(), exponent.parse().unwrap_or(0))
 }
 
-fn scientific(digits: &str, exponent: i32, width: usize) -> String {
+/// Formats a number in scientific notation. The exponent has a sign and at least `exponent_width`
+/// digits.
+fn scientific(digits: &str, exponent: i32, exponent_width: usize) -> String {
     let sign = if exponent < 0 { '-' } else { '+' };
     let mut text = format!("{digits}e{sign}");
-    let _ = write!(text, "{:0width$}", exponent.unsigned_abs());
+    let _ = write!(text, "{:0exponent_width$}", exponent.unsigned_abs());
     text
 }
 

@@ -36,13 +36,16 @@ pub enum Format {
     JsonLines,
 }
 
-/// Formats objects of one resource, which can run in parallel.
+/// Formats the objects of one resource. Several threads can use it at once, and pass each resulting
+/// [`Piece`] to a [`Printer`].
 #[derive(Debug)]
 pub struct Form<'f> {
     format: &'f Format,
     is_single: bool,
     has_managed_fields: bool,
+    /// The kind as it is printed before names, such as `deployment.apps`.
     kind: String,
+    /// The formatter for rows, if the format is a table.
     rows: Option<Rows>,
 }
 
@@ -55,26 +58,29 @@ enum Content {
     Text(String),
     /// Rows of a table, and their number.
     Rows(String, u64),
+    /// An object that is kept until the end, when a JSONPath template is applied to it.
     Object(Value),
 }
 
 impl Piece {
-    /// Appends `next` if both are rows of a table, and returns whether they are. This moves work from the printer to the
-    /// threads that format objects.
+    /// Appends `next` if both are rows of a table, and returns whether they are. This moves work
+    /// from the printer to the threads that format objects.
     pub(crate) fn append(&mut self, next: &Self) -> bool {
-        let (Content::Rows(rows, count), Content::Rows(more, added)) = (&mut self.0, &next.0)
+        let (Content::Rows(rows, count), Content::Rows(next_rows, next_count)) =
+            (&mut self.0, &next.0)
         else {
             return false;
         };
         rows.push('\n');
-        rows.push_str(more);
-        *count += added;
+        rows.push_str(next_rows);
+        *count += next_count;
         true
     }
 }
 
 impl Format {
-    /// Parses the value of kubectl's `-o`; an empty one means a table. `table` has the options for tables.
+    /// Parses the value of kubectl's `-o`; an empty one means a table. `table` has the options for
+    /// tables.
     ///
     /// # Errors
     /// If there is no such format, or its template is invalid.
@@ -130,7 +136,7 @@ impl Form<'_> {
     /// Sets whether a table has the namespace in its first column.
     #[must_use]
     pub fn with_namespace(mut self, namespace: bool) -> Self {
-        self.rows.iter_mut().for_each(|rows| rows.namespace = namespace);
+        self.rows.iter_mut().for_each(|rows| rows.has_namespace = namespace);
         self
     }
 
@@ -151,7 +157,8 @@ impl Form<'_> {
         matches!(self.format, Format::Columns(_) | Format::JsonPath(_))
     }
 
-    /// Estimates how much more memory than a row the piece of an object with this many `stored_bytes` needs.
+    /// Estimates how much more memory than a row the piece of an object with this many
+    /// `stored_bytes` needs.
     pub(crate) fn piece_bytes(&self, stored_bytes: usize) -> usize {
         match self.format {
             Format::Table(_) | Format::Name | Format::Columns(_) => 0,
@@ -159,7 +166,8 @@ impl Form<'_> {
         }
     }
 
-    /// Returns the JSONPath for the default order of objects, or `None` if they are ordered by name.
+    /// Returns the JSONPath for the default order of objects, or `None` if they are ordered by
+    /// name.
     pub fn order(&self) -> Option<&'static str> {
         // An API server lists flow schemas in the order in which it evaluates them.
         let has_order = self.rows.is_some() && self.kind.starts_with("flowschema.");
@@ -177,7 +185,7 @@ impl Form<'_> {
         let text = match (self.format, &self.rows) {
             (Format::Table(_), Some(rows)) => {
                 events::restore_names(&mut object);
-                rows.of(&object)
+                rows.object_row(&object)
             }
             (Format::Columns(columns), _) => columns.row(&object)?,
             (Format::Name, _) => format!("{}/{}\n", self.kind, object.text("metadata.name")),
@@ -188,19 +196,19 @@ impl Form<'_> {
                 return Ok(Piece(Content::Object(object)));
             }
         };
-        Ok(self.text(text))
+        Ok(self.text_piece(text))
     }
 
-    /// Formats an object as it is stored, if this is possible without an [`Object`](crate::kube::Object). That is much
-    /// faster. `revision` is its `resourceVersion`.
+    /// Formats an object as it is stored, if this is possible without an
+    /// [`Object`](crate::kube::Object). That is much faster. `revision` is its `resourceVersion`.
     pub fn stored_piece(&self, value: &[u8], revision: i64) -> Option<Piece> {
         let text = match (self.format, &self.rows) {
             (Format::Yaml, _) => {
                 yaml::write_stored(value, &self.fields()?, revision, self.place()).ok()?
             }
-            (_, rows) => rows.as_ref()?.of_stored(value)?,
+            (_, rows) => rows.as_ref()?.stored_row(value)?,
         };
-        Some(self.text(text))
+        Some(self.text_piece(text))
     }
 
     /// Returns whether [`Form::stored_piece`] only reads the parts that a `Scout` finds.
@@ -208,7 +216,8 @@ impl Form<'_> {
         self.rows.as_ref().is_some_and(Rows::reads_stored)
     }
 
-    fn text(&self, text: String) -> Piece {
+    /// Wraps the text of one object, which is a row if the format has columns.
+    fn text_piece(&self, text: String) -> Piece {
         Piece(match self.format {
             Format::Table(_) | Format::Columns(_) => Content::Rows(text, 1),
             _ => Content::Text(text),
@@ -219,43 +228,45 @@ impl Form<'_> {
         if self.is_single { Place::Document } else { Place::Item }
     }
 
-    /// Formats an object of which only the key is known: as a row, or as its name. Returns `None` if the format has
-    /// nothing to show.
-    pub fn unreadable(&self, namespace: &str, name: &str, why: &str) -> Option<Piece> {
+    /// Formats an object of which only the key is known: as a row, or as its name. Returns `None`
+    /// if the format has nothing to show.
+    pub fn unreadable(&self, namespace: &str, name: &str, reason: &str) -> Option<Piece> {
         let text = match (self.format, &self.rows) {
             (Format::Name, _) => format!("{}/{name}\n", self.kind),
-            (_, rows) => rows.as_ref()?.of_unreadable(namespace, name, why),
+            (_, rows) => rows.as_ref()?.unreadable_row(namespace, name, reason),
         };
-        Some(self.text(text))
+        Some(self.text_piece(text))
     }
 }
 
-/// Writes formatted objects one after the other. Only keeps the rows of the current table in memory, or all objects
-/// for a JSONPath.
+/// Writes formatted objects one after the other. Only keeps the rows of the current table in
+/// memory, or all objects for a JSONPath.
 #[derive(Debug)]
 pub struct Printer<'f, W> {
     out: W,
     format: &'f Format,
     is_single: bool,
+    /// The number of objects so far.
     count: u64,
     /// The header line, until the first row is written.
     header: Option<String>,
     table: Layout,
     /// Whether a table was already written. An empty line then separates the next one.
     has_table: bool,
-    kept: Vec<Value>,
+    /// The objects to which a JSONPath template is applied at the end.
+    kept_objects: Vec<Value>,
 }
 
 impl<'f, W: Write> Printer<'f, W> {
-    /// Creates a printer for `out`. `is_single` says that a single object was requested by name, which is then not
-    /// printed as a list.
+    /// Creates a printer for `out`. `is_single` says that a single object was requested by name,
+    /// which is then not printed as a list.
     pub fn new(out: W, format: &'f Format, is_single: bool) -> Self {
         let header = match format {
             Format::Columns(columns) => columns.header(),
             _ => None,
         };
-        let (table, kept) = (Layout::default(), Vec::new());
-        Self { out, format, is_single, count: 0, header, table, has_table: false, kept }
+        let (table, kept_objects) = (Layout::default(), Vec::new());
+        Self { out, format, is_single, count: 0, header, table, has_table: false, kept_objects }
     }
 
     /// Starts the objects of another resource.
@@ -277,17 +288,18 @@ impl<'f, W: Write> Printer<'f, W> {
     pub fn print(&mut self, piece: Piece) -> Result<(), Error> {
         let text = match piece.0 {
             Content::Object(object) => {
-                self.kept.push(object);
+                self.kept_objects.push(object);
                 String::new()
             }
             Content::Rows(rows, count) => {
                 self.header.take().iter().for_each(|header| self.table.line(header));
-                self.table.take(rows);
+                self.table.push_owned(rows);
                 self.count += count;
                 return Ok(());
             }
             Content::Text(text) => text,
         };
+
         let is_first = self.count == 0;
         self.count += 1;
         match self.format {
@@ -325,7 +337,7 @@ impl<'f, W: Write> Printer<'f, W> {
                 write!(self.out, "{begin}{LIST_END}")?;
             }
             Format::JsonPath(template) => {
-                let items = std::mem::take(&mut self.kept);
+                let items = std::mem::take(&mut self.kept_objects);
                 let object = match self.is_single {
                     true => items.into_iter().next(),
                     false => Some(list_of(items)),
@@ -338,6 +350,7 @@ impl<'f, W: Write> Printer<'f, W> {
         Ok((self.out, self.count))
     }
 
+    /// Aligns and writes the rows that were collected, if there are any.
     fn end_table(&mut self) -> Result<(), Error> {
         let table = std::mem::take(&mut self.table);
         if !table.is_empty() {
@@ -351,9 +364,12 @@ impl<'f, W: Write> Printer<'f, W> {
     }
 }
 
+/// The JSON of a `List` before its items.
 const LIST_BEGIN: &str = "{\n    \"apiVersion\": \"v1\",\n    \"items\": [";
+/// The JSON of a `List` after its items.
 const LIST_END: &str = "],\n    \"kind\": \"List\",\n    \"metadata\": {\n        \"resourceVersion\": \"\"\n    }\n}\n";
 
+/// Wraps objects in a `List`, as kubectl does.
 fn list_of(items: Vec<Value>) -> Value {
     let mut list = json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}});
     // `json!` would copy the items.

@@ -11,11 +11,11 @@ use serde_json::Value;
 use super::{Error, events, lookup::Lookup};
 use crate::kubernetes::kube::{openshift, with_group};
 
-/// Built-in resources, one per line: group, kind, plural, `namespaced` or `cluster`, short names. As in an API
-/// server, the first match for a name wins.
+/// Built-in resources, one per line: group, kind, plural, `namespaced` or `cluster`, short names.
+/// As in an API server, the first match for a name wins.
 const BUILT_IN: &str = include_str!("resources.txt");
 
-/// A resource, with its kind and names.
+/// Describes a resource, with its kind and names.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Resource {
@@ -27,7 +27,7 @@ pub struct Resource {
     pub plural: Cow<'static, str>,
     /// The singular name.
     pub singular: Cow<'static, str>,
-    /// Abbreviations.
+    /// The abbreviations, such as `deploy`.
     pub short_names: Vec<Cow<'static, str>>,
     /// Whether objects belong to namespaces.
     pub namespaced: bool,
@@ -49,7 +49,8 @@ impl Resource {
         }
     }
 
-    /// Creates the resource of a CustomResourceDefinition. Returns `None` if the definition has no names.
+    /// Creates the resource of a CustomResourceDefinition. Returns `None` if the definition has no
+    /// names.
     pub fn custom(definition: &Value) -> Option<Self> {
         let names = definition.at("spec.names");
         let [group, kind, plural] =
@@ -68,7 +69,8 @@ impl Resource {
         Some(resource)
     }
 
-    fn built_in(line: &'static str) -> Option<Self> {
+    /// Parses a line in the format of [`BUILT_IN`], in which `-` is the core group.
+    fn parse_built_in(line: &'static str) -> Option<Self> {
         let mut fields = line.split(' ');
         let (group, kind, plural, scope) =
             (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
@@ -93,11 +95,12 @@ impl Resource {
         with_group(&self.plural, &self.group)
     }
 
-    /// Returns the version of a custom resource that API servers prefer: the newest stable one that is served, then
-    /// beta, then alpha.
+    /// Returns the version of a custom resource that API servers prefer: the newest stable one that
+    /// is served, then beta, then alpha.
     pub(super) fn preferred_version(&self) -> Option<&Value> {
         let versions = self.defined_versions.as_ref()?.iter();
-        versions.max_by_key(|version| (version.is_true("served"), rank(version.text("name"))))
+        versions
+            .max_by_key(|version| (version.is_true("served"), version_rank(version.text("name"))))
     }
 
     /// Iterates over the versions in the definition of a custom resource.
@@ -105,8 +108,9 @@ impl Resource {
         self.defined_versions.iter().flatten().map(|version| version.text("name"))
     }
 
-    /// Whether the resource belongs to a group that begins with `group`.
-    fn is_in(&self, group: &str) -> bool {
+    /// Returns whether the resource belongs to a group that begins with `group`. Events also belong
+    /// to `events.k8s.io`.
+    fn matches_group_prefix(&self, group: &str) -> bool {
         let is_event = self.group.is_empty() && self.plural == "events" && !group.is_empty();
         self.group.starts_with(group) || (is_event && events::GROUP.starts_with(group))
     }
@@ -116,58 +120,68 @@ impl Resource {
     }
 }
 
-/// All known resources.
+/// Holds all known resources, and finds them by name.
 #[derive(Clone, Debug)]
 pub struct Resources {
     known: Vec<Arc<Resource>>,
-    /// The indexes by group and name. Hostile files can have a resource for each key.
-    places: HashMap<(Cow<'static, str>, Cow<'static, str>), usize>,
+    /// The indexes in `known`, by group and plural name. Hostile files can have a resource for each
+    /// key.
+    indexes: HashMap<(Cow<'static, str>, Cow<'static, str>), usize>,
 }
 
 impl Default for Resources {
     /// Returns the built-in resources.
     fn default() -> Self {
-        let mut resources = Self { known: Vec::new(), places: HashMap::new() };
-        BUILT_IN.lines().filter_map(Resource::built_in).for_each(|one| resources.add(one));
+        let mut resources = Self { known: Vec::new(), indexes: HashMap::new() };
+        BUILT_IN
+            .lines()
+            .filter_map(Resource::parse_built_in)
+            .for_each(|resource| resources.add(resource));
         resources
     }
 }
 
 impl Resources {
-    /// Returns the built-in resources and `custom` ones. If one of `groups` or a custom resource shows that the cluster is
-    /// OpenShift, the resources of its API servers come between them, as they do there.
+    /// Returns the built-in resources and `custom` ones. If one of `groups` or a custom resource
+    /// shows that the cluster is OpenShift, the resources of its API servers come between them, as
+    /// they do there.
     pub(crate) fn of_cluster<'g>(
         custom: Vec<Resource>,
         mut groups: impl Iterator<Item = &'g str>,
     ) -> Self {
         let mut resources = Self::default();
         if groups.any(openshift::is_own_group)
-            || custom.iter().any(|one| openshift::is_own(&one.group))
+            || custom.iter().any(|resource| openshift::is_own_group(&resource.group))
         {
             // Some of them became custom resources in OpenShift 4.
-            let is_custom = |own: &Resource| {
-                custom.iter().any(|one| (&one.group, &one.plural) == (&own.group, &own.plural))
+            let is_custom = |built_in: &Resource| {
+                custom.iter().any(|resource| {
+                    (&resource.group, &resource.plural) == (&built_in.group, &built_in.plural)
+                })
             };
-            let own = openshift::resources().filter_map(|(_, line)| Resource::built_in(line));
-            own.filter(|own| !is_custom(own)).for_each(|own| resources.add(own));
+            let built_in =
+                openshift::resources().filter_map(|(_, line)| Resource::parse_built_in(line));
+            built_in
+                .filter(|built_in| !is_custom(built_in))
+                .for_each(|built_in| resources.add(built_in));
         }
-        custom.into_iter().for_each(|one| resources.add(one));
+        custom.into_iter().for_each(|resource| resources.add(resource));
         resources
     }
 
     /// Adds a resource, unless it is already known.
     pub fn add(&mut self, resource: Resource) {
         let name = (resource.group.clone(), resource.plural.clone());
-        if let Entry::Vacant(place) = self.places.entry(name) {
-            place.insert(self.known.len());
+        if let Entry::Vacant(entry) = self.indexes.entry(name) {
+            entry.insert(self.known.len());
             self.known.push(Arc::new(resource));
         }
     }
 
     /// Returns the resource with this group and name.
     pub fn of(&self, group: &str, plural: &str) -> Option<&Arc<Resource>> {
-        let places: &HashMap<(Cow<'_, str>, Cow<'_, str>), usize> = &self.places;
-        self.known.get(*places.get(&(group.into(), plural.into()))?)
+        let indexes: &HashMap<(Cow<'_, str>, Cow<'_, str>), usize> = &self.indexes;
+        self.known.get(*indexes.get(&(group.into(), plural.into()))?)
     }
 
     /// Iterates over all resources.
@@ -175,8 +189,8 @@ impl Resources {
         self.known.iter()
     }
 
-    /// Finds a resource by its singular, plural or short name. A group, or a version and a group, may follow the
-    /// name. A prefix of the group is sufficient.
+    /// Finds a resource by its singular, plural or short name. A group, or a version and a group,
+    /// may follow the name. A prefix of the group is sufficient.
     ///
     /// # Errors
     /// If there is no such resource.
@@ -186,33 +200,42 @@ impl Resources {
             let (resource, rest) = lower.split_once('.')?;
             let (version, group) = rest.split_once('.').unwrap_or((rest, ""));
             let named =
-                self.in_group(resource, Some(group)).filter(|found| found.group == group)?;
-            rank(version).map(|_| Named { version: Some(version.to_owned()), ..named })
+                self.find_in_group(resource, Some(group)).filter(|found| found.group == group)?;
+            version_rank(version).map(|_| Named { version: Some(version.to_owned()), ..named })
         };
-        let (resource, group) =
-            lower.split_once('.').map_or((lower.as_str(), None), |(one, group)| (one, Some(group)));
-        let plain = || self.in_group(resource, group);
-        with_version().or_else(plain).ok_or_else(|| Error::NoResource(name.to_owned()))
+
+        let (resource, group) = lower
+            .split_once('.')
+            .map_or((lower.as_str(), None), |(resource, group)| (resource, Some(group)));
+        let without_version = || self.find_in_group(resource, group);
+        with_version().or_else(without_version).ok_or_else(|| Error::NoResource(name.to_owned()))
     }
 
-    fn in_group(&self, name: &str, group: Option<&str>) -> Option<Named<'_>> {
+    /// Like [`Resources::find`], but also returns the group in which the resource was requested.
+    fn find_in_group(&self, name: &str, group: Option<&str>) -> Option<Named<'_>> {
         let resource = self.find(name, group)?;
-        let is_own = group.is_none_or(|group| resource.group.starts_with(group));
-        let group = if is_own { &resource.group } else { events::GROUP };
+        let is_stored_group = group.is_none_or(|group| resource.group.starts_with(group));
+        let group = if is_stored_group { &resource.group } else { events::GROUP };
         Some(Named { resource, group, version: None })
     }
 
+    /// Returns the first resource with this name. An exact group is preferred to a prefix of a
+    /// group, and then a singular or plural name to a short name.
     fn find(&self, name: &str, group: Option<&str>) -> Option<&Arc<Resource>> {
-        let is_named = |one: &&Arc<Resource>| one.is_called(name);
-        let is_short = |one: &&Arc<Resource>| one.short_names.iter().any(|short| short == name);
-        let exact = |one: &&Arc<Resource>| group.is_none_or(|group| one.group == group);
-        let begins = |one: &&Arc<Resource>| group.is_none_or(|group| one.is_in(group));
+        let is_named = |resource: &&Arc<Resource>| resource.is_called(name);
+        let is_short =
+            |resource: &&Arc<Resource>| resource.short_names.iter().any(|short| short == name);
+        let has_group =
+            |resource: &&Arc<Resource>| group.is_none_or(|group| resource.group == group);
+        let has_group_prefix = |resource: &&Arc<Resource>| {
+            group.is_none_or(|group| resource.matches_group_prefix(group))
+        };
         let all = || self.known.iter();
         all()
-            .find(|one| exact(one) && is_named(one))
-            .or_else(|| all().find(|one| exact(one) && is_short(one)))
-            .or_else(|| all().find(|one| begins(one) && is_named(one)))
-            .or_else(|| all().find(|one| begins(one) && is_short(one)))
+            .find(|resource| has_group(resource) && is_named(resource))
+            .or_else(|| all().find(|resource| has_group(resource) && is_short(resource)))
+            .or_else(|| all().find(|resource| has_group_prefix(resource) && is_named(resource)))
+            .or_else(|| all().find(|resource| has_group_prefix(resource) && is_short(resource)))
     }
 }
 
@@ -222,14 +245,16 @@ impl Resources {
 pub struct Named<'a> {
     /// The resource.
     pub resource: &'a Arc<Resource>,
-    /// The requested group. It is that of the resource, except for the second view of Events.
+    /// The requested group. It is that of the resource, except for Events that are requested in
+    /// `events.k8s.io`.
     pub group: &'a str,
     /// The requested version, if any.
     pub version: Option<String>,
 }
 
-/// Ranks versions: `v2` before `v1` before `v2beta1` before `v1alpha1`. Returns `None` if the text is not a version.
-fn rank(word: &str) -> Option<(u8, u32, u32)> {
+/// Ranks versions: `v2` before `v1` before `v2beta1` before `v1alpha1`. Returns `None` if the text
+/// is not a version.
+fn version_rank(word: &str) -> Option<(u8, u32, u32)> {
     let rest = word.strip_prefix('v')?;
     let (stability, major, minor) = match (rest.split_once("alpha"), rest.split_once("beta")) {
         (Some((major, minor)), _) => (0, major, minor),
@@ -241,7 +266,7 @@ fn rank(word: &str) -> Option<(u8, u32, u32)> {
 
 /// Returns whether Kubernetes could give this name to a version of its own.
 pub(crate) fn is_version(word: &str) -> bool {
-    rank(word).is_some_and(|(_, major, _)| major > 0)
+    version_rank(word).is_some_and(|(_, major, _)| major > 0)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Label selectors: `a=b`, `a!=b`, `a in (x,y)`, `a notin (x)`, `a`, `!a`, `a>5`, separated by commas.
+//! Label selectors: `a=b`, `a!=b`, `a in (x,y)`, `a notin (x)`, `a`, `!a`, `a>5`, separated by
+//! commas.
 
 use serde_json::Value;
 
@@ -29,13 +30,13 @@ impl LabelSelector {
     /// # Errors
     /// If the text is not a valid selector.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let mut rest = Rest { selector: text, text: text.trim_start() };
+        let mut parser = Parser { selector: text, rest: text.trim_start() };
         let mut requirements = Vec::new();
-        while !rest.text.is_empty() {
-            if !requirements.is_empty() && !rest.take(",") {
-                return Err(rest.expected("`,`"));
+        while !parser.rest.is_empty() {
+            if !requirements.is_empty() && !parser.consume(",") {
+                return Err(parser.expected("`,`"));
             }
-            requirements.push(rest.requirement()?);
+            requirements.push(parser.requirement()?);
         }
         Ok(Self { requirements })
     }
@@ -52,71 +53,75 @@ impl LabelSelector {
         let labels = object.at("metadata.labels");
         self.requirements.iter().all(|(name, requirement)| {
             let label = labels.get(name).and_then(Value::as_str);
-            let is_one =
+            let is_among =
                 |values: &[String]| values.iter().any(|value| Some(value.as_str()) == label);
             let number = || label.and_then(|label| label.parse::<i64>().ok());
             match requirement {
                 Requirement::Exists => label.is_some(),
                 Requirement::Absent => label.is_none(),
-                Requirement::In(values) => is_one(values),
-                Requirement::NotIn(values) => !is_one(values),
-                Requirement::Above(least) => number().is_some_and(|number| number > *least),
-                Requirement::Below(most) => number().is_some_and(|number| number < *most),
+                Requirement::In(values) => is_among(values),
+                Requirement::NotIn(values) => !is_among(values),
+                Requirement::Above(bound) => number().is_some_and(|number| number > *bound),
+                Requirement::Below(bound) => number().is_some_and(|number| number < *bound),
             }
         })
     }
 }
 
-/// The rest of a selector that is not parsed yet.
-struct Rest<'a> {
+/// Parses a label selector from left to right.
+struct Parser<'a> {
     selector: &'a str,
-    text: &'a str,
+    /// The part of the selector that is not parsed yet.
+    rest: &'a str,
 }
 
-impl<'a> Rest<'a> {
-    /// Skips `mark` and the spaces after it. Returns whether it was there.
-    fn take(&mut self, mark: &str) -> bool {
-        let rest = self.text.strip_prefix(mark);
-        self.text = rest.map_or(self.text, str::trim_start);
+impl<'a> Parser<'a> {
+    /// Skips `token` and the spaces after it. Returns whether it was there.
+    fn consume(&mut self, token: &str) -> bool {
+        let rest = self.rest.strip_prefix(token);
+        self.rest = rest.map_or(self.rest, str::trim_start);
         rest.is_some()
     }
 
     /// Reads a word, which may be empty.
     fn word(&mut self) -> &'a str {
         let ends = |c: char| c.is_ascii_whitespace() || "=!(),><".contains(c);
-        let (word, rest) = self.text.split_at(self.text.find(ends).unwrap_or(self.text.len()));
-        self.text = rest.trim_start();
+        let (word, rest) = self.rest.split_at(self.rest.find(ends).unwrap_or(self.rest.len()));
+        self.rest = rest.trim_start();
         word
     }
 
+    /// Returns the error that says what was `expected` at the current position.
     fn expected(&self, expected: &'static str) -> Error {
-        let (selector, rest) = (self.selector.to_owned(), self.text.to_owned());
+        let (selector, rest) = (self.selector.to_owned(), self.rest.to_owned());
         Error::LabelSelector { selector, rest, expected }
     }
 
+    /// Parses the name of a label and the requirement for it.
     fn requirement(&mut self) -> Result<(String, Requirement), Error> {
-        let is_absent = self.take("!");
+        let is_absent = self.consume("!");
         let name = self.word();
         if name.is_empty() {
             return Err(self.expected("a label"));
         }
-        let is_alone = self.text.is_empty() || self.text.starts_with(',');
+
+        let is_alone = self.rest.is_empty() || self.rest.starts_with(',');
         let requirement = match () {
             () if is_absent => Requirement::Absent,
             () if is_alone => Requirement::Exists,
-            () if self.take("==") || self.take("=") => {
+            () if self.consume("==") || self.consume("=") => {
                 Requirement::In(vec![self.word().to_owned()])
             }
-            () if self.take("!=") => Requirement::NotIn(vec![self.word().to_owned()]),
-            () if self.take(">") => Requirement::Above(self.number()?),
-            () if self.take("<") => Requirement::Below(self.number()?),
+            () if self.consume("!=") => Requirement::NotIn(vec![self.word().to_owned()]),
+            () if self.consume(">") => Requirement::Above(self.number()?),
+            () if self.consume("<") => Requirement::Below(self.number()?),
             () => {
-                let before = self.text;
+                let before = self.rest;
                 match self.word() {
                     "in" => Requirement::In(self.values()?),
                     "notin" => Requirement::NotIn(self.values()?),
                     _ => {
-                        self.text = before;
+                        self.rest = before;
                         return Err(self.expected("`=`, `!=`, `>`, `<`, `in` or `notin`"));
                     }
                 }
@@ -125,24 +130,25 @@ impl<'a> Rest<'a> {
         Ok((name.to_owned(), requirement))
     }
 
+    /// Parses an integer. The error points at the beginning of the word.
     fn number(&mut self) -> Result<i64, Error> {
-        let before = self.text;
+        let before = self.rest;
         self.word().parse().map_err(|_| {
-            self.text = before;
+            self.rest = before;
             self.expected("a whole number")
         })
     }
 
     /// Parses values in parentheses. An empty text between commas is an empty value.
     fn values(&mut self) -> Result<Vec<String>, Error> {
-        if !self.take("(") {
+        if !self.consume("(") {
             return Err(self.expected("`(`"));
         }
         let mut values = vec![self.word().to_owned()];
-        while self.take(",") {
+        while self.consume(",") {
             values.push(self.word().to_owned());
         }
-        if self.take(")") { Ok(values) } else { Err(self.expected("`)`")) }
+        if self.consume(")") { Ok(values) } else { Err(self.expected("`)`")) }
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) type SortKey = Result<Option<Value>, Error>;
 
 impl<'t> Order<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
-        Self { text, path: Path::relaxed(text).ok() }
+        Self { text, path: Path::parse_relaxed(text).ok() }
     }
 
     /// Adds the fields that [`Order::key`] looks at.
@@ -31,40 +31,42 @@ impl<'t> Order<'t> {
         self.path.iter().for_each(|path| path.add_needs(fields));
     }
 
+    /// Returns the first value that the path selects from `object`.
     pub(crate) fn key(&self, object: &Value) -> SortKey {
-        let Some(path) = &self.path else { return Path::relaxed(self.text).map(|_| None) };
+        let Some(path) = &self.path else { return Path::parse_relaxed(self.text).map(|_| None) };
         Ok(path.find(object, &mut Budget::default())?.first().map(|value| (*value).clone()))
     }
 
-    /// Sorts items by their keys. Those without a value come first, and equal ones keep their order.
-    /// If all values are quantities, such as `500m` or `2Gi`, compares their sizes.
+    /// Sorts items by their keys. Those without a value come first, and equal ones keep their
+    /// order. If all values are quantities, such as `500m` or `2Gi`, compares their sizes.
     ///
     /// # Errors
-    /// The first one among the keys, or if no object has the field.
+    /// Returns the first error among the keys, or fails if no object has the field.
     pub(crate) fn sort<T>(&self, items: Vec<(SortKey, T)>) -> Result<Vec<T>, Error> {
         let keyed = items.into_iter().map(|(key, item)| Ok((key?, item)));
         let mut keyed = keyed.collect::<Result<Vec<_>, Error>>()?;
-        let mut found = keyed.iter().filter_map(|(key, _)| key.as_ref()).peekable();
-        if found.peek().is_none() && !keyed.is_empty() {
+        let mut values = keyed.iter().filter_map(|(key, _)| key.as_ref()).peekable();
+        if values.peek().is_none() && !keyed.is_empty() {
             return Err(Error::SortBy(self.text.to_owned()));
         }
-        if found.all(|value| value.as_str().is_some_and(|text| quantity(text).is_some())) {
+
+        if values.all(|value| value.as_str().is_some_and(|text| parse_quantity(text).is_some())) {
             let size =
-                |key: &Option<Value>| key.as_ref().and_then(Value::as_str).and_then(quantity);
+                |key: &Option<Value>| key.as_ref().and_then(Value::as_str).and_then(parse_quantity);
             keyed.sort_by(|(a, _), (b, _)| {
                 size(a)
                     .zip(size(b))
                     .map_or_else(|| a.is_some().cmp(&b.is_some()), |(a, b)| a.total_cmp(&b))
             });
         } else {
-            keyed.sort_by(|(a, _), (b, _)| order(a.as_ref(), b.as_ref()));
+            keyed.sort_by(|(a, _), (b, _)| compare_values(a.as_ref(), b.as_ref()));
         }
         Ok(keyed.into_iter().map(|(_, item)| item).collect())
     }
 }
 
 /// Compares two values. Values of different types are ordered by type.
-fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
+fn compare_values(a: Option<&Value>, b: Option<&Value>) -> Ordering {
     let rank = |value: Option<&Value>| match value {
         None | Some(Value::Null) => 0,
         Some(Value::Bool(_)) => 1,
@@ -84,7 +86,7 @@ fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
 }
 
 /// Parses a quantity. Returns `None` if the text is not one.
-fn quantity(text: &str) -> Option<f64> {
+fn parse_quantity(text: &str) -> Option<f64> {
     let end = text.find(|c: char| !(c.is_ascii_digit() || matches!(c, '+' | '-' | '.')));
     let (number, suffix) = text.split_at(end.unwrap_or(text.len()));
     let factor = match suffix {

@@ -12,9 +12,9 @@ use super::{
     parse::{Comparison, Path, Range, Step},
 };
 
-/// Maximum number of values that a path may visit. Several `..` in deeply nested objects could otherwise exhaust the
-/// memory.
-const MOST: usize = 1 << 24;
+/// Maximum number of values that a path may visit. Several `..` in deeply nested objects could
+/// otherwise exhaust the memory.
+const MAX_VISITED_VALUES: usize = 1 << 24;
 
 /// Counts the values that an evaluation visits.
 #[derive(Debug)]
@@ -24,18 +24,18 @@ pub(in crate::kubernetes::kube::view) struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self { left: MOST }
+        Self { left: MAX_VISITED_VALUES }
     }
 }
 
 impl Budget {
     /// Returns the limit for the paths of one row, which may come from the file.
-    pub(in crate::kubernetes::kube::view) fn of_row() -> Self {
-        Self { left: MOST >> 10 }
+    pub(in crate::kubernetes::kube::view) fn for_row() -> Self {
+        Self { left: MAX_VISITED_VALUES >> 10 }
     }
 
     fn spend(&mut self, values: usize) -> Result<(), Error> {
-        self.left = self.left.checked_sub(values).ok_or(Error::TooMany(MOST))?;
+        self.left = self.left.checked_sub(values).ok_or(Error::TooMany(MAX_VISITED_VALUES))?;
         Ok(())
     }
 }
@@ -49,7 +49,7 @@ impl Path {
     ) -> Result<Vec<&'a Value>, Error> {
         let mut values = vec![root];
         for step in &self.steps {
-            values = step.take(&values, budget)?;
+            values = step.apply(&values, budget)?;
             budget.spend(values.len() + 1)?;
         }
         Ok(values)
@@ -57,37 +57,38 @@ impl Path {
 }
 
 impl Step {
-    fn take<'a>(
+    /// Returns the values to which this step leads from each of the `inputs`.
+    fn apply<'a>(
         &'a self,
-        from: &[&'a Value],
+        inputs: &[&'a Value],
         budget: &mut Budget,
     ) -> Result<Vec<&'a Value>, Error> {
         let mut found = Vec::new();
         match self {
             Self::Literal(value) => found.push(value),
-            Self::Field(name) => found.extend(from.iter().filter_map(|value| value.get(name))),
-            Self::Every => from.iter().for_each(|value| found.extend(children(value))),
-            Self::Below => {
-                for value in from {
-                    below(value, &mut found, budget)?;
+            Self::Field(name) => found.extend(inputs.iter().filter_map(|value| value.get(name))),
+            Self::Wildcard => inputs.iter().for_each(|value| found.extend(children(value))),
+            Self::Descendants => {
+                for value in inputs {
+                    add_descendants(value, &mut found, budget)?;
                 }
             }
             Self::Items(range) => {
-                for value in from.iter().filter(|value| !value.is_null()) {
-                    found.extend(range.of(list(value)?)?);
+                for value in inputs.iter().filter(|value| !value.is_null()) {
+                    found.extend(range.select(as_list(value)?)?);
                 }
             }
             Self::Union(paths) => {
                 for path in paths {
-                    for value in from {
+                    for value in inputs {
                         found.extend(path.find(value, budget)?);
                     }
                 }
             }
-            Self::Filter(left, compared) => {
-                for value in from {
-                    for item in list(value)? {
-                        if holds(item, left, compared.as_ref(), budget)? {
+            Self::Filter(left, comparison) => {
+                for value in inputs {
+                    for item in as_list(value)? {
+                        if passes_filter(item, left, comparison.as_ref(), budget)? {
                             found.push(item);
                         }
                     }
@@ -98,25 +99,26 @@ impl Step {
     }
 }
 
-fn list(value: &Value) -> Result<&Vec<Value>, Error> {
-    value.as_array().ok_or_else(|| Error::NoList(beginning(value)))
+fn as_list(value: &Value) -> Result<&Vec<Value>, Error> {
+    value.as_array().ok_or_else(|| Error::NoList(preview(value)))
 }
 
-/// Formats the first 40 characters of a value. The rest could be long, and paths in the file can fail for every object.
-fn beginning(value: &Value) -> String {
-    const MOST: usize = 40;
-    struct Beginning(String);
-    impl fmt::Write for Beginning {
+/// Formats the first 40 characters of a value. The rest could be long, and paths in the file can
+/// fail for every object.
+fn preview(value: &Value) -> String {
+    const MAX_CHARS: usize = 40;
+    struct Preview(String);
+    impl fmt::Write for Preview {
         fn write_str(&mut self, text: &str) -> fmt::Result {
-            let left = MOST.saturating_sub(self.0.chars().count());
+            let left = MAX_CHARS.saturating_sub(self.0.chars().count());
             self.0.extend(text.chars().take(left));
             if left == 0 { Err(fmt::Error) } else { Ok(()) }
         }
     }
-    let mut beginning = Beginning(String::new());
+    let mut preview = Preview(String::new());
     // The error only means that the value is longer.
-    let _ = write!(beginning, "{value}");
-    beginning.0
+    let _ = write!(preview, "{value}");
+    preview.0
 }
 
 fn children<'a>(value: &'a Value) -> Box<dyn DoubleEndedIterator<Item = &'a Value> + 'a> {
@@ -127,15 +129,19 @@ fn children<'a>(value: &'a Value) -> Box<dyn DoubleEndedIterator<Item = &'a Valu
     }
 }
 
-/// Adds `top` and all containers in it to `found`, parents first.
-fn below<'a>(top: &'a Value, found: &mut Vec<&'a Value>, budget: &mut Budget) -> Result<(), Error> {
-    let mut open = vec![top];
-    while let Some(value) = open.pop() {
+/// Adds `root` and all containers in it to `found`, parents first.
+fn add_descendants<'a>(
+    root: &'a Value,
+    found: &mut Vec<&'a Value>,
+    budget: &mut Budget,
+) -> Result<(), Error> {
+    let mut stack = vec![root];
+    while let Some(value) = stack.pop() {
         budget.spend(1)?;
-        let before = open.len();
-        open.extend(children(value).rev());
+        let len_before = stack.len();
+        stack.extend(children(value).rev());
         // kubectl also counts texts as containers, of characters.
-        if open.len() > before || value.as_str().is_some_and(|text| !text.is_empty()) {
+        if stack.len() > len_before || value.as_str().is_some_and(|text| !text.is_empty()) {
             found.push(value);
         }
     }
@@ -143,10 +149,11 @@ fn below<'a>(top: &'a Value, found: &mut Vec<&'a Value>, budget: &mut Budget) ->
 }
 
 impl Range {
-    fn of(self, items: &[Value]) -> Result<impl Iterator<Item = &Value>, Error> {
+    /// Returns the items in this range. An empty range is never out of bounds.
+    fn select(self, items: &[Value]) -> Result<impl Iterator<Item = &Value>, Error> {
         let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
-        let counted = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
-        let (start, end) = (counted(self.start), counted(self.end.unwrap_or(length)));
+        let resolve = |index: i64| if index < 0 { index.saturating_add(length) } else { index };
+        let (start, end) = (resolve(self.start), resolve(self.end.unwrap_or(length)));
         let slice = match start == end {
             true => Some(&[][..]),
             false => usize::try_from(start)
@@ -159,8 +166,9 @@ impl Range {
     }
 }
 
-/// Returns whether `left` selects something from an item, and the comparison, if there is one, is true.
-fn holds(
+/// Returns whether `left` selects something from an item, and the comparison, if there is one, is
+/// true.
+fn passes_filter(
     item: &Value,
     left: &Path,
     compared: Option<&(Comparison, Path)>,
@@ -178,15 +186,17 @@ fn holds(
 }
 
 fn not_comparable(left: &Value, right: &Value) -> Error {
-    Error::NotComparable(format!("{} and {}", beginning(left), beginning(right)))
+    Error::NotComparable(format!("{} and {}", preview(left), preview(right)))
 }
 
 impl Comparison {
+    /// Compares two strings or two numbers, or tests two booleans for equality. Any other pair is
+    /// an error.
     fn holds(self, left: &Value, right: &Value) -> Result<bool, Error> {
-        let is_order = !matches!(self, Self::Equal | Self::NotEqual);
+        let needs_ordering = !matches!(self, Self::Equal | Self::NotEqual);
         let order = match (left, right) {
             (Value::String(left), Value::String(right)) => left.cmp(right),
-            (Value::Bool(left), Value::Bool(right)) if !is_order => left.cmp(right),
+            (Value::Bool(left), Value::Bool(right)) if !needs_ordering => left.cmp(right),
             (Value::Number(left), Value::Number(right)) => match (left.as_i64(), right.as_i64()) {
                 (Some(left), Some(right)) => left.cmp(&right),
                 _ => left.as_f64().partial_cmp(&right.as_f64()).unwrap_or(Ordering::Equal),

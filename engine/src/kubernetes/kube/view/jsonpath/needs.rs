@@ -1,4 +1,5 @@
-//! Finds the fields that a path looks at, so that the rest of an object need not be decoded or kept.
+//! Finds the fields that a path looks at, so that the rest of an object need not be decoded or
+//! kept.
 
 use std::cell::Cell;
 
@@ -6,10 +7,10 @@ use super::parse::{Path, Step};
 use crate::kubernetes::kube::{Fields, general::UNKNOWN_FIELD};
 
 /// Maximum number of steps that are followed. Each union multiplies the steps after it.
-const MOST_STEPS: usize = 500;
+const MAX_STEPS: usize = 500;
 
 /// Extends the selection within the values that a path has found.
-type Then<'t> = &'t dyn Fn(&mut Fields);
+type Continuation<'t> = &'t dyn Fn(&mut Fields);
 
 /// Follows paths through a selection of fields, and extends it by what they look at. On the
 /// selected part of an object, the paths have the same results and errors as on the whole.
@@ -26,10 +27,12 @@ impl Path {
 }
 
 impl Needs {
-    pub(super) fn follow(&self, steps: &[Step], fields: &mut Fields, then: Then<'_>) {
+    /// Extends `fields` by what `steps` look at, and calls `then` with the selection of the values
+    /// that they find. Where the fields cannot be predicted, everything below is included instead.
+    pub(super) fn follow(&self, steps: &[Step], fields: &mut Fields, then: Continuation<'_>) {
         let Some((step, rest)) = steps.split_first() else { return then(fields) };
         self.steps_followed.set(self.steps_followed.get() + 1);
-        if self.steps_followed.get() > MOST_STEPS {
+        if self.steps_followed.get() > MAX_STEPS {
             return fields.include_all();
         }
 
@@ -38,7 +41,7 @@ impl Needs {
             // A known field gets such a name too, if its bytes do not match its type.
             Step::Field(name) if name.starts_with(UNKNOWN_FIELD) => fields.include_all(),
             Step::Field(name) => self.follow(rest, fields.field_mut(name), then),
-            Step::Every | Step::Below => fields.include_all(),
+            Step::Wildcard | Step::Descendants => fields.include_all(),
             Step::Items(_) => self.follow(rest, fields.items_mut(), then),
             Step::Union(paths) => {
                 for path in paths {

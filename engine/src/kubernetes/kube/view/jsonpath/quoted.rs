@@ -1,26 +1,27 @@
 //! Parses quoted texts, with Go's escapes.
 
-use super::{super::Error, parse::syntax};
+use super::{super::Error, parse::syntax_error};
 
-/// Parses the quoted text at the beginning of `text`. Also returns the rest after the closing quote.
+/// Parses the quoted text at the beginning of `text`. Also returns the rest after the closing
+/// quote.
 pub(super) fn unquote(text: &str) -> Result<(String, &str), Error> {
     let mut chars = text.chars();
     let quote = chars.next();
     let mut value = String::new();
     loop {
         match chars.next() {
-            None | Some('\n') => return Err(syntax(text, "an unclosed quote")),
+            None | Some('\n') => return Err(syntax_error(text, "an unclosed quote")),
             c if c == quote => return Ok((value, chars.as_str())),
-            Some('\\') => {
-                value.push(escape(&mut chars).ok_or_else(|| syntax(text, "an unknown escape"))?)
-            }
+            Some('\\') => value.push(
+                parse_escape(&mut chars).ok_or_else(|| syntax_error(text, "an unknown escape"))?,
+            ),
             Some(c) => value.push(c),
         }
     }
 }
 
 /// Returns the first position of `wanted` outside of quotes.
-pub(super) fn unquoted(text: &str, wanted: char) -> Option<usize> {
+pub(super) fn find_unquoted(text: &str, wanted: char) -> Option<usize> {
     let mut quote = None;
     let mut is_escaped = false;
     text.find(|c: char| {
@@ -37,7 +38,7 @@ pub(super) fn unquoted(text: &str, wanted: char) -> Option<usize> {
 }
 
 /// Returns the character for an escape, whose backslash was already read.
-fn escape(chars: &mut std::str::Chars<'_>) -> Option<char> {
+fn parse_escape(chars: &mut std::str::Chars<'_>) -> Option<char> {
     let digits = match chars.next()? {
         'n' => return Some('\n'),
         't' => return Some('\t'),

@@ -8,13 +8,13 @@ use super::{
     super::{Error, json, number},
     eval::Budget,
     needs::Needs,
-    parse::{Path, syntax},
-    quoted::unquoted,
+    parse::{Path, syntax_error},
+    quoted::find_unquoted,
 };
 use crate::kubernetes::kube::Fields;
 
 /// Maximum nesting of ranges.
-const DEEPEST: usize = 32;
+const MAX_RANGE_DEPTH: usize = 32;
 
 /// A template that prints parts of an object.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,9 +37,11 @@ impl Template {
     /// If the text is not a valid JSONPath.
     pub fn parse(text: &str) -> Result<Self, Error> {
         if !text.contains('{') {
-            return Ok(Self { parts: vec![Part::Values(Path::relaxed(text)?)] });
+            return Ok(Self { parts: vec![Part::Values(Path::parse_relaxed(text)?)] });
         }
-        let mut open: Vec<(Path, Vec<Part>)> = Vec::new();
+
+        // Each open range has its path, and the parts that precede it on the level around it.
+        let mut open_ranges: Vec<(Path, Vec<Part>)> = Vec::new();
         let mut parts = Vec::new();
         let mut rest = text;
         while !rest.is_empty() {
@@ -50,25 +52,28 @@ impl Template {
             if before.len() == rest.len() {
                 break;
             }
-            let end = unquoted(after, '}').ok_or_else(|| syntax(after, "`{` without `}`"))?;
+
+            let end =
+                find_unquoted(after, '}').ok_or_else(|| syntax_error(after, "`{` without `}`"))?;
             rest = &after[end + 1..];
             let action = after[..end].trim_matches(' ');
-            if let Some(path) = word(action, "range") {
-                if open.len() == DEEPEST {
-                    return Err(syntax(action, "too many nested ranges"));
+            if let Some(path) = strip_keyword(action, "range") {
+                if open_ranges.len() == MAX_RANGE_DEPTH {
+                    return Err(syntax_error(action, "too many nested ranges"));
                 }
-                open.push((Path::parse(path)?, std::mem::take(&mut parts)));
-            } else if word(action, "end").is_some() {
-                let nothing = || syntax(action, "`end` without `range`");
-                let (path, outer) = open.pop().ok_or_else(nothing)?;
-                parts = close(path, outer, parts);
+                open_ranges.push((Path::parse(path)?, std::mem::take(&mut parts)));
+            } else if strip_keyword(action, "end").is_some() {
+                let unmatched_end = || syntax_error(action, "`end` without `range`");
+                let (path, outer) = open_ranges.pop().ok_or_else(unmatched_end)?;
+                parts = close_range(path, outer, parts);
             } else {
                 parts.push(Part::Values(Path::parse(action)?));
             }
         }
+
         // A range without an end extends to the end of the template.
-        while let Some((path, outer)) = open.pop() {
-            parts = close(path, outer, parts);
+        while let Some((path, outer)) = open_ranges.pop() {
+            parts = close_range(path, outer, parts);
         }
         Ok(Self { parts })
     }
@@ -78,7 +83,7 @@ impl Template {
     /// # Errors
     /// If the template cannot be applied to the object, or `out` cannot be written.
     pub fn write(&self, object: &Value, out: &mut dyn Write) -> Result<(), Error> {
-        write(&self.parts, object, &mut Budget::default(), out)
+        write_parts(&self.parts, object, &mut Budget::default(), out)
     }
 
     /// Returns the fields that the template looks at or prints.
@@ -89,6 +94,7 @@ impl Template {
     }
 }
 
+/// Extends `fields` by what `parts` look at or print.
 fn add_needs(parts: &[Part], needs: &Needs, fields: &mut Fields) {
     for part in parts {
         match part {
@@ -105,18 +111,20 @@ fn add_needs(parts: &[Part], needs: &Needs, fields: &mut Fields) {
     }
 }
 
-fn close(path: Path, mut outer: Vec<Part>, inner: Vec<Part>) -> Vec<Part> {
+/// Appends a range with the parts `inner` to the parts `outer`, and returns those.
+fn close_range(path: Path, mut outer: Vec<Part>, inner: Vec<Part>) -> Vec<Part> {
     outer.push(Part::Each(path, inner));
     outer
 }
 
-/// Returns the rest of `action` if it begins with `word`.
-fn word<'a>(action: &'a str, word: &str) -> Option<&'a str> {
-    let rest = action.strip_prefix(word)?;
+/// Returns the rest of `action` if its first word is `keyword`.
+fn strip_keyword<'a>(action: &'a str, keyword: &str) -> Option<&'a str> {
+    let rest = action.strip_prefix(keyword)?;
     (!rest.starts_with(|c: char| c == '_' || c.is_alphanumeric())).then_some(rest)
 }
 
-fn write(
+/// Writes `parts` for `object`. Several values of one path are separated by spaces.
+fn write_parts(
     parts: &[Part],
     object: &Value,
     budget: &mut Budget,
@@ -127,16 +135,16 @@ fn write(
             Part::Text(text) => out.write_all(text.as_bytes())?,
             Part::Values(path) => {
                 let values = path.find(object, budget)?;
-                for (at, value) in values.into_iter().enumerate() {
-                    if at > 0 {
+                for (index, value) in values.into_iter().enumerate() {
+                    if index > 0 {
                         out.write_all(b" ")?;
                     }
-                    out.write_all(shown(value).as_bytes())?;
+                    out.write_all(format_value(value).as_bytes())?;
                 }
             }
             Part::Each(path, inner) => {
                 for value in path.find(object, budget)? {
-                    write(inner, value, budget, out)?;
+                    write_parts(inner, value, budget, out)?;
                 }
             }
         }
@@ -145,7 +153,7 @@ fn write(
 }
 
 /// Formats a value: scalars as plain text, everything else as JSON.
-pub(in crate::kubernetes::kube::view) fn shown(value: &Value) -> String {
+pub(in crate::kubernetes::kube::view) fn format_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Number(number) => match number.as_f64() {

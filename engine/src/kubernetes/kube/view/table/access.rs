@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{
     super::{
-        age::{Now, human},
+        age::{Now, human_duration},
         lookup::Lookup,
     },
     Kind,
@@ -13,20 +13,20 @@ use super::{
 };
 
 pub(super) const KINDS: &[Kind] = &[
-    Kind("RoleBinding", BINDING, binding),
-    Kind("ClusterRoleBinding", BINDING, binding),
+    Kind("RoleBinding", BINDING_COLUMNS, binding_cells),
+    Kind("ClusterRoleBinding", BINDING_COLUMNS, binding_cells),
     Kind(
         "CertificateSigningRequest",
         "Name, Age, SignerName, Requestor, RequestedDuration, Condition",
         |o, now| {
-            let wanted = o.at("spec.expirationSeconds").as_i64();
-            let wanted = wanted.map(human);
+            let duration = o.at("spec.expirationSeconds").as_i64();
+            let duration = duration.map(human_duration);
             vec![
                 name(o),
                 now.age(o),
                 signer(o),
                 o.text("spec.username").to_owned(),
-                or_none(wanted.unwrap_or_default()),
+                or_none(duration.unwrap_or_default()),
                 request_status(o),
             ]
         },
@@ -36,7 +36,7 @@ pub(super) const KINDS: &[Kind] = &[
         "PodCertificateRequest",
         "Name, PodName, ServiceAccountName, NodeName, SignerName, State, UnverifiedUserAnnotations",
         |o, _| {
-            let mut conditions = o.items("status.conditions").iter().map(|one| one.text("type"));
+            let mut conditions = o.items("status.conditions").iter().map(|it| it.text("type"));
             let state = conditions.rfind(|kind| matches!(*kind, "Issued" | "Denied" | "Failed"));
             let [pod, account, node, signer] =
                 ["podName", "serviceAccountName", "nodeName", "signerName"]
@@ -46,29 +46,33 @@ pub(super) const KINDS: &[Kind] = &[
             vec![name(o), pod, account, node, signer, state, annotations]
         },
     ),
-    Kind("MutatingWebhookConfiguration", "Name, Webhooks, Age", webhooks),
-    Kind("ValidatingWebhookConfiguration", "Name, Webhooks, Age", webhooks),
+    Kind("MutatingWebhookConfiguration", "Name, Webhooks, Age", webhook_cells),
+    Kind("ValidatingWebhookConfiguration", "Name, Webhooks, Age", webhook_cells),
     Kind("ValidatingAdmissionPolicy", "Name, Validations, ParamKind, Age", |o, now| {
         vec![name(o), o.count("spec.validations").to_string(), param_kind(o), now.age(o)]
     }),
     Kind("MutatingAdmissionPolicy", "Name, Mutations, ParamKind, Age", |o, now| {
         vec![name(o), o.count("spec.mutations").to_string(), param_kind(o), now.age(o)]
     }),
-    Kind("ValidatingAdmissionPolicyBinding", "Name, PolicyName, ParamRef, Age", policy_binding),
-    Kind("MutatingAdmissionPolicyBinding", "Name, PolicyName, ParamRef, Age", policy_binding),
+    Kind(
+        "ValidatingAdmissionPolicyBinding",
+        "Name, PolicyName, ParamRef, Age",
+        policy_binding_cells,
+    ),
+    Kind("MutatingAdmissionPolicyBinding", "Name, PolicyName, ParamRef, Age", policy_binding_cells),
     Kind(
         "FlowSchema",
         "Name, PriorityLevel, MatchingPrecedence, DistinguisherMethod, Age, MissingPL",
         |o, now| {
             let conditions = o.items("status.conditions");
-            let dangling = conditions.iter().find(|one| one.text("type") == "Dangling");
+            let dangling = conditions.iter().find(|it| it.text("type") == "Dangling");
             vec![
                 name(o),
                 o.text("spec.priorityLevelConfiguration.name").to_owned(),
                 o.int("spec.matchingPrecedence").to_string(),
-                o.word_or("spec.distinguisherMethod.type", "<none>"),
+                o.display_or("spec.distinguisherMethod.type", "<none>"),
                 now.age(o),
-                dangling.map_or("?", |one| one.text("status")).to_owned(),
+                dangling.map_or("?", |it| it.text("status")).to_owned(),
             ]
         },
     ),
@@ -78,13 +82,13 @@ pub(super) const KINDS: &[Kind] = &[
         |o, now| {
             let limited = o.at("spec.limited");
             // Before v1beta3, this field has another name.
-            let shares = limited.word_or("assuredConcurrencyShares", "<none>");
+            let shares = limited.display_or("assuredConcurrencyShares", "<none>");
             let [queues, hand, length] = ["queues", "handSize", "queueLengthLimit"]
-                .map(|field| limited.at("limitResponse.queuing").word_or(field, "<none>"));
+                .map(|field| limited.at("limitResponse.queuing").display_or(field, "<none>"));
             vec![
                 name(o),
                 o.text("spec.type").to_owned(),
-                limited.word_or("nominalConcurrencyShares", &shares),
+                limited.display_or("nominalConcurrencyShares", &shares),
                 queues,
                 hand,
                 length,
@@ -94,9 +98,11 @@ pub(super) const KINDS: &[Kind] = &[
     ),
 ];
 
-const BINDING: &str = "Name, Role, Age, +Users, +Groups, +ServiceAccounts";
+const BINDING_COLUMNS: &str = "Name, Role, Age, +Users, +Groups, +ServiceAccounts";
 
-fn binding(o: &Value, now: Now) -> Vec<String> {
+/// Returns the cells of a RoleBinding or ClusterRoleBinding, with one cell for each kind of
+/// subject.
+fn binding_cells(o: &Value, now: Now) -> Vec<String> {
     let of_kind = |kind: &str| {
         let subjects = o.items("subjects").iter().filter(|subject| subject.text("kind") == kind);
         let names = subjects.map(|subject| match kind {
@@ -114,19 +120,21 @@ fn signer(o: &Value) -> String {
     or_none(o.text("spec.signerName").to_owned())
 }
 
+/// Formats the state of a CertificateSigningRequest, such as `Approved,Issued`.
 fn request_status(o: &Value) -> String {
-    let has = |kind| o.items("status.conditions").iter().any(|one| one.text("type") == kind);
+    let has_condition =
+        |kind| o.items("status.conditions").iter().any(|condition| condition.text("type") == kind);
     let decision = match () {
-        () if has("Denied") => "Denied",
-        () if has("Approved") => "Approved",
+        () if has_condition("Denied") => "Denied",
+        () if has_condition("Approved") => "Approved",
         () => "Pending",
     };
-    let failed = if has("Failed") { ",Failed" } else { "" };
+    let failed = if has_condition("Failed") { ",Failed" } else { "" };
     let issued = if o.text("status.certificate").is_empty() { "" } else { ",Issued" };
     format!("{decision}{failed}{issued}")
 }
 
-fn webhooks(o: &Value, now: Now) -> Vec<String> {
+fn webhook_cells(o: &Value, now: Now) -> Vec<String> {
     vec![name(o), o.count("webhooks").to_string(), now.age(o)]
 }
 
@@ -138,10 +146,12 @@ fn param_kind(o: &Value) -> String {
     }
 }
 
-fn policy_binding(o: &Value, now: Now) -> Vec<String> {
-    let found = o.at("spec.paramRef");
-    let param = match (found.text("namespace"), found.text("name")) {
-        (_, "") if found.has("selector") => go_selector(found.at("selector")),
+/// Returns the cells of an admission policy binding, which refers to its parameters by name or by
+/// selector.
+fn policy_binding_cells(o: &Value, now: Now) -> Vec<String> {
+    let param_ref = o.at("spec.paramRef");
+    let param = match (param_ref.text("namespace"), param_ref.text("name")) {
+        (_, "") if param_ref.has("selector") => go_selector(param_ref.at("selector")),
         (_, "") => "<unset>".to_owned(),
         // A binding does not say whether its parameters are namespaced.
         ("", name) => format!("*/{name}"),
@@ -160,9 +170,9 @@ fn go_selector(selector: &Value) -> String {
     let expressions: String = selector
         .items("matchExpressions")
         .iter()
-        .map(|one| {
-            let values = one.items("values").iter().map(text).collect::<Vec<_>>().join(" ");
-            let (key, operator) = (one.text("key"), one.text("operator"));
+        .map(|expression| {
+            let values = expression.items("values").iter().map(text).collect::<Vec<_>>().join(" ");
+            let (key, operator) = (expression.text("key"), expression.text("operator"));
             format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{values}],}},")
         })
         .collect();

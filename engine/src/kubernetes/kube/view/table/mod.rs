@@ -1,7 +1,9 @@
 //! Tables like those of `kubectl get`: the columns of each kind, their cells, and the layout.
 //!
-//! The columns of built-in kinds equal those of `pkg/printers/internalversion` in Kubernetes 1.36. Start reading at
-//! [`Rows`].
+//! The columns of built-in kinds equal those of `pkg/printers/internalversion` in Kubernetes 1.36.
+//! Start reading at [`Rows`].
+//!
+//! In the functions that compute cells, `o` is the object of the row.
 
 mod access;
 mod cluster;

@@ -7,10 +7,13 @@ use serde_json::Value;
 use super::{
     super::lookup::{Lookup, joined},
     Kind,
-    labels::{first, labels, or_none, selector},
+    labels::{join_first, labels, or_none, selector},
     name,
 };
 use crate::base::collections::CollectTree;
+
+/// The number of addresses, ports or hosts that a cell lists. Further ones are only counted.
+const MAX_LISTED: usize = 3;
 
 pub(super) const KINDS: &[Kind] = &[
     Kind("Service", "Name, Type, Cluster-IP, External-IP, Port(s), Age, +Selector", |o, now| {
@@ -19,7 +22,7 @@ pub(super) const KINDS: &[Kind] = &[
         let ip = ip.unwrap_or_else(|| o.text("spec.clusterIP")).to_owned();
         let kind = o.text("spec.type").to_owned();
         let selector = labels(o, "spec.selector");
-        vec![name(o), kind, or_none(ip), external_ip(o), ports(o), now.age(o), selector]
+        vec![name(o), kind, or_none(ip), external_ip(o), service_ports(o), now.age(o), selector]
     }),
     Kind("Endpoints", "Name, Endpoints, Age", |o, now| vec![name(o), endpoints(o), now.age(o)]),
     Kind("EndpointSlice", "Name, AddressType, Ports, Endpoints, Age", |o, now| {
@@ -35,15 +38,22 @@ pub(super) const KINDS: &[Kind] = &[
     }),
     Kind("Ingress", "Name, Class, Hosts, Address, Ports, Age", |o, now| {
         let ports = if o.items("spec.tls").is_empty() { "80" } else { "80, 443" };
-        let class = o.word_or("spec.ingressClassName", "<none>");
-        vec![name(o), class, hosts(o), balancer(o), ports.to_owned(), now.age(o)]
+        let class = o.display_or("spec.ingressClassName", "<none>");
+        vec![
+            name(o),
+            class,
+            ingress_hosts(o),
+            load_balancer_addresses(o),
+            ports.to_owned(),
+            now.age(o),
+        ]
     }),
     Kind("IngressClass", "Name, Controller, Parameters, Age", |o, now| {
         let annotations = o.at("metadata.annotations");
         let default = annotations.get("ingressclass.kubernetes.io/is-default-class");
         let marked = if default.is_some_and(|value| value == "true") { " (default)" } else { "" };
         let controller = o.text("spec.controller").to_owned();
-        vec![name(o) + marked, controller, parameters(o), now.age(o)]
+        vec![name(o) + marked, controller, class_parameters(o), now.age(o)]
     }),
     Kind("NetworkPolicy", "Name, Pod-Selector, Age", |o, now| {
         vec![name(o), selector(o, "spec.podSelector"), now.age(o)]
@@ -51,18 +61,22 @@ pub(super) const KINDS: &[Kind] = &[
     Kind("ServiceCIDR", "Name, CIDRs, Age", |o, now| {
         vec![name(o), joined(o.items("spec.cidrs")), now.age(o)]
     }),
-    Kind("IPAddress", "Name, ParentRef", |o, _| vec![name(o), parent(o)]),
+    Kind("IPAddress", "Name, ParentRef", |o, _| vec![name(o), parent_ref(o)]),
 ];
 
+/// Formats the external addresses of a Service. Those from its load balancer come before
+/// `spec.externalIPs`.
 fn external_ip(o: &Value) -> String {
-    let own = joined(o.items("spec.externalIPs"));
+    let external = joined(o.items("spec.externalIPs"));
     match o.text("spec.type") {
-        "ClusterIP" | "NodePort" => or_none(own),
-        "LoadBalancer" => match (balancer(o), own) {
-            (given, own) if given.is_empty() && own.is_empty() => "<pending>".to_owned(),
-            (given, own) if own.is_empty() => given,
-            (given, own) if given.is_empty() => own,
-            (given, own) => format!("{given},{own}"),
+        "ClusterIP" | "NodePort" => or_none(external),
+        "LoadBalancer" => match (load_balancer_addresses(o), external) {
+            (assigned, external) if assigned.is_empty() && external.is_empty() => {
+                "<pending>".to_owned()
+            }
+            (assigned, external) if external.is_empty() => assigned,
+            (assigned, external) if assigned.is_empty() => external,
+            (assigned, external) => format!("{assigned},{external}"),
         },
         "ExternalName" => o.text("spec.externalName").to_owned(),
         _ => "<unknown>".to_owned(),
@@ -70,16 +84,23 @@ fn external_ip(o: &Value) -> String {
 }
 
 /// Returns the addresses from the load balancer, sorted and without duplicates.
-fn balancer(o: &Value) -> String {
-    let given = o.items("status.loadBalancer.ingress").iter();
-    let addresses: BTreeSet<&str> = given
-        .map(|one| if one.text("ip").is_empty() { one.text("hostname") } else { one.text("ip") })
+fn load_balancer_addresses(o: &Value) -> String {
+    let ingresses = o.items("status.loadBalancer.ingress").iter();
+    let addresses: BTreeSet<&str> = ingresses
+        .map(|ingress| {
+            if ingress.text("ip").is_empty() {
+                ingress.text("hostname")
+            } else {
+                ingress.text("ip")
+            }
+        })
         .filter(|address| !address.is_empty())
         .collect_set();
     addresses.into_iter().collect::<Vec<_>>().join(",")
 }
 
-fn ports(o: &Value) -> String {
+/// Formats the ports of a Service as `PORT[:NODE_PORT]/PROTOCOL`.
+fn service_ports(o: &Value) -> String {
     let ports = o.items("spec.ports").iter().map(|port| {
         let (number, protocol) = (port.int("port"), port.text("protocol"));
         match port.int("nodePort") {
@@ -90,73 +111,82 @@ fn ports(o: &Value) -> String {
     or_none(ports.collect::<Vec<_>>().join(","))
 }
 
+/// Formats the first combinations of address and port of an Endpoints object. A subset without
+/// ports shows only its addresses.
 fn endpoints(o: &Value) -> String {
     let subsets = o.items("subsets");
     if subsets.is_empty() {
         return or_none(String::new());
     }
-    let mut found = Vec::new();
+    let mut targets = Vec::new();
     for subset in subsets {
-        let addresses = subset.items("addresses").iter().map(|one| one.text("ip"));
+        let addresses = subset.items("addresses").iter().map(|address| address.text("ip"));
         let ports = subset.items("ports");
         if ports.is_empty() {
-            found.extend(addresses.clone().map(str::to_owned));
+            targets.extend(addresses.clone().map(str::to_owned));
         }
         for port in ports.iter().map(|port| port.int("port")) {
-            found.extend(addresses.clone().map(|ip| match ip.contains(':') {
+            targets.extend(addresses.clone().map(|ip| match ip.contains(':') {
                 true => format!("[{ip}]:{port}"),
                 false => format!("{ip}:{port}"),
             }));
         }
     }
-    first(&found, 3, ",")
+    join_first(&targets, MAX_LISTED, ",")
 }
 
+/// Formats a port of an EndpointSlice: its number, or else its name, or else `*`.
 fn slice_port(port: &Value) -> String {
-    port.word_or("port", port.at("name").as_str().unwrap_or("*"))
+    port.display_or("port", port.at("name").as_str().unwrap_or("*"))
 }
 
 fn or_unset(texts: &[String]) -> String {
-    match first(texts, 3, ",") {
+    match join_first(texts, MAX_LISTED, ",") {
         text if text.is_empty() => "<unset>".to_owned(),
         text => text,
     }
 }
 
-fn hosts(o: &Value) -> String {
+/// Formats the first hosts of an Ingress, or `*` if no rule has a host.
+fn ingress_hosts(o: &Value) -> String {
     let rules = o.items("spec.rules");
     let mut hosts = Vec::new();
     for rule in rules {
-        if hosts.len() == 3 {
+        if hosts.len() == MAX_LISTED {
             // Rules without a host are counted too.
-            return format!("{} + {} more...", hosts.join(","), rules.len().saturating_sub(3));
+            return format!(
+                "{} + {} more...",
+                hosts.join(","),
+                rules.len().saturating_sub(MAX_LISTED)
+            );
         }
         hosts.extend(Some(rule.text("host")).filter(|host| !host.is_empty()));
     }
     if hosts.is_empty() { "*".to_owned() } else { hosts.join(",") }
 }
 
-fn parameters(o: &Value) -> String {
-    let found = o.at("spec.parameters");
-    let (kind, name) = (found.text("kind"), found.text("name"));
-    match found.at("apiGroup").as_str() {
-        _ if found.is_null() => or_none(String::new()),
+/// Formats the reference to the parameters of an IngressClass as `KIND[.GROUP]/NAME`.
+fn class_parameters(o: &Value) -> String {
+    let parameters = o.at("spec.parameters");
+    let (kind, name) = (parameters.text("kind"), parameters.text("name"));
+    match parameters.at("apiGroup").as_str() {
+        _ if parameters.is_null() => or_none(String::new()),
         Some(group) => format!("{kind}.{group}/{name}"),
         None => format!("{kind}/{name}"),
     }
 }
 
 /// Returns the object to which an IP address belongs.
-fn parent(o: &Value) -> String {
+fn parent_ref(o: &Value) -> String {
     let parent = o.at("spec.parentRef");
     if parent.is_null() {
         return or_none(String::new());
     }
     let mut text = parent.text("resource").to_lowercase();
-    for (mark, part) in [('.', "group"), ('/', "namespace")] {
-        if !parent.text(part).is_empty() {
-            text.push(mark);
-            text.push_str(parent.text(part));
+    for (separator, field) in [('.', "group"), ('/', "namespace")] {
+        if !parent.text(field).is_empty() {
+            text.push(separator);
+            text.push_str(parent.text(field));
         }
     }
     format!("{text}/{}", parent.text("name"))

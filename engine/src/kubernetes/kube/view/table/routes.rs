@@ -6,26 +6,30 @@ use super::{super::lookup::Lookup, Kind, name};
 
 pub(super) const KINDS: &[Kind] =
     &[Kind("Route", "Name, Host/Port, Path, Services, Port, Termination, Wildcard", |o, _| {
-        let (path, wildcard) = (o.word_or("spec.path", ""), o.word_or("spec.wildcardPolicy", ""));
-        let port = o.word_or("spec.port.targetPort", "<all>");
+        let (path, wildcard) =
+            (o.display_or("spec.path", ""), o.display_or("spec.wildcardPolicy", ""));
+        let port = o.display_or("spec.port.targetPort", "<all>");
         vec![name(o), host(o), path, services(o), port, termination(o), wildcard]
     })];
 
-/// Returns the host, and what the routers made of it.
+/// Formats the host that the routers have admitted, with the number of rejections or of further
+/// hosts. If no router has admitted it, returns the reason for the last rejection, or `Pending`.
 fn host(route: &Value) -> String {
-    let (wanted, ingresses) = (route.text("spec.host"), route.items("status.ingress"));
-    let with = |status: &'static str| {
+    let (requested, ingresses) = (route.text("spec.host"), route.items("status.ingress"));
+    let admitted = |status: &'static str| {
         ingresses.iter().filter_map(move |ingress| {
             let mut conditions = ingress.items("conditions").iter();
-            let condition = conditions.find(|one| one.text("type") == "Admitted")?;
+            let condition = conditions.find(|it| it.text("type") == "Admitted")?;
             (condition.text("status") == status).then_some((ingress, condition))
         })
     };
-    let hosts: Vec<&str> = with("True").map(|(ingress, _)| ingress.text("host")).collect();
-    let reasons: Vec<&str> = with("False").map(|(_, condition)| condition.text("reason")).collect();
-    let host = hosts.iter().find(|host| **host == wanted).or(hosts.last());
+    let hosts: Vec<&str> = admitted("True").map(|(ingress, _)| ingress.text("host")).collect();
+    let reasons: Vec<&str> =
+        admitted("False").map(|(_, condition)| condition.text("reason")).collect();
+
+    let host = hosts.iter().find(|host| **host == requested).or(hosts.last());
     match (host, reasons.last()) {
-        _ if ingresses.is_empty() => wanted.to_owned(),
+        _ if ingresses.is_empty() => requested.to_owned(),
         (None, None) => "Pending".to_owned(),
         (None, Some(reason)) => (*reason).to_owned(),
         (Some(host), Some(_)) => format!("{host} ... {} rejected", reasons.len()),
@@ -54,9 +58,9 @@ fn services(route: &Value) -> String {
 fn termination(route: &Value) -> String {
     match (route.text("spec.tls.termination"), route.text("spec.tls.insecureEdgeTerminationPolicy"))
     {
-        (end, "") => end.to_owned(),
+        (termination, "") => termination.to_owned(),
         ("", insecure) => format!("default/{insecure}"),
-        (end, insecure) => format!("{end}/{insecure}"),
+        (termination, insecure) => format!("{termination}/{insecure}"),
     }
 }
 

@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{base::time::Time, kubernetes::kube::Fields};
 
-/// A kind with its own columns: its name, the names of the columns, and a function for the cells. A plus marks a
-/// column of `-o wide`.
+/// A kind with its own columns: its name, the names of the columns, and a function for the cells. A
+/// plus marks a column of `-o wide`.
 pub(super) struct Kind(
     pub(super) &'static str,
     pub(super) &'static str,
@@ -49,7 +49,7 @@ pub struct Rows {
     /// The prefix of names; empty to omit the kind.
     prefix: String,
     /// Whether the first column is the namespace.
-    pub(in crate::kubernetes::kube::view) namespace: bool,
+    pub(in crate::kubernetes::kube::view) has_namespace: bool,
 }
 
 /// The source of the cells.
@@ -68,13 +68,20 @@ impl Rows {
         let has_prefix = options.kind && resource.kind != "StorageVersionMigration";
         let prefix = if has_prefix { resource.short_kind() + "/" } else { String::new() };
         let columns = names.into_iter().map(shown).collect();
-        Self { kind: resource.kind.to_string(), options, cells, columns, prefix, namespace: false }
+        Self {
+            kind: resource.kind.to_string(),
+            options,
+            cells,
+            columns,
+            prefix,
+            has_namespace: false,
+        }
     }
 
     /// Returns the header line, or `None` if it is not wanted.
     pub fn header(&self) -> Option<String> {
-        let own = self.columns.iter().map(|(name, _)| name.to_uppercase().into());
-        let row = self.row("NAMESPACE", &own.collect::<Vec<_>>(), || "LABELS".to_owned());
+        let names = self.columns.iter().map(|(name, _)| name.to_uppercase().into());
+        let row = self.join_cells("NAMESPACE", &names.collect::<Vec<_>>(), || "LABELS".to_owned());
         self.options.headers.then_some(row)
     }
 
@@ -95,29 +102,32 @@ impl Rows {
     }
 
     /// Formats the row of an object.
-    pub fn of(&self, object: &Value) -> String {
+    pub fn object_row(&self, object: &Value) -> String {
         let cells = match &self.cells {
             Cells::BuiltIn(cells) => cells(object, Now(self.options.now)),
             Cells::Custom(columns) => columns.cells(object, Now(self.options.now)),
         };
         let mut cells: Vec<Cow<'_, str>> = cells.into_iter().map(Cow::Owned).collect();
         self.add_prefix(&mut cells);
-        self.row(object.text("metadata.namespace"), &cells, || labels(object, "metadata.labels"))
+        self.join_cells(object.text("metadata.namespace"), &cells, || {
+            labels(object, "metadata.labels")
+        })
     }
 
-    /// Formats the row of an object as it is stored. This is much faster than to decode the object first, but only
-    /// possible for usual pods. Returns `None` for everything else.
-    pub fn of_stored(&self, value: &[u8]) -> Option<String> {
+    /// Formats the row of an object as it is stored. This is much faster than to decode the object
+    /// first, but only possible for a pod in protobuf that has no irregular fields. Returns `None`
+    /// for everything else.
+    pub fn stored_row(&self, value: &[u8]) -> Option<String> {
         if !self.reads_stored() {
             return None;
         }
         let pod = Pod::stored(value)?;
         let mut cells = pod.cells(Now(self.options.now));
         self.add_prefix(&mut cells);
-        Some(self.row(pod.namespace, &cells, String::new))
+        Some(self.join_cells(pod.namespace, &cells, String::new))
     }
 
-    /// Returns whether [`Rows::of_stored`] can format any object.
+    /// Returns whether [`Rows::stored_row`] can format any object.
     pub(in crate::kubernetes::kube::view) fn reads_stored(&self) -> bool {
         self.kind == "Pod" && matches!(self.cells, Cells::BuiltIn(_)) && !self.options.labels
     }
@@ -131,35 +141,44 @@ impl Rows {
         }
     }
 
-    /// Formats the row of an object of which only the key is known. `why` goes into the first cell after the name.
-    pub fn of_unreadable(&self, namespace: &str, name: &str, why: &str) -> String {
+    /// Formats the row of an object of which only the key is known. `reason` goes into the first
+    /// cell that is not the name.
+    pub fn unreadable_row(&self, namespace: &str, name: &str, reason: &str) -> String {
         let mut cells = vec![Cow::Borrowed(""); self.columns.len()];
         let column = self.name_column().unwrap_or(0);
-        let reason = usize::from(column == 0);
+        let reason_column = usize::from(column == 0);
         let name = (self.prefix.clone() + name).into();
-        for (column, text) in [(column, name), (reason, why.into())] {
+        for (column, text) in [(column, name), (reason_column, reason.into())] {
             if let Some(cell) = cells.get_mut(column) {
                 *cell = text;
             }
         }
-        self.row(namespace, &cells, String::new)
+        self.join_cells(namespace, &cells, String::new)
     }
 
     fn name_column(&self) -> Option<usize> {
         self.columns.iter().position(|(name, _)| name == "Name")
     }
 
-    fn row(&self, namespace: &str, own: &[Cow<'_, str>], labels: impl Fn() -> String) -> String {
+    /// Joins the cells of the shown columns with tabs. The namespace comes before them and the
+    /// labels after them, if the table has these columns.
+    fn join_cells(
+        &self,
+        namespace: &str,
+        cells: &[Cow<'_, str>],
+        labels: impl Fn() -> String,
+    ) -> String {
         let mut row = String::with_capacity(112);
         let mut push = |cell: &str| {
             push_clean(&mut row, cell);
             row.push('\t');
         };
-        if self.namespace {
+
+        if self.has_namespace {
             push(namespace);
         }
-        let own = own.iter().zip(&self.columns).filter(|(_, (_, shown))| *shown);
-        own.for_each(|(cell, _)| push(cell));
+        let cells = cells.iter().zip(&self.columns).filter(|(_, (_, shown))| *shown);
+        cells.for_each(|(cell, _)| push(cell));
         if self.options.labels {
             push(&labels());
         }
@@ -171,7 +190,7 @@ impl Rows {
 
 /// Returns the columns, whether each is only in wide tables, and the source of their cells.
 fn columns(resource: &Resource) -> (Vec<(String, bool)>, Cells) {
-    if let Some(columns) = custom::Columns::of(resource) {
+    if let Some(columns) = custom::Columns::for_resource(resource) {
         return (columns.names(), Cells::Custom(columns));
     }
     let kinds = [
@@ -184,8 +203,8 @@ fn columns(resource: &Resource) -> (Vec<(String, bool)>, Cells) {
         devices::KINDS,
         routes::KINDS,
     ];
-    let own = kinds.into_iter().flatten().find(|kind| kind.0 == resource.kind);
-    let Kind(_, names, cells) = own.unwrap_or(&OTHERS);
+    let built_in = kinds.into_iter().flatten().find(|kind| kind.0 == resource.kind);
+    let Kind(_, names, cells) = built_in.unwrap_or(&DEFAULT_KIND);
     let names = names.split(", ").map(|name| match name.strip_prefix('+') {
         Some(name) => (name.to_owned(), true),
         None => (name.to_owned(), false),
@@ -194,7 +213,7 @@ fn columns(resource: &Resource) -> (Vec<(String, bool)>, Cells) {
 }
 
 /// The columns of all other kinds.
-const OTHERS: Kind = Kind("", "Name, Created At", |o, _| {
+const DEFAULT_KIND: Kind = Kind("", "Name, Created At", |o, _| {
     vec![name(o), o.text("metadata.creationTimestamp").to_owned()]
 });
 
@@ -212,10 +231,12 @@ fn push_clean(row: &mut String, cell: &str) {
     }
 }
 
+/// Appends the first line of a cell, and `...` if the cell has more. An escape character becomes
+/// `^[`.
 #[cold]
 fn push_first_line(row: &mut String, cell: &str) {
-    let first = cell.split(['\u{c}', '\n', '\r']).next().unwrap_or_default();
-    let cut = if first.len() < cell.len() { "..." } else { "" };
-    row.push_str(&first.replace('\u{1b}', "^["));
-    row.push_str(cut);
+    let first_line = cell.split(['\u{c}', '\n', '\r']).next().unwrap_or_default();
+    let ellipsis = if first_line.len() < cell.len() { "..." } else { "" };
+    row.push_str(&first_line.replace('\u{1b}', "^["));
+    row.push_str(ellipsis);
 }

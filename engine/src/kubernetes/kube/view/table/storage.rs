@@ -19,16 +19,16 @@ pub(super) const KINDS: &[Kind] = &[
             };
             vec![
                 name(o),
-                o.word_or("spec.capacity.storage", "0"),
-                modes(o, "spec.accessModes"),
+                o.display_or("spec.capacity.storage", "0"),
+                access_modes(o, "spec.accessModes"),
                 o.text("spec.persistentVolumeReclaimPolicy").to_owned(),
                 phase(o),
                 claim,
-                class(o),
+                storage_class(o),
                 attributes_class(o),
                 o.text("status.reason").to_owned(),
                 now.age(o),
-                o.word_or("spec.volumeMode", "<unset>"),
+                o.display_or("spec.volumeMode", "<unset>"),
             ]
         },
     ),
@@ -39,9 +39,10 @@ pub(super) const KINDS: &[Kind] = &[
             let volume = o.text("spec.volumeName");
             let (capacity, modes) = match volume.is_empty() {
                 true => (String::new(), String::new()),
-                false => {
-                    (o.word_or("status.capacity.storage", "0"), modes(o, "status.accessModes"))
-                }
+                false => (
+                    o.display_or("status.capacity.storage", "0"),
+                    access_modes(o, "status.accessModes"),
+                ),
             };
             vec![
                 name(o),
@@ -49,10 +50,10 @@ pub(super) const KINDS: &[Kind] = &[
                 volume.to_owned(),
                 capacity,
                 modes,
-                class(o),
+                storage_class(o),
                 attributes_class(o),
                 now.age(o),
-                o.word_or("spec.volumeMode", "<unset>"),
+                o.display_or("spec.volumeMode", "<unset>"),
             ]
         },
     ),
@@ -61,15 +62,15 @@ pub(super) const KINDS: &[Kind] = &[
         "Name, Provisioner, ReclaimPolicy, VolumeBindingMode, AllowVolumeExpansion, Age",
         |o, now| {
             let annotations = o.at("metadata.annotations");
-            let is_default = DEFAULT
+            let is_default = DEFAULT_CLASS_ANNOTATIONS
                 .iter()
-                .any(|mark| annotations.get(mark).is_some_and(|value| value == "true"));
+                .any(|annotation| annotations.get(annotation).is_some_and(|value| value == "true"));
             vec![
                 name(o) + if is_default { " (default)" } else { "" },
                 o.text("provisioner").to_owned(),
-                o.word_or("reclaimPolicy", "Delete"),
-                o.word_or("volumeBindingMode", "Immediate"),
-                o.word_or("allowVolumeExpansion", "false"),
+                o.display_or("reclaimPolicy", "Delete"),
+                o.display_or("volumeBindingMode", "Immediate"),
+                o.display_or("allowVolumeExpansion", "false"),
                 now.age(o),
             ]
         },
@@ -94,18 +95,18 @@ pub(super) const KINDS: &[Kind] = &[
         "CSIDriver",
         "Name, AttachRequired, PodInfoOnMount, StorageCapacity, TokenRequests, RequiresRepublish, Modes, Age",
         |o, now| {
-            let tokens = o.items("spec.tokenRequests").iter().map(|one| one.text("audience"));
+            let tokens = o.items("spec.tokenRequests").iter().map(|it| it.text("audience"));
             let tokens = match o.at("spec.tokenRequests").is_null() {
                 true => "<unset>".to_owned(),
                 false => tokens.collect::<Vec<_>>().join(","),
             };
             vec![
                 name(o),
-                o.word_or("spec.attachRequired", "true"),
-                o.word_or("spec.podInfoOnMount", "false"),
-                o.word_or("spec.storageCapacity", "false"),
+                o.display_or("spec.attachRequired", "true"),
+                o.display_or("spec.podInfoOnMount", "false"),
+                o.display_or("spec.storageCapacity", "false"),
                 tokens,
-                o.word_or("spec.requiresRepublish", "false"),
+                o.display_or("spec.requiresRepublish", "false"),
                 super::labels::or_none(joined(o.items("spec.volumeLifecycleModes"))),
                 now.age(o),
             ]
@@ -114,38 +115,41 @@ pub(super) const KINDS: &[Kind] = &[
 ];
 
 /// The annotations that mark the default storage class.
-const DEFAULT: [&str; 2] = [
+const DEFAULT_CLASS_ANNOTATIONS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
 ];
 
 /// Formats access modes with kubectl's abbreviations, which are always in this order.
-fn modes(o: &Value, path: &str) -> String {
+fn access_modes(o: &Value, path: &str) -> String {
     let modes = o.items(path);
-    let short = [
+    let abbreviations = [
         ("ReadWriteOnce", "RWO"),
         ("ReadOnlyMany", "ROX"),
         ("ReadWriteMany", "RWX"),
         ("ReadWriteOncePod", "RWOP"),
     ];
-    let found = short.iter().filter(|(mode, _)| modes.iter().any(|one| one == mode));
-    found.map(|(_, word)| *word).collect::<Vec<_>>().join(",")
+    let found = abbreviations.iter().filter(|(mode, _)| modes.iter().any(|it| it == mode));
+    found.map(|(_, abbreviation)| *abbreviation).collect::<Vec<_>>().join(",")
 }
 
 fn phase(o: &Value) -> String {
     match o.has("metadata.deletionTimestamp") {
         true => "Terminating".to_owned(),
-        // A claim that no controller has processed has no phase in etcd. An API server then returns `Pending`.
-        false => o.word_or("status.phase", "Pending"),
+        // A claim that no controller has processed has no phase in etcd. An API server then returns
+        // `Pending`.
+        false => o.display_or("status.phase", "Pending"),
     }
 }
 
-fn class(o: &Value) -> String {
+/// Returns the storage class of a volume or claim. The beta annotation takes precedence over the
+/// field.
+fn storage_class(o: &Value) -> String {
     let annotation = o.at("metadata.annotations").get("volume.beta.kubernetes.io/storage-class");
     let class = annotation.and_then(Value::as_str);
     class.unwrap_or_else(|| o.text("spec.storageClassName")).to_owned()
 }
 
 fn attributes_class(o: &Value) -> String {
-    o.word_or("spec.volumeAttributesClassName", "<unset>")
+    o.display_or("spec.volumeAttributesClassName", "<unset>")
 }

@@ -23,16 +23,20 @@ pub(super) const KINDS: &[Kind] = &[
         let [names, images] = containers(o, "template");
         vec![name(o), names, images, labels(o, "template.metadata.labels")]
     }),
-    Kind("ReplicationController", REPLICAS, |o, now| replicas(o, now, labels(o, "spec.selector"))),
-    Kind("ReplicaSet", REPLICAS, |o, now| replicas(o, now, selector(o, "spec.selector"))),
+    Kind("ReplicationController", REPLICA_COLUMNS, |o, now| {
+        replica_cells(o, now, labels(o, "spec.selector"))
+    }),
+    Kind("ReplicaSet", REPLICA_COLUMNS, |o, now| {
+        replica_cells(o, now, selector(o, "spec.selector"))
+    }),
     Kind(
         "DaemonSet",
         "Name, Desired, Current, Ready, Up-to-date, Available, Node Selector, Age, +Containers, +Images, +Selector",
-        daemon_set,
+        daemon_set_cells,
     ),
     Kind("StatefulSet", "Name, Ready, Age, +Containers, +Images", |o, now| {
         let [names, images] = containers(o, "spec.template");
-        vec![name(o), ready(o), now.age(o), names, images]
+        vec![name(o), ready_replicas(o), now.age(o), names, images]
     }),
     Kind(
         "Deployment",
@@ -42,14 +46,27 @@ pub(super) const KINDS: &[Kind] = &[
             let updated = o.int("status.updatedReplicas").to_string();
             let available = o.int("status.availableReplicas").to_string();
             let selector = requirements(o.at("spec.selector"));
-            vec![name(o), ready(o), updated, available, now.age(o), names, images, selector]
+            vec![
+                name(o),
+                ready_replicas(o),
+                updated,
+                available,
+                now.age(o),
+                names,
+                images,
+                selector,
+            ]
         },
     ),
-    Kind("Job", "Name, Status, Completions, Duration, Age, +Containers, +Images, +Selector", job),
+    Kind(
+        "Job",
+        "Name, Status, Completions, Duration, Age, +Containers, +Images, +Selector",
+        job_cells,
+    ),
     Kind(
         "CronJob",
         "Name, Schedule, Timezone, Suspend, Active, Last Schedule, Age, +Containers, +Images, +Selector",
-        cron_job,
+        cron_job_cells,
     ),
     Kind("ControllerRevision", "Name, Controller, Revision, Age", |o, now| {
         let revision = o.int("revision").to_string();
@@ -59,37 +76,39 @@ pub(super) const KINDS: &[Kind] = &[
         "PodDisruptionBudget",
         "Name, Min Available, Max Unavailable, Allowed Disruptions, Age",
         |o, now| {
-            let least = o.word_or("spec.minAvailable", "N/A");
-            let most = o.word_or("spec.maxUnavailable", "N/A");
+            let min_available = o.display_or("spec.minAvailable", "N/A");
+            let max_unavailable = o.display_or("spec.maxUnavailable", "N/A");
             let allowed = o.int("status.disruptionsAllowed").to_string();
-            vec![name(o), least, most, allowed, now.age(o)]
+            vec![name(o), min_available, max_unavailable, allowed, now.age(o)]
         },
     ),
 ];
 
-const REPLICAS: &str = "Name, Desired, Current, Ready, Age, +Containers, +Images, +Selector";
+const REPLICA_COLUMNS: &str = "Name, Desired, Current, Ready, Age, +Containers, +Images, +Selector";
 
-fn replicas(o: &Value, now: Now, selector: String) -> Vec<String> {
+/// Returns the cells of a ReplicaSet or ReplicationController, whose selectors have different
+/// formats.
+fn replica_cells(o: &Value, now: Now, selector: String) -> Vec<String> {
     let [desired, current, ready] = ["spec.replicas", "status.replicas", "status.readyReplicas"]
-        .map(|at| o.int(at).to_string());
+        .map(|path| o.int(path).to_string());
     let [names, images] = containers(o, "spec.template");
     vec![name(o), desired, current, ready, now.age(o), names, images, selector]
 }
 
-fn ready(o: &Value) -> String {
+fn ready_replicas(o: &Value) -> String {
     format!("{}/{}", o.int("status.readyReplicas"), o.int("spec.replicas"))
 }
 
-fn daemon_set(o: &Value, now: Now) -> Vec<String> {
+fn daemon_set_cells(o: &Value, now: Now) -> Vec<String> {
     let mut cells = vec![name(o)];
-    for at in [
+    for field in [
         "desiredNumberScheduled",
         "currentNumberScheduled",
         "numberReady",
         "updatedNumberScheduled",
         "numberAvailable",
     ] {
-        cells.push(o.at("status").int(at).to_string());
+        cells.push(o.at("status").int(field).to_string());
     }
     cells.extend([labels(o, "spec.template.spec.nodeSelector"), now.age(o)]);
     cells.extend(containers(o, "spec.template"));
@@ -97,11 +116,12 @@ fn daemon_set(o: &Value, now: Now) -> Vec<String> {
     cells
 }
 
-fn job(o: &Value, now: Now) -> Vec<String> {
+/// Returns the cells of a Job. The duration of a Job without a completion time runs until `now`.
+fn job_cells(o: &Value, now: Now) -> Vec<String> {
     let succeeded = o.int("status.succeeded");
     let completions = match (o.at("spec.completions").as_i64(), o.int("spec.parallelism")) {
         (Some(wanted), _) => format!("{succeeded}/{wanted}"),
-        (None, workers) if workers > 1 => format!("{succeeded}/1 of {workers}"),
+        (None, parallelism) if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
         (None, _) => format!("{succeeded}/1"),
     };
     let stamp = |field| Time::parse(o.at("status").text(field));
@@ -113,25 +133,26 @@ fn job(o: &Value, now: Now) -> Vec<String> {
     vec![name(o), job_status(o), completions, duration, now.age(o), names, images, selector]
 }
 
+/// Returns the status of a Job, which is the first of these cases that applies.
 fn job_status(o: &Value) -> String {
-    let holds = |kind: &str| {
+    let is_true = |kind: &str| {
         let conditions = o.items("status.conditions");
-        let found = conditions.iter().find(|one| one.text("type") == kind);
-        found.is_some_and(|one| one.text("status") == "True")
+        let condition = conditions.iter().find(|it| it.text("type") == kind);
+        condition.is_some_and(|it| it.text("status") == "True")
     };
     let status = match () {
-        () if holds("Complete") => "Complete",
-        () if holds("Failed") => "Failed",
+        () if is_true("Complete") => "Complete",
+        () if is_true("Failed") => "Failed",
         () if o.has("metadata.deletionTimestamp") => "Terminating",
-        () if holds("Suspended") => "Suspended",
-        () if holds("FailureTarget") => "FailureTarget",
-        () if holds("SuccessCriteriaMet") => "SuccessCriteriaMet",
+        () if is_true("Suspended") => "Suspended",
+        () if is_true("FailureTarget") => "FailureTarget",
+        () if is_true("SuccessCriteriaMet") => "SuccessCriteriaMet",
         () => "Running",
     };
     status.to_owned()
 }
 
-fn cron_job(o: &Value, now: Now) -> Vec<String> {
+fn cron_job_cells(o: &Value, now: Now) -> Vec<String> {
     let suspended = match o.at("spec.suspend").as_bool() {
         Some(true) => "True",
         Some(false) => "False",
@@ -143,7 +164,7 @@ fn cron_job(o: &Value, now: Now) -> Vec<String> {
     vec![
         name(o),
         o.text("spec.schedule").to_owned(),
-        o.word_or("spec.timeZone", "<none>"),
+        o.display_or("spec.timeZone", "<none>"),
         suspended.to_owned(),
         o.count("status.active").to_string(),
         last,

@@ -1,20 +1,21 @@
 //! Determines which texts need quotes, because YAML 1.1 would interpret them as another type.
 
-/// Returns whether a text can be written without quotes: it is not a number, time, boolean or null.
-pub(super) fn is_text(text: &str) -> bool {
-    let is_other = match text.as_bytes().first() {
+/// Returns whether YAML reads a text without quotes as a string, and not as a number, time, boolean
+/// or null.
+pub(super) fn reads_as_string(text: &str) -> bool {
+    let has_other_type = match text.as_bytes().first() {
         None => true,
         Some(b'+' | b'-' | b'0'..=b'9') => {
-            is_word(text) || is_time(text) || is_number(text) || is_sexagesimal(text)
+            is_keyword(text) || is_timestamp(text) || is_number(text) || is_sexagesimal(text)
         }
-        Some(b'.') => is_word(text) || is_float(text),
-        Some(_) => is_word(text),
+        Some(b'.') => is_keyword(text) || is_float(text),
+        Some(_) => is_keyword(text),
     };
-    !is_other
+    !has_other_type
 }
 
 /// Returns whether a text is a keyword of YAML 1.1, in lower case, upper case or capitalised.
-fn is_word(text: &str) -> bool {
+fn is_keyword(text: &str) -> bool {
     if text.len() > "false".len() {
         return false;
     }
@@ -33,13 +34,15 @@ fn is_word(text: &str) -> bool {
         && (text == lower || text == text.to_ascii_uppercase() || rest == rest.to_ascii_lowercase())
 }
 
+/// Returns whether a text is a decimal number, or a 64-bit integer with the prefix `0x`, `0o` or
+/// `0b`. Underscores are ignored.
 fn is_number(text: &str) -> bool {
-    let plain = text.replace('_', "");
-    let (sign, digits) = match plain.strip_prefix(['+', '-']) {
-        Some(digits) => (&plain[..1], digits),
-        None => ("", plain.as_str()),
+    let cleaned = text.replace('_', "");
+    let (sign, digits) = match cleaned.strip_prefix(['+', '-']) {
+        Some(digits) => (&cleaned[..1], digits),
+        None => ("", cleaned.as_str()),
     };
-    let is_whole = |digits: &str, radix| {
+    let is_integer = |digits: &str, radix| {
         // A negative 64-bit number may be larger by one.
         !digits.starts_with(['+', '-'])
             && match (u64::from_str_radix(digits, radix), sign) {
@@ -49,16 +52,18 @@ fn is_number(text: &str) -> bool {
                 (Err(_), _) => false,
             }
     };
-    let based = digits.get(..2).map(str::to_ascii_lowercase);
-    match based.as_deref() {
-        Some("0x") => is_whole(&digits[2..], 16),
-        Some("0o") => is_whole(&digits[2..], 8),
-        Some("0b") => is_whole(&digits[2..], 2),
-        _ => is_float(&plain),
+
+    let radix_prefix = digits.get(..2).map(str::to_ascii_lowercase);
+    match radix_prefix.as_deref() {
+        Some("0x") => is_integer(&digits[2..], 16),
+        Some("0o") => is_integer(&digits[2..], 8),
+        Some("0b") => is_integer(&digits[2..], 2),
+        _ => is_float(&cleaned),
     }
 }
 
-/// Returns whether a text is a decimal number, with optional fraction and exponent, that fits into 64 bits.
+/// Returns whether a text is a decimal number, with optional fraction and exponent, that fits into
+/// 64 bits.
 fn is_float(text: &str) -> bool {
     let has_digits_only =
         text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
@@ -80,7 +85,7 @@ fn is_sexagesimal(text: &str) -> bool {
 }
 
 /// Returns whether a text is a date, or a date with a time.
-fn is_time(text: &str) -> bool {
+fn is_timestamp(text: &str) -> bool {
     let date_end = text.find(['T', 't', ' ']).unwrap_or(text.len());
     let (date, time) = text.split_at(date_end);
     let mut parts = date.split('-');
@@ -89,10 +94,12 @@ fn is_time(text: &str) -> bool {
     else {
         return false;
     };
-    let year = (year.len() == 4).then(|| small(year, 4)).flatten();
-    let (Some(year), Some(month), Some(day)) = (year, small(month, 2), small(day, 2)) else {
+    let year = (year.len() == 4).then(|| parse_digits(year, 4)).flatten();
+    let (Some(year), Some(month), Some(day)) = (year, parse_digits(month, 2), parse_digits(day, 2))
+    else {
         return false;
     };
+
     let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     let days = match month {
         2 => 28 + u32::from(is_leap),
@@ -100,23 +107,24 @@ fn is_time(text: &str) -> bool {
         1..=12 => 31,
         _ => 0,
     };
-    (1..=days).contains(&day) && (time.is_empty() || is_clock(time))
+    (1..=days).contains(&day) && (time.is_empty() || is_time_of_day(time))
 }
 
 /// Returns whether a text is a time after a date: `T12:30:00Z`, or ` 12:30:00` without a zone.
-fn is_clock(text: &str) -> bool {
-    let (mark, time) = text.split_at(1);
+fn is_time_of_day(text: &str) -> bool {
+    let (separator, time) = text.split_at(1);
     let zone = time.find(['Z', '+', '-']).map(|at| time.split_at(at));
     let time = match zone {
-        _ if mark == " " => time,
+        _ if separator == " " => time,
         Some((time, zone)) if zone == "Z" || is_offset(zone) => time,
         _ => return false,
     };
+
     let (clock, fraction) = time.split_once(['.', ',']).unwrap_or((time, "0"));
-    let mut parts = clock.split(':').map(|part| small(part, 2));
-    let most = [23, 59, 59];
+    let mut parts = clock.split(':').map(|part| parse_digits(part, 2));
+    let maxima = [23, 59, 59];
     let is_in_range =
-        most.iter().all(|most| parts.next().flatten().is_some_and(|part| part <= *most));
+        maxima.iter().all(|max| parts.next().flatten().is_some_and(|part| part <= *max));
     is_in_range
         && parts.next().is_none()
         && !fraction.is_empty()
@@ -127,16 +135,16 @@ fn is_clock(text: &str) -> bool {
 fn is_offset(text: &str) -> bool {
     let parts = text.strip_prefix(['+', '-']).and_then(|text| text.split_once(':'));
     parts.is_some_and(|(hours, minutes)| {
-        let is_small =
-            |text: &str, most| text.len() == 2 && small(text, 2).is_some_and(|n| n <= most);
-        is_small(hours, 24) && is_small(minutes, 60)
+        let is_in_range =
+            |text: &str, max| text.len() == 2 && parse_digits(text, 2).is_some_and(|n| n <= max);
+        is_in_range(hours, 24) && is_in_range(minutes, 60)
     })
 }
 
-/// Parses a number with at most `digits` digits.
-fn small(text: &str, digits: usize) -> Option<u32> {
+/// Parses a number with at most `max_digits` digits.
+fn parse_digits(text: &str, max_digits: usize) -> Option<u32> {
     let is_digits = text.bytes().all(|b| b.is_ascii_digit());
-    (is_digits && text.len() <= digits).then(|| text.parse().ok()).flatten()
+    (is_digits && text.len() <= max_digits).then(|| text.parse().ok()).flatten()
 }
 
 #[cfg(test)]
@@ -178,7 +186,7 @@ mod tests {
             "2026-11-28t06:15:02.123456+01:00",
             "18446744073709551615",
         ] {
-            assert!(!is_text(text), "{text}");
+            assert!(!reads_as_string(text), "{text}");
         }
         for text in [
             "yEs",
@@ -205,7 +213,7 @@ mod tests {
             "26-11-28",
             "1-2-3",
         ] {
-            assert!(is_text(text), "{text}");
+            assert!(reads_as_string(text), "{text}");
         }
     }
 }

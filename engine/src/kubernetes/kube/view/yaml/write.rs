@@ -6,7 +6,7 @@ use super::{super::number, order, scalar};
 use crate::kubernetes::kube::{Error, Fields, node::Node, object};
 
 /// Maximum length in bytes of a key that is on the same line as its value.
-const LONGEST_KEY: usize = 128;
+const MAX_INLINE_KEY_BYTES: usize = 128;
 
 /// The position of a value in a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum Place {
 
 /// Formats a value as YAML, with a line feed at the end.
 pub fn write(value: Value, place: Place) -> String {
-    written(&value.into(), place)
+    to_yaml(&value.into(), place)
 }
 
 /// Formats some fields of a stored object, which is faster than decoding it first.
@@ -32,28 +32,28 @@ pub(crate) fn write_stored(
     revision: i64,
     place: Place,
 ) -> Result<String, Error> {
-    Ok(written(&object::decode_node(value, fields, revision)?, place))
+    Ok(to_yaml(&object::decode_node(value, fields, revision)?, place))
 }
 
-fn written(value: &Node<'_>, place: Place) -> String {
+fn to_yaml(value: &Node<'_>, place: Place) -> String {
     let mut out = Writer { text: String::with_capacity(2048), column: 0 };
     match place {
-        Place::Document => node(&mut out, value, 0, true),
+        Place::Document => write_node(&mut out, value, 0, true),
         Place::Item => {
             out.push('-');
-            node(&mut out, value, 2, true);
+            write_node(&mut out, value, 2, true);
         }
     }
     out.text.push('\n');
     out.text
 }
 
-/// An object as a YAML document.
+/// Formats an object as a YAML document, like `kubectl get -o yaml`.
 pub fn yaml_document(object: Value) -> String {
     write(object, Place::Document)
 }
 
-/// The text so far.
+/// Collects the output, and tracks the column at which it ends.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     text: String,
@@ -67,13 +67,13 @@ impl Writer {
     }
 
     /// Appends a text without line feeds.
-    pub(super) fn text(&mut self, text: &str) {
+    pub(super) fn push_str(&mut self, text: &str) {
         self.text.push_str(text);
         self.column += if text.is_ascii() { text.len() } else { text.chars().count() };
     }
 
-    /// Like [`Writer::text`], for a text that is known to be ASCII.
-    pub(super) fn ascii(&mut self, text: &str) {
+    /// Like [`Writer::push_str`], for a text that is known to be ASCII.
+    pub(super) fn push_ascii(&mut self, text: &str) {
         self.text.push_str(text);
         self.column += text.len();
     }
@@ -84,14 +84,14 @@ impl Writer {
     }
 
     /// Starts a line with `indent` spaces.
-    pub(super) fn line(&mut self, indent: usize) {
+    pub(super) fn new_line(&mut self, indent: usize) {
         self.text.push('\n');
         self.column = 0;
-        self.fill(indent);
+        self.pad_to(indent);
     }
 
     /// Appends spaces up to a column.
-    fn fill(&mut self, column: usize) {
+    fn pad_to(&mut self, column: usize) {
         const SPACES: &str = "                                ";
         let mut missing = column.saturating_sub(self.column);
         self.column += missing;
@@ -105,85 +105,95 @@ impl Writer {
 
 /// Writes a value after a `-`, `?` or `:`, or at the beginning.
 ///
-/// Its lines are indented by `indent`. `is_compact` allows its first key or item on the current line.
-fn node(out: &mut Writer, value: &Node<'_>, indent: usize, is_compact: bool) {
+/// Its lines are indented by `indent`. `is_compact` allows its first key or item on the current
+/// line.
+fn write_node(out: &mut Writer, value: &Node<'_>, indent: usize, is_compact: bool) {
     match value {
         // These fields are already sorted, and their names never need quotes.
         Node::Struct(fields) if !fields.is_empty() => {
-            for (at, (name, value)) in fields.iter().enumerate() {
-                begin(out, indent, is_compact && at == 0);
-                out.ascii(name.text);
-                after_key(out, value, indent);
+            for (index, (name, value)) in fields.iter().enumerate() {
+                begin_entry(out, indent, is_compact && index == 0);
+                out.push_ascii(name.text);
+                write_after_key(out, value, indent);
             }
         }
         Node::Map(map) if !map.is_empty() => {
             let entries = map.iter().map(|(key, value)| (key.as_ref(), value)).collect();
-            for (at, (key, value)) in order::sort(entries).into_iter().enumerate() {
-                begin(out, indent, is_compact && at == 0);
-                entry(out, key, value, indent);
+            for (index, (key, value)) in order::sort(entries).into_iter().enumerate() {
+                begin_entry(out, indent, is_compact && index == 0);
+                write_entry(out, key, value, indent);
             }
         }
         Node::List(items) if !items.is_empty() => {
-            for (at, item) in items.iter().enumerate() {
-                begin(out, indent, is_compact && at == 0);
+            for (index, item) in items.iter().enumerate() {
+                begin_entry(out, indent, is_compact && index == 0);
                 out.push('-');
-                node(out, item, indent + 2, true);
+                write_node(out, item, indent + 2, true);
             }
         }
-        Node::Json(fields) => node(out, &Value::from(fields.clone()).into(), indent, is_compact),
+        Node::Json(fields) => {
+            write_node(out, &Value::from(fields.clone()).into(), indent, is_compact)
+        }
         other => {
             // A scalar that is the whole document has no space before it.
             if out.column > 0 {
                 out.push(' ');
             }
-            scalar(out, other, indent);
+            write_scalar(out, other, indent);
         }
     }
 }
 
-fn begin(out: &mut Writer, indent: usize, is_compact: bool) {
+/// Moves to where a key or an item begins: on the current line if `is_compact`, or else on a new
+/// one.
+fn begin_entry(out: &mut Writer, indent: usize, is_compact: bool) {
     if is_compact {
-        out.fill(indent);
+        out.pad_to(indent);
     } else {
-        out.line(indent);
+        out.new_line(indent);
     }
 }
 
-fn entry(out: &mut Writer, key: &str, value: &Node<'_>, indent: usize) {
-    if key.contains('\n') || key.len() > LONGEST_KEY {
+/// Writes a key and its value. A key that is long or has several lines needs YAML's explicit form,
+/// with `?` before it and `:` on a line of its own.
+fn write_entry(out: &mut Writer, key: &str, value: &Node<'_>, indent: usize) {
+    if key.contains('\n') || key.len() > MAX_INLINE_KEY_BYTES {
         out.push('?');
         out.push(' ');
-        scalar::text(out, key, indent + 2, false);
-        out.line(indent);
+        scalar::write_string(out, key, indent + 2, false);
+        out.new_line(indent);
         out.push(':');
-        return node(out, value, indent + 2, true);
+        return write_node(out, value, indent + 2, true);
     }
-    scalar::text(out, key, indent, true);
-    after_key(out, value, indent);
+    scalar::write_string(out, key, indent, true);
+    write_after_key(out, value, indent);
 }
 
-fn after_key(out: &mut Writer, value: &Node<'_>, indent: usize) {
+/// Writes the colon after a key, and the value.
+fn write_after_key(out: &mut Writer, value: &Node<'_>, indent: usize) {
     out.push(':');
-    // The items of a list are not indented relative to their key. Everything else is indented by two spaces.
+    // The items of a list are not indented relative to their key. Everything else is indented by
+    // two spaces.
     let is_list = matches!(value, Node::List(items) if !items.is_empty());
-    node(out, value, if is_list { indent } else { indent + 2 }, false);
+    write_node(out, value, if is_list { indent } else { indent + 2 }, false);
 }
 
-fn scalar(out: &mut Writer, value: &Node<'_>, indent: usize) {
+/// Writes a scalar, or an empty list or mapping.
+fn write_scalar(out: &mut Writer, value: &Node<'_>, indent: usize) {
     match value {
-        Node::Text(text) => scalar::text(out, text, indent, false),
-        Node::Number(number) => out.text(&shown(number)),
-        Node::Null => out.text("null"),
-        Node::Bool(true) => out.text("true"),
-        Node::Bool(false) => out.text("false"),
-        Node::List(_) => out.text("[]"),
-        Node::Struct(_) | Node::Map(_) | Node::Json(_) => out.text("{}"),
+        Node::Text(text) => scalar::write_string(out, text, indent, false),
+        Node::Number(number) => out.push_str(&format_number(number)),
+        Node::Null => out.push_str("null"),
+        Node::Bool(true) => out.push_str("true"),
+        Node::Bool(false) => out.push_str("false"),
+        Node::List(_) => out.push_str("[]"),
+        Node::Struct(_) | Node::Map(_) | Node::Json(_) => out.push_str("{}"),
     }
 }
 
-fn shown(number: &Number) -> String {
+fn format_number(number: &Number) -> String {
     match number.as_f64() {
-        Some(float) if number.is_f64() => number::sent(float),
+        Some(float) if number.is_f64() => number::after_round_trip(float),
         _ => number.to_string(),
     }
 }
@@ -201,7 +211,7 @@ mod tests {
         assert!(sorted.iter().map(|(name, ())| name).eq(names));
         for name in names {
             let mut out = Writer::default();
-            scalar::text(&mut out, name, 0, true);
+            scalar::write_string(&mut out, name, 0, true);
             assert_eq!(out.text, *name);
         }
     }
