@@ -20,7 +20,7 @@ use crate::{
     input::{datadir::MemberFiles, member::Options},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{MetaRecords, Store},
-    recovery::ledger::log_entries::{WalEntries, decode_request},
+    recovery::ledger::log_entries::WalEntries,
 };
 
 /// How many records and entries are read, and how many of their keys are kept.
@@ -163,7 +163,7 @@ impl Node {
 
 /// The writes that `entry` asks for.
 pub(super) fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
-    let Some(asked) = decode_request(entry) else { return Vec::new() };
+    let Some(asked) = entry.request() else { return Vec::new() };
     let write = |request: &Request, is_conditional| {
         let (key, value) = match request {
             Request::Put(put) => (&put.key, Some(Write::sum(&put.value))),
