@@ -1,4 +1,4 @@
-//! Alarms, which stop a cluster from accepting writes.
+//! Lists the alarms, which stop a cluster from accepting writes.
 
 use std::path::Path;
 
@@ -49,16 +49,24 @@ pub fn alarms(
         let alarms = listed
             .records
             .iter()
-            .map(|one| Alarm { member_id: MemberId(one.member_id), alarm: name(one.alarm) })
+            .map(|record| Alarm {
+                member_id: MemberId(record.member_id),
+                alarm: alarm_name(record.alarm),
+            })
             .collect();
         Ok(Alarms { alarms, findings: listed.findings })
     };
-    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
-        false
-    })
+    ask_about_few(
+        path,
+        &super::at::options_for_unversioned(path, reading, progress)?,
+        progress,
+        question,
+        |_| false,
+    )
 }
 
-fn name(alarm: i32) -> String {
+/// Returns etcd's name for an alarm type, or the number if the type is unknown.
+fn alarm_name(alarm: i32) -> String {
     match AlarmType::try_from(alarm) {
         Ok(AlarmType::None) => "NONE".to_owned(),
         Ok(AlarmType::Nospace) => "NOSPACE".to_owned(),

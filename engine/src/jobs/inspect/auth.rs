@@ -1,4 +1,4 @@
-//! Authentication settings, users and roles.
+//! Reads the authentication settings, users and roles.
 
 use std::path::Path;
 
@@ -68,7 +68,8 @@ pub struct Permission {
     /// The first key.
     #[serde(rename = "keyBase64", serialize_with = "base64")]
     pub key: Vec<u8>,
-    /// The end of the range, exclusive. Empty for a single key; one zero byte for all keys from `key` on.
+    /// The end of the range, exclusive. Empty for a single key; one zero byte for all keys from
+    /// `key` on.
     #[serde(rename = "rangeEndBase64", serialize_with = "base64")]
     pub range_end: Vec<u8>,
 }
@@ -99,20 +100,24 @@ pub fn auth(
             findings: findings.into_iter().flatten().collect(),
         })
     };
-    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
-        false
-    })
+    ask_about_few(
+        path,
+        &super::at::options_for_unversioned(path, reading, progress)?,
+        progress,
+        question,
+        |_| false,
+    )
 }
 
-fn text(bytes: &[u8]) -> String {
+fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 impl User {
     fn of(user: &authpb::User) -> Self {
         Self {
-            name: text(&user.name),
-            roles: user.roles.iter().map(|role| text(role)).collect(),
+            name: lossy_string(&user.name),
+            roles: user.roles.iter().map(|role| lossy_string(role)).collect(),
             password: !user.password.is_empty(),
             no_password: user.options.is_some_and(|options| options.no_password),
         }
@@ -122,7 +127,7 @@ impl User {
 impl Role {
     fn of(role: &authpb::Role) -> Self {
         let permissions = role.key_permission.iter().map(Permission::of).collect();
-        Self { name: text(&role.name), permissions }
+        Self { name: lossy_string(&role.name), permissions }
     }
 }
 

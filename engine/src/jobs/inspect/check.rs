@@ -21,7 +21,8 @@ pub struct Pages {
     pub path: PathBuf,
     /// Whether no damage was found.
     pub sound: bool,
-    /// Findings in bbolt's words: causes first, each with the number of findings that follow from it.
+    /// Findings in bbolt's words: causes first, each with the number of findings that follow from
+    /// it.
     #[serde(serialize_with = "finding::by_cause")]
     pub findings: Vec<Finding>,
 }

@@ -1,4 +1,4 @@
-//! Keys that differ between two inputs, or between two revisions of one input.
+//! Lists the keys that differ between two inputs, or between two revisions of one input.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ use crate::{
         Input, KeyName, Long, Record, Sink, StateRead, ask,
         reading::{ask::add_path_and_hint, json, sink::sink_error},
     },
-    keyspace::mvcc::{self, Difference as Compared, KeySpace},
+    keyspace::mvcc::{self, KeySpace},
     keyspace::schema::Store,
 };
 
@@ -22,7 +22,8 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// How data dirs are read. The options about the WAL do not apply to a file that is compared with a data dir.
+    /// How data dirs are read. The options about the WAL do not apply to a file that is compared
+    /// with a data dir.
     pub reading: member::Options,
     /// Revision of the first input; `None` for the latest.
     pub from: Option<i64>,
@@ -40,11 +41,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// Sets the `moments` of both sides for inputs of any kind, as [`at::select`](super::at::select) does. Set `reading` first.
-    /// Returns how each time became a revision.
+    /// Sets the `moments` of both sides for inputs of any kind, as
+    /// [`at::select`](super::at::select) does. Set `reading` first. Returns how each time became a
+    /// revision.
     ///
-    /// With [`Moment::Before`] for the first side and [`Moment::At`] for the second, no change between the two times is missed. If
-    /// no revision is certainly early enough, the side has the oldest one.
+    /// With [`Moment::Before`] for the first side and [`Moment::At`] for the second, no change
+    /// between the two times is missed. If no revision is certainly early enough, the side has the
+    /// oldest one.
     ///
     /// # Errors
     /// As [`at::at`](super::at::at).
@@ -56,19 +59,21 @@ impl Options {
         progress: &dyn Progress,
     ) -> Result<[Option<At>; 2], Error> {
         let readings = self.readings(before, after)?;
-        let select = |side: usize, path| {
+        let select_side = |side: usize, path| {
             let select =
                 |moment| select_as(path, &readings[side], (moment, Wanted::Earliest), progress);
             moments[side].map(select).transpose()
         };
-        let both = [select(0, before)?, select(1, after.unwrap_or(before))?];
-        [self.from, self.to] = both.each_ref().map(|side| side.as_ref().map(|it| it.revision));
-        let found = both.each_ref().map(|side| side.as_ref()?.at);
-        self.selected = both.map(|side| side.map(|it| it.reading));
-        Ok(found)
+        let selections = [select_side(0, before)?, select_side(1, after.unwrap_or(before))?];
+
+        [self.from, self.to] =
+            selections.each_ref().map(|side| side.as_ref().map(|it| it.revision));
+        let resolved_times = selections.each_ref().map(|side| side.as_ref()?.at);
+        self.selected = selections.map(|side| side.map(|it| it.reading));
+        Ok(resolved_times)
     }
 
-    /// The same, with a revision for each side that has only a moment.
+    /// Returns a copy of these options, with a revision for each side that has only a moment.
     pub(crate) fn at_moments(
         &self,
         before: &Path,
@@ -91,22 +96,31 @@ impl Options {
         Ok(options)
     }
 
-    /// Gives the options about the WAL to the input that has the better claim.
+    /// Returns the options for reading each side. If one input is more likely to have a WAL than
+    /// the other, only that one gets the options about the WAL.
     fn readings(&self, before: &Path, after: Option<&Path>) -> Result<[member::Options; 2], Error> {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
-        let [one, other] =
+        let [before_rank, after_rank] =
             [before, after].map(|path| LikelihoodOfHavingWal::of(path, &self.reading));
-        if self.reading.wal_dir.is_some() && one == other && one != LikelihoodOfHavingWal::File {
+        if self.reading.wal_dir.is_some()
+            && before_rank == after_rank
+            && before_rank != LikelihoodOfHavingWal::File
+        {
             let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
-        Ok([one < other, other < one].map(|yields| {
-            if yields { self.reading.with_only_file_access_options() } else { self.reading.clone() }
+        Ok([before_rank < after_rank, after_rank < before_rank].map(|is_outranked| {
+            if is_outranked {
+                self.reading.with_only_file_access_options()
+            } else {
+                self.reading.clone()
+            }
         }))
     }
 }
 
-/// Both sides and the numbers of differences. The differences themselves go to the sink, in key order.
+/// Both sides and the numbers of differences. The differences themselves go to the sink, in key
+/// order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Head {
@@ -131,7 +145,7 @@ impl Head {
     }
 }
 
-/// One side of the comparison.
+/// A side of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -157,7 +171,7 @@ pub struct Difference {
     #[serde(flatten)]
     pub key: KeyName,
     /// Whether the key was added, changed or removed.
-    #[serde(serialize_with = "word")]
+    #[serde(serialize_with = "serialize_change")]
     pub change: mvcc::Change,
     /// Whether the values differ, and not only revisions, version or lease.
     pub value_changed: bool,
@@ -171,7 +185,10 @@ pub struct Difference {
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-fn word<S: Serializer>(change: &mvcc::Change, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_change<S: Serializer>(
+    change: &mvcc::Change,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(change.as_str())
 }
 
@@ -185,11 +202,12 @@ pub struct Diff<S> {
     pub states: Vec<StateRead>,
 }
 
-/// Compares `before` with `after`, or two revisions of `before`. Calls `begin` to create a sink, and `render` to
-/// convert each difference for it.
+/// Compares `before` with `after`, or two revisions of `before`. Calls `begin` to create a sink,
+/// and `render` to convert each difference for it.
 ///
-/// By default each input is compared at its latest revision. Members of a running cluster are rarely at the same one: to see
-/// whether their histories differ, set `from` and `to` to a revision that both have.
+/// By default each input is compared at its latest revision. Members of a running cluster are
+/// rarely at the same one: to see whether their histories differ, set `from` and `to` to a revision
+/// that both have.
 ///
 /// ```no_run
 /// use etcdsnap_engine::{jobs::diff, progress::Silent};
@@ -204,8 +222,8 @@ pub struct Diff<S> {
 /// ```
 ///
 /// # Errors
-/// If an input cannot be read, a page or record is damaged, a revision is compacted or in the future, or the sink
-/// fails.
+/// If an input cannot be read, a page or record is damaged, a revision is compacted or in the
+/// future, or the sink fails.
 pub fn diff<T, S: Sink<T>>(
     before: &Path,
     after: Option<&Path>,
@@ -220,8 +238,8 @@ pub fn diff<T, S: Sink<T>>(
     Ok(Diff { answer, states })
 }
 
-/// Opens both inputs, or one for two revisions of it, and answers `question` about them. `options` must
-/// come from [`Options::at_moments`].
+/// Opens both inputs, or one for two revisions of it, and answers `question` about them. `options`
+/// must come from [`Options::at_moments`].
 ///
 /// # Errors
 /// If an input cannot be read, and the question's own errors.
@@ -233,15 +251,18 @@ pub(crate) fn ask_both<T>(
     question: impl Fn([One<'_, '_>; 2]) -> Result<T, Error>,
 ) -> Result<(T, Vec<StateRead>), Error> {
     let [first, second] = options.readings(before, after)?;
-    let side = |side: usize, reading, revision: Option<i64>| {
+    let side_options = |side: usize, reading, revision: Option<i64>| {
         let reading = options.selected[side].clone().unwrap_or_else(|| {
             member::Options { moment: options.moments[side], ..reading }
                 .at_revision(revision.unwrap_or_default())
         });
         reading.following_moment()
     };
-    let (first, second) = (side(0, first, options.from), side(1, second, options.to));
-    // Two moments of an archive may lie on either side of a compaction, so each is opened.
+    let (first, second) =
+        (side_options(0, first, options.from), side_options(1, second, options.to));
+
+    // A single input is opened only once, unless it is a continuous archive. Two moments of an
+    // archive may lie on either side of a compaction, so each is opened separately.
     if after.is_none()
         && first.to == second.to
         && !matches!(InputKind::of(before, &first), Ok(InputKind::ContinuousArchive))
@@ -251,22 +272,25 @@ pub(crate) fn ask_both<T>(
                 "both sides of the comparison are the same: specify a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
-        let both = first.with_job(|job| {
+        let reading = first.with_job(|job| {
             job.time_to_revision_warnings.extend_from_slice(&second.job.time_to_revision_warnings);
         });
-        let asked = ask(before, &both, progress, |input| {
-            let compare = || scan(input, before, progress, |side| question([side, side]));
+        let answered = ask(before, &reading, progress, |input| {
+            let compare = || with_key_space(input, before, progress, |side| question([side, side]));
             (!input.is_continuous_archive()).then(compare).transpose()
         })?;
-        if let Some(answer) = asked.answer {
-            return Ok((answer, vec![asked.state]));
+        if let Some(answer) = answered.answer {
+            return Ok((answer, vec![answered.state]));
         }
     }
+
     let after = after.unwrap_or(before);
     let first = ask(before, &first, progress, |first| {
         ask(after, &second, progress, |second| {
-            scan(first, before, progress, |one| {
-                scan(second, after, progress, |other| question([one, other]))
+            with_key_space(first, before, progress, |before_side| {
+                with_key_space(second, after, progress, |after_side| {
+                    question([before_side, after_side])
+                })
             })
         })
     })?;
@@ -274,9 +298,9 @@ pub(crate) fn ask_both<T>(
     Ok((second.answer, vec![second.state, first.state]))
 }
 
-/// Runs `job` on the key space of `input`, as [`Input::scan`] does. An error gets the name of this input here; otherwise
-/// the outer `ask` would add the other one's.
-fn scan<T>(
+/// Checks the pages of `input` and runs `job` on its key space. An error gets the path of this
+/// input here, because the outer `ask` would add the path of the other one.
+fn with_key_space<T>(
     input: &Input,
     path: &Path,
     progress: &dyn Progress,
@@ -291,7 +315,7 @@ fn scan<T>(
     result.map_err(|error| add_path_and_hint(input, error))?
 }
 
-/// One of the two inputs.
+/// The open key space of one side of the comparison.
 #[derive(Clone, Copy)]
 pub(crate) struct One<'c, 'a> {
     space: &'c KeySpace<'a>,
@@ -315,16 +339,17 @@ pub(crate) fn keys<'a>(
         progress,
     );
     let compared = compared.map_err(|error| about(error, before, after))?;
-    let side = |of: One<'_, '_>, revision| Side {
-        path: of.path.to_path_buf(),
+    let side = |input: One<'_, '_>, revision| Side {
+        path: input.path.to_path_buf(),
         revision,
-        compact_revision: of.space.compact_revision(),
-        committed: of.committed,
+        compact_revision: input.space.compact_revision(),
+        committed: input.committed,
     };
     let (from, to) = compared.revisions();
     Ok(([side(before, from), side(after, to)], compared))
 }
 
+/// Compares both sides, and passes each difference to a new sink.
 fn compare<T, S: Sink<T>>(
     sides: [One<'_, '_>; 2],
     options: &Options,
@@ -332,9 +357,9 @@ fn compare<T, S: Sink<T>>(
     render: impl Fn(Difference) -> T,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Long<Head, S>, Error> {
-    let (both, compared) = keys(sides, options, progress)?;
+    let (described_sides, compared) = keys(sides, options, progress)?;
     let ([before, after], counts) = (sides, compared.counts());
-    let [first, second] = both;
+    let [first, second] = described_sides;
     let head = Head {
         before: first,
         after: second,
@@ -343,35 +368,44 @@ fn compare<T, S: Sink<T>>(
         removed: counts.removed,
         equal: counts.equal,
     };
+
     let mut sink = begin(&head);
     for difference in compared.differences() {
         let difference = difference.map_err(|error| about(error, before, after))?;
-        let difference = Difference::of(&difference, options.values, before, after);
+        let difference = Difference::from_mvcc(&difference, options.values, before, after);
         sink.push(render(difference)).map_err(sink_error)?;
     }
     Ok(Long { head, sink })
 }
 
 impl Difference {
-    fn of(of: &Compared<'_>, values: bool, before: One<'_, '_>, after: One<'_, '_>) -> Self {
-        let record = |record: &mvcc::Record<'_>| Record::from_db_record(record, values);
-        let lacks = |side: One<'_, '_>, record: Option<&mvcc::Record<'_>>| {
+    fn from_mvcc(
+        compared: &mvcc::Difference<'_>,
+        with_values: bool,
+        before: One<'_, '_>,
+        after: One<'_, '_>,
+    ) -> Self {
+        let convert = |record: &mvcc::Record<'_>| Record::from_db_record(record, with_values);
+        let is_uncommitted = |side: One<'_, '_>, record: Option<&mvcc::Record<'_>>| {
             record.is_some_and(|record| side.committed.lacks(record.key.revision.main))
         };
         Self {
-            key: of.key.into(),
-            change: of.change,
-            value_changed: of.before.map(|one| one.kv.value) != of.after.map(|one| one.kv.value),
-            before: of.before.as_ref().map(record),
-            after: of.after.as_ref().map(record),
-            uncommitted: lacks(before, of.before.as_ref()) || lacks(after, of.after.as_ref()),
+            key: compared.key.into(),
+            change: compared.change,
+            value_changed: compared.before.map(|record| record.kv.value)
+                != compared.after.map(|record| record.kv.value),
+            before: compared.before.as_ref().map(convert),
+            after: compared.after.as_ref().map(convert),
+            uncommitted: is_uncommitted(before, compared.before.as_ref())
+                || is_uncommitted(after, compared.after.as_ref()),
         }
     }
 }
 
-/// Adds the input's path to an error about a revision, if it is clear which input it comes from.
+/// Adds a path to an error of the comparison. An error about a revision gets the path of the input
+/// whose revisions it quotes. Damage may be in either input, so it gets both paths.
 pub(crate) fn about(error: mvcc::Error, before: One<'_, '_>, after: One<'_, '_>) -> Error {
-    let about = |space: &KeySpace<'_>| match &error {
+    let comes_from = |space: &KeySpace<'_>| match &error {
         mvcc::Error::Compacted { compact_revision, current_revision, .. }
         | mvcc::Error::Future { compact_revision, current_revision, .. } => {
             *compact_revision == space.compact_revision()
@@ -379,11 +413,12 @@ pub(crate) fn about(error: mvcc::Error, before: One<'_, '_>, after: One<'_, '_>)
         }
         _ => false,
     };
-    let path = match (about(before.space), about(after.space)) {
+    let path = match (comes_from(before.space), comes_from(after.space)) {
         (true, _) => Some(before.path),
         (false, true) => Some(after.path),
         (false, false) => None,
     };
+
     let hint = (path.is_none() && error.is_damage()).then_some(Hint::VerifyAndSalvage);
     let error = Error::new(error);
     let error = match path {

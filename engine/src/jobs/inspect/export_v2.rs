@@ -50,7 +50,7 @@ pub struct V2Entry {
     pub expiration: Option<String>,
 }
 
-/// UTF-8 as text, other bytes as base64.
+/// Serializes UTF-8 as text, and other bytes as base64.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Bytes<'b> {
@@ -60,31 +60,31 @@ enum Bytes<'b> {
 }
 
 fn path_json<S: Serializer>(path: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    fields(["path", "pathBase64"], path, serializer)
+    text_or_base64_field(["path", "pathBase64"], path, serializer)
 }
 
 fn value_json<S: Serializer>(value: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
     match value {
-        Some(value) => fields(["value", "valueBase64"], value, serializer),
+        Some(value) => text_or_base64_field(["value", "valueBase64"], value, serializer),
         None => serializer.serialize_none(),
     }
 }
 
 /// Serializes one field, with the first name for UTF-8 and the second for other bytes.
-fn fields<S: Serializer>(
-    [text, other]: [&'static str; 2],
+fn text_or_base64_field<S: Serializer>(
+    [text_name, base64_name]: [&'static str; 2],
     bytes: &[u8],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let field = match std::str::from_utf8(bytes) {
-        Ok(value) => (text, Bytes::Text(value)),
-        Err(_) => (other, Bytes::Other(bytes)),
+        Ok(value) => (text_name, Bytes::Text(value)),
+        Err(_) => (base64_name, Bytes::Other(bytes)),
     };
     serializer.collect_map([field])
 }
 
-/// Lists every key and directory in the v2 store of the member at `path`. Calls `begin` to create a sink, and `render`
-/// to convert each entry for it.
+/// Lists every key and directory in the v2 store of the member at `path`. Calls `begin` to create a
+/// sink, and `render` to convert each entry for it.
 ///
 /// # Errors
 /// If the input cannot be read, is not a member with its WAL, or the sink fails.
@@ -95,11 +95,12 @@ pub fn export_v2<T, S: Sink<T>>(
     render: impl Fn(V2Entry) -> T,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
-    let question = |input: &Input| list(input, &render, &begin);
+    let question = |input: &Input| export_entries(input, &render, &begin);
     ask_about_few(path, reading, progress, question, |_| false)
 }
 
-fn list<T, S: Sink<T>>(
+/// Passes each entry of the member's v2 store to a new sink.
+fn export_entries<T, S: Sink<T>>(
     input: &Input,
     render: impl Fn(V2Entry) -> T,
     begin: impl Fn(&Head) -> S,
@@ -110,6 +111,7 @@ fn list<T, S: Sink<T>>(
         Error::new(Cause::Option(message.into())).at(path).hint(Hint::MemberWithLog)
     })?;
     let store = store.map_err(|error| Error::new(error).at(path))?;
+
     let end = input.wal().and_then(|wal| wal.end.clone());
     let head = Head { index: store.index(), auth: store.summary().auth, end };
     let mut sink = begin(&head);

@@ -14,7 +14,7 @@ use crate::{
     keyspace::schema::Store,
 };
 
-/// How the hash is computed.
+/// Selects the records to hash.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -40,7 +40,8 @@ pub struct HashKv {
 /// Computes etcd's HashKV.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, or the revision is compacted or in the future.
+/// If the input cannot be read, a page or record is damaged, or the revision is compacted or in the
+/// future.
 pub fn hashkv(
     path: &Path,
     options: &Options,

@@ -1,4 +1,4 @@
-//! The history of one key.
+//! Lists the changes of one key.
 
 use std::path::Path;
 
@@ -41,11 +41,11 @@ pub struct Options {
     pub no_values: bool,
     /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
     pub no_secrets: bool,
-    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
-    /// nearest base.
+    /// Include only the changes that may have been written at this time or later. A continuous
+    /// archive is then read from the nearest base.
     pub since: Option<Time>,
-    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
-    /// may then be a compacted one.
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has
+    /// them. A requested revision may then be a compacted one.
     pub past: bool,
 }
 
@@ -57,16 +57,18 @@ pub struct History {
     /// The key.
     #[serde(flatten)]
     pub key: KeyName,
-    /// The last revision that was included; 0, and `null` in JSON, if no record of the db can be read.
+    /// The last revision that was included; 0, and `null` in JSON, if no record of the db can be
+    /// read.
     #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
-    /// Revision of the last compaction; −1 if the history was never compacted. It is [`i64::MIN`], and `null` in JSON, if no
-    /// record of the db can be read.
+    /// Revision of the last compaction; −1 if the history was never compacted. It is [`i64::MIN`],
+    /// and `null` in JSON, if no record of the db can be read.
     #[serde(serialize_with = "min_as_null")]
     pub compact_revision: i64,
     /// Puts and deletions, in revision order.
     pub changes: Vec<Change>,
-    /// The changes from the WAL whose revision is not proven, in the order of the WAL.
+    /// The changes from the WAL whose revision cannot be determined with certainty, in the order of
+    /// the WAL.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unproven: Vec<Change>,
     /// Where the changes from the WAL begin; `None` if they were not requested, or there is no WAL.
@@ -91,7 +93,8 @@ impl History {
 /// Lists all changes of a key that compaction has left.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, or the revision is compacted or in the future.
+/// If the input cannot be read, a page or record is damaged, or the revision is compacted or in the
+/// future.
 pub fn history(
     path: &Path,
     options: &Options,
@@ -106,9 +109,12 @@ pub fn history(
     )?;
     let options = &Options { reading, revision, ..options.clone() };
     let revision = require_non_negative_revision(options.revision)?;
+
     let key = options.key.clone();
-    let wanted =
-        WantedChanges { since: options.since, ..WantedChanges::of_keys(move |one| one == key) };
+    let wanted = WantedChanges {
+        since: options.since,
+        ..WantedChanges::of_keys(move |candidate| candidate == key)
+    };
     let reading = options
         .reading
         .at_revision(revision)
@@ -116,16 +122,21 @@ pub fn history(
         .searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let in_db = nearest_revision_readable_from_db(input, &space, revision, options.past)?;
+        let db_revision = nearest_revision_readable_from_db(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
-        let scope = IndexScope::HistoryOfKey { key, revision: in_db };
+        let scope = IndexScope::HistoryOfKey { key, revision: db_revision };
         let index = input.index_for(scope, &reading, progress)?;
-        let keys = index.at(space.bucket().copied(), in_db)?;
+        let keys = index.at(space.bucket().copied(), db_revision)?;
         let records = keys.version_positions(key)?.filter_map(|position| keys.version_at(position));
-        let found = records.collect::<Result<Vec<_>, _>>()?;
+        let db_records = records.collect::<Result<Vec<_>, _>>()?;
 
-        let mut past =
-            WalHistory::read_if(options.past, input, &space, &|one| one == key, progress)?;
+        let mut past = WalHistory::read_if(
+            options.past,
+            input,
+            &space,
+            &|candidate| candidate == key,
+            progress,
+        )?;
         past.retain_range_deletions(|start, end| start <= key && is_before_range_end(key, end));
         let clock = Clock::shared(input, progress)?;
         let describer = ChangeDescriber {
@@ -137,23 +148,27 @@ pub fn history(
             shown_values: ShownValues::new(options.no_values, options.no_secrets),
         };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let listed = since.listed(
+        let filter = since.listed(
             options.since,
             revision,
             TimeCutoff::for_damaged_input(input, &reading, &clock),
         );
-        let mut merge = ChangeMerger::new(&past);
-        let mut versions = VersionGapDetector::new(space.compact_revision(), None);
-        let mut all = Vec::new();
-        for merged in merge.interleave_with(found).iter().chain(&merge.remaining_wal_changes()) {
-            let missing_versions = versions.count_versions_missing_before(merged);
-            if listed.includes(merged) {
-                all.push(Change { missing_versions, ..describer.describe(merged) });
+
+        let mut merger = ChangeMerger::new(&past);
+        let mut gap_detector = VersionGapDetector::new(space.compact_revision(), None);
+        let mut all_changes = Vec::new();
+        for merged in
+            merger.interleave_with(db_records).iter().chain(&merger.remaining_wal_changes())
+        {
+            let missing_versions = gap_detector.count_versions_missing_before(merged);
+            if filter.includes(merged) {
+                all_changes.push(Change { missing_versions, ..describer.describe(merged) });
             }
         }
-        let order = all.iter().map(Change::has_revision).collect();
-        let (changes, unproven) = all.into_iter().partition(Change::has_revision);
-        let searched = SearchedRevisions::for_request(input, &space, revision, in_db);
+
+        let order = all_changes.iter().map(Change::has_revision).collect();
+        let (changes, unproven) = all_changes.into_iter().partition(Change::has_revision);
+        let searched = SearchedRevisions::for_request(input, &space, revision, db_revision);
         let history = History {
             key: KeyName(options.key.clone()),
             revision: searched.revision,

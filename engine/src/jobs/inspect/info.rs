@@ -23,8 +23,9 @@ use crate::{
     recovery::diagnose::StartOutcome,
 };
 
-/// A description of an input. Optional fields are `None` if the input does not contain the information. This is
-/// serialized without [`Answered`], and therefore has its own fields about committed entries.
+/// A description of an input. Optional fields are `None` if the input does not contain the
+/// information. This is serialized without [`Answered`], and therefore has its own fields about
+/// committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -61,7 +62,8 @@ pub struct Info {
     pub cluster_version: Option<String>,
     /// Target version of a downgrade in progress.
     pub downgrade: Option<String>,
-    /// Whether each tested server version starts: on a data dir as it is, or on a data dir restored from a file.
+    /// Whether each tested server version starts: on a data dir as it is, or on a data dir restored
+    /// from a file.
     pub servers: Vec<Server>,
     /// Raft index of the first entry in the WAL.
     pub wal_first_index: Option<u64>,
@@ -78,7 +80,8 @@ pub struct Info {
     pub entries_uncommitted: u64,
     /// The latest revision that is known to be committed.
     pub revision_committed: Option<i64>,
-    /// Start times of the members' servers, as far as requests or leases show them, in ascending order.
+    /// Start times of the members' servers, as far as requests or leases show them, in ascending
+    /// order.
     pub starts: Vec<Start>,
     /// The etcd release line whose rules were used to apply the WAL.
     pub written_by: Option<String>,
@@ -124,16 +127,18 @@ pub struct Server {
 }
 
 impl Info {
-    /// Returns whether the described state is undamaged. Damage to a db that the WAL has replaced does not count.
+    /// Returns whether the described state is undamaged. Damage to a db that the WAL has replaced
+    /// does not count.
     pub fn is_sound(&self) -> bool {
-        let replaced = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
-        self.findings
-            .iter()
-            .all(|finding| finding.severity != Severity::Damage || replaced.contains(&finding.code))
+        let replaceable_damage =
+            [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
+        self.findings.iter().all(|finding| {
+            finding.severity != Severity::Damage || replaceable_damage.contains(&finding.code)
+        })
     }
 }
 
-/// What can be read of an input that may be damaged.
+/// The readable part of the description of an input that may be damaged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadableInfo {
@@ -179,7 +184,7 @@ pub fn info(
         let gathered = gather(input, reading, progress)?;
         gathered.first_damage.map_or(Ok(gathered.readable.info), Err)
     };
-    let reading = super::at::exactly(path, reading, progress)?;
+    let reading = super::at::options_for_unversioned(path, reading, progress)?;
     ask_about_few(
         path,
         &reading.with_needed_content(NeededContent::Records).without_hash_check(),
@@ -200,7 +205,7 @@ pub fn readable_info(
 ) -> Result<Answered<ReadableInfo>, Error> {
     let question = |input: &Input| Ok(gather(input, reading, progress)?.readable);
     let has_met_damage = |readable: &ReadableInfo| !readable.unknown.is_empty();
-    let reading = super::at::exactly(path, reading, progress)?;
+    let reading = super::at::options_for_unversioned(path, reading, progress)?;
     ask_about_few(
         path,
         &reading.with_needed_content(NeededContent::Records).without_hash_check(),

@@ -1,4 +1,4 @@
-//! The keys that exist at a revision, and their values.
+//! Lists the keys that exist at a revision, and their values.
 
 use std::{collections::HashSet, io, path::Path};
 
@@ -21,8 +21,9 @@ use crate::{
     },
 };
 
-/// If the keys and values of an answer have more bytes, a compressed snapshot is read by its outline instead of its index.
-const INDEXED_BYTES: u64 = 64 << 20;
+/// Maximum size of the keys and values in an answer from the key index of a compressed snapshot. A
+/// larger answer is read by a scan of the whole snapshot.
+const MAX_INDEXED_BYTES: u64 = 64 << 20;
 
 /// Selects the keys.
 #[derive(Clone, Debug, Default)]
@@ -40,14 +41,14 @@ pub struct Options {
     pub keys_only: bool,
     /// Whether to count the keys without listing them.
     pub count_only: bool,
-    /// Whether to read one key from the WAL if the revision is compacted. The job fails unless the files prove the answer.
-    /// Revisions and the version of the key are 0 if they are not proven.
+    /// Whether to read one key from the WAL if the revision is compacted. The job fails unless the
+    /// files prove the answer. Revisions and the version of the key are 0 if they are not proven.
     pub past: bool,
 }
 
 impl Options {
-    /// How many keys are listed at most.
-    fn listed(&self) -> usize {
+    /// Returns the maximum number of keys to list.
+    fn max_listed(&self) -> usize {
         match usize::try_from(self.limit) {
             _ if self.count_only => 0,
             Ok(0) | Err(_) => usize::MAX,
@@ -56,7 +57,7 @@ impl Options {
     }
 
     fn head(&self, revision: i64, count: usize) -> Head {
-        Head { revision, more: !self.count_only && count > self.listed(), count }
+        Head { revision, more: !self.count_only && count > self.max_listed(), count }
     }
 }
 
@@ -70,9 +71,10 @@ pub enum Which {
 }
 
 impl Which {
+    /// Returns whether `key` is selected.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
         match self {
-            Self::Key(own) => key == own,
+            Self::Key(selected) => key == selected,
             Self::Prefix(prefix) => key.starts_with(prefix),
         }
     }
@@ -89,7 +91,8 @@ impl Default for Which {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Head {
-    /// The latest revision of the store, whichever revision was requested; 0 if no record of the db can be read.
+    /// The latest revision of the store, whichever revision was requested; 0 if no record of the db
+    /// can be read.
     pub revision: i64,
     /// Whether the limit cut off some keys.
     pub more: bool,
@@ -100,8 +103,8 @@ pub struct Head {
 /// Lists keys in order. Calls `begin` to create a sink, and `render` to convert each key for it.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the future, or the sink
-/// fails.
+/// If the input cannot be read, a page or record is damaged, the revision is compacted or in the
+/// future, or the sink fails.
 pub fn keys<T, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -118,12 +121,14 @@ pub fn keys<T, S: Sink<T>>(
     )?;
     let options = &Options { reading, revision, ..options.clone() };
     require_non_negative_revision(options.revision)?;
-    // A `Reader` would have to open and decrypt the file again for this shortcut.
+
+    // A compressed snapshot may be able to answer from its key index. A `Reader` would have to open
+    // and decrypt the file again for this shortcut.
     let indexed = match options.reading.is_open_and_still_compressed(path) || options.past {
         true => None,
         false => {
             ask_without_decompressing(path, &options.reading, progress, |container, facts, _| {
-                by_index(container, facts, options)
+                read_by_index(container, facts, options)
             })?
         }
     };
@@ -132,9 +137,10 @@ pub fn keys<T, S: Sink<T>>(
         found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(sink_error)?;
         return Ok(Answered { answer: Long { head, sink }, committed, state });
     }
+
     let question = |input: &Input| {
         let mut sink = None;
-        let head = list(input, options, progress, &mut |head, kv| {
+        let head = list_keys(input, options, progress, &mut |head, kv| {
             sink.get_or_insert_with(|| begin(head)).push(render(kv)).map_err(sink_error)
         })?;
         Ok(Long { sink: sink.unwrap_or_else(|| begin(&head)), head })
@@ -146,7 +152,8 @@ pub fn keys<T, S: Sink<T>>(
             "past versions can only be read for one key, not for a prefix".into(),
         )
         .into()),
-        // If the key is absent, a damaged record may have hidden it, so all records must be verified.
+        // If the key is absent, a damaged record may have hidden it, so all records must be
+        // verified.
         Which::Key(_) if !options.past => {
             let is_absent = |answer: &Long<Head, S>| answer.head.count == 0;
             ask_about_few(path, &reading, progress, question, is_absent)
@@ -160,9 +167,10 @@ pub fn keys<T, S: Sink<T>>(
     }
 }
 
-/// Reads only the chunks that hold the keys. Returns `None` if the index cannot answer: the revision is an earlier one,
-/// the answer is too long, or a part that it needs is damaged.
-fn by_index(
+/// Answers from the key index of a compressed snapshot, and reads only the chunks that hold the
+/// keys. Returns `None` if the index cannot answer: the revision is an earlier one, the answer is
+/// too long, or a part that it needs is damaged.
+fn read_by_index(
     container: &Container,
     facts: &Facts,
     options: &Options,
@@ -170,101 +178,108 @@ fn by_index(
     if ![0, facts.revision].contains(&options.revision) {
         return Ok(None);
     }
-    let (Which::Key(from) | Which::Prefix(from)) = &options.which;
+
+    let (Which::Key(first_key) | Which::Prefix(first_key)) = &options.which;
     let is_wanted = |key: &[u8]| options.which.has(key);
-    let (mut records, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
-    let is_whole = container.keys(from, |entry| {
+    let (mut record_ranges, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
+    let is_index_intact = container.keys(first_key, |entry| {
         if !is_wanted(entry.key) {
             return false;
         }
         count += 1;
-        if count <= options.listed() {
-            let whole = entry.record.end - entry.record.start;
-            let kept = if options.keys_only && whole <= INDEXED_BYTES {
+        if count <= options.max_listed() {
+            let record_bytes = entry.record.end - entry.record.start;
+            let kept_bytes = if options.keys_only && record_bytes <= MAX_INDEXED_BYTES {
                 entry.key.len() as u64
             } else {
-                whole
+                record_bytes
             };
-            bytes = bytes.saturating_add(kept).saturating_add(size_of::<KeyValue>() as u64);
-            records.push(entry.record.clone());
+            bytes = bytes.saturating_add(kept_bytes).saturating_add(size_of::<KeyValue>() as u64);
+            record_ranges.push(entry.record.clone());
         }
-        bytes <= INDEXED_BYTES
+        bytes <= MAX_INDEXED_BYTES
     })?;
-    if !is_whole || bytes > INDEXED_BYTES {
+    if !is_index_intact || bytes > MAX_INDEXED_BYTES {
         return Ok(None);
     }
-    let found = container.pieces(&records, |record| {
+
+    let found = container.pieces(&record_ranges, |record| {
         let kv = KeyValueRef::decode(record).ok().filter(|kv| is_wanted(kv.key))?;
         Some(KeyValue::copy_from(&kv, !options.keys_only))
     })?;
     Ok(found.map(|found| (options.head(facts.revision, count), found)))
 }
 
-/// Calls `each` for the selected keys, in order.
-fn list(
+/// Calls `emit` for the selected keys, in order. A single key is looked up in the WAL if the db
+/// cannot be read at the revision, or may have lost the key's record.
+fn list_keys(
     input: &Input,
     options: &Options,
     progress: &dyn Progress,
-    each: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
+    emit: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
 ) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
-    let in_db = nearest_revision_readable_from_db(input, &space, options.revision, options.past)?;
+    let db_revision =
+        nearest_revision_readable_from_db(input, &space, options.revision, options.past)?;
     let (scope, range) = match &options.which {
         Which::Key(key) => {
-            (IndexScope::HistoryOfKey { key, revision: in_db }, KeyRange::single_key(key))
+            (IndexScope::HistoryOfKey { key, revision: db_revision }, KeyRange::single_key(key))
         }
         Which::Prefix(prefix) => {
-            (IndexScope::AllKeys { revision: in_db }, KeyRange::with_prefix(prefix))
+            (IndexScope::AllKeys { revision: db_revision }, KeyRange::with_prefix(prefix))
         }
     };
     let index = input.index_for(scope, &options.reading, progress)?;
-    let keys = index.at(space.bucket().copied(), in_db)?;
+    let keys = index.at(space.bucket().copied(), db_revision)?;
 
     let newest = if input.is_wal_only() { 0 } else { space.current_revision() };
     let needs_proof = options.past && input.has_holes() && input.wal().is_some();
     if let Which::Key(key) = &options.which
         && options.revision != 0
-        && (options.revision != in_db || needs_proof)
+        && (options.revision != db_revision || needs_proof)
     {
-        let past = WalHistory::read(input, &space, &|one| one == key, progress)?;
-        let stored = if options.revision <= in_db { keys.get(key)? } else { None };
+        let past = WalHistory::read(input, &space, &|candidate| candidate == key, progress)?;
+        let stored = if options.revision <= db_revision { keys.get(key)? } else { None };
         let mut stored = stored.filter(|record| input.is_proven_up_to(record, options.revision));
         if let Some(record) = stored.as_mut().filter(|it| input.proof_of(it) != Proof::Proven) {
             (record.kv.version, record.kv.create_revision) = (0, 0);
         }
         let found = past.value_at(key, options.revision, stored)?;
         let head = options.head(newest, usize::from(found.is_some()));
-        for record in found.iter().take(options.listed()) {
-            each(&head, KeyValue::copy_from(&record.kv, !options.keys_only))?;
+        for record in found.iter().take(options.max_listed()) {
+            emit(&head, KeyValue::copy_from(&record.kv, !options.keys_only))?;
         }
         return Ok(head);
     }
 
-    let places = range.positions_in_index(&keys)?;
-    let head = options.head(newest, keys.count(places.clone()));
+    let positions = range.positions_in_index(&keys)?;
+    let head = options.head(newest, keys.count(positions.clone()));
+
+    // Salvage may only have assumed the values of some keys. Those keys are marked in the answer.
     let mut assumed_keys = HashSet::new();
     if input.losses().is_some() {
-        for record in keys.records(places.clone()).take(options.listed()) {
+        for record in keys.records(positions.clone()).take(options.max_listed()) {
             let record = record?;
             let is_assumed = input.proof_of(&record) >= Proof::ValueAssumed;
             assumed_keys.extend(is_assumed.then_some(record.kv.key));
         }
     }
-    let mut each = |head: &Head, kv: KeyValue| {
-        each(head, KeyValue { assumed: assumed_keys.contains(kv.key.as_slice()), ..kv })
+
+    let mut emit = |head: &Head, kv: KeyValue| {
+        emit(head, KeyValue { assumed: assumed_keys.contains(kv.key.as_slice()), ..kv })
     };
-    let mut records = keys.records(places).take(options.listed());
+    let mut records = keys.records(positions).take(options.max_listed());
 
     let values = input.values();
     if options.keys_only {
         for record in records {
-            each(&head, copy_without_value(record?, values))?;
+            emit(&head, copy_without_value(record?, values))?;
         }
     } else {
         while let Some(batch) =
             copy_batch(&mut records, values, values.copy_batch_bytes(), progress)?
         {
-            batch.into_iter().try_for_each(|kv| each(&head, kv))?;
+            batch.into_iter().try_for_each(|kv| emit(&head, kv))?;
         }
     }
     Ok(head)

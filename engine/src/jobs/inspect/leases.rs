@@ -1,4 +1,4 @@
-//! Leases and the keys attached to them.
+//! Lists the leases and the keys attached to them.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -52,26 +52,27 @@ pub fn leases(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Leases>, Error> {
-    ask(path, &super::at::exactly(path, reading, progress)?, progress, |input| {
+    ask(path, &super::at::options_for_unversioned(path, reading, progress)?, progress, |input| {
         let view = input.view(None, progress)?;
         let store = Store::new(input.db()?);
-        let mut attached: BTreeMap<i64, Vec<KeyName>> = BTreeMap::new();
+        let mut keys_by_lease: BTreeMap<i64, Vec<KeyName>> = BTreeMap::new();
         for key in view.keys(b"") {
             if let Some(record) = view.get(key)?
                 && record.kv.lease != 0
             {
-                attached.entry(record.kv.lease).or_default().push(KeyName(key.to_vec()));
+                keys_by_lease.entry(record.kv.lease).or_default().push(KeyName(key.to_vec()));
             }
         }
+
         let listed = small::leases(&store)?;
         let leases = listed
             .records
             .iter()
-            .map(|one| Lease {
-                id: one.id,
-                ttl: one.ttl,
-                remaining_ttl: one.remaining_ttl,
-                keys: attached.remove(&one.id).unwrap_or_default(),
+            .map(|lease| Lease {
+                id: lease.id,
+                ttl: lease.ttl,
+                remaining_ttl: lease.remaining_ttl,
+                keys: keys_by_lease.remove(&lease.id).unwrap_or_default(),
             })
             .collect();
         Ok(Leases { leases, findings: listed.findings })

@@ -1,4 +1,4 @@
-//! All changes, in revision order.
+//! Lists the changes of all keys in revision order.
 
 use std::{collections::VecDeque, path::Path};
 
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Number of changes that are converted in parallel before the sink gets them.
-const BATCH: usize = 4096;
+const BATCH_SIZE: usize = 4096;
 
 /// Selects the changes.
 #[derive(Clone, Debug, Default)]
@@ -46,11 +46,11 @@ pub struct Options {
     pub no_values: bool,
     /// Whether to omit the values of Kubernetes Secrets, and to mark each omission.
     pub no_secrets: bool,
-    /// Include only the changes that may have been written at this time or later. A continuous archive is then read from the
-    /// nearest base.
+    /// Include only the changes that may have been written at this time or later. A continuous
+    /// archive is then read from the nearest base.
     pub since: Option<Time>,
-    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has them. A requested revision
-    /// may then be a compacted one.
+    /// Whether to add the changes that compaction has removed from the db, as far as the WAL has
+    /// them. A requested revision may then be a compacted one.
     pub past: bool,
     /// List only this many changes, the last ones.
     pub tail: Option<usize>,
@@ -66,12 +66,13 @@ pub struct Head {
     pub wal: Option<WalPeriod>,
 }
 
-/// Lists the changes in revision order. Calls `begin` to create a sink, and `render`, from several threads at once, to
-/// convert each change for it. With [`Options::past`], some changes may [lack a revision](Change::has_revision).
+/// Lists the changes in revision order. Calls `begin` to create a sink, and `render`, from several
+/// threads at once, to convert each change for it. With [`Options::past`], some changes may [lack a
+/// revision](Change::has_revision).
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, a revision is compacted or in the future, or the sink
-/// fails.
+/// If the input cannot be read, a page or record is damaged, a revision is compacted or in the
+/// future, or the sink fails.
 pub fn log<T: Send, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -79,10 +80,11 @@ pub fn log<T: Send, S: Sink<T>>(
     render: impl Fn(Change) -> T + Sync,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
-    let (last, reach) = (options.span.to, at::Reach::ChangesInWal(options.past));
+    let (last_revision, reach) = (options.span.to, at::Reach::ChangesInWal(options.past));
     let (reading, revision) =
-        at::resolve(path, &options.reading, last.unwrap_or_default(), reach, progress)?;
-    let span = Span { to: if revision > 0 { Some(revision) } else { last }, ..options.span };
+        at::resolve(path, &options.reading, last_revision.unwrap_or_default(), reach, progress)?;
+    let span =
+        Span { to: if revision > 0 { Some(revision) } else { last_revision }, ..options.span };
     let options = &Options { reading, span, ..options.clone() };
 
     if let (Some(from), Some(to)) = (options.span.from, options.span.to)
@@ -107,31 +109,35 @@ pub fn log<T: Send, S: Sink<T>>(
         // Each change carries the findings, so the check must end before the first one is listed.
         let space =
             input.check_checksum_during(&reading, progress, || input.key_space(progress))?;
-        let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
-        let mut past = WalHistory::read_if(options.past, input, &space, &has_key, progress)?;
+        let is_selected = |key: &[u8]| has_prefix(key, &options.prefix);
+        let mut past = WalHistory::read_if(options.past, input, &space, &is_selected, progress)?;
         let prefix = options.prefix.as_slice();
         past.retain_range_deletions(|start, end| {
-            has_key(start) || start <= prefix && is_before_range_end(prefix, end)
+            is_selected(start) || start <= prefix && is_before_range_end(prefix, end)
         });
+
         let head = Head { compact_revision: space.compact_revision(), wal: past.period };
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let state = StateRead::of_query(input, &reading);
         let findings = [state.findings(), since.findings.clone()].concat();
-        // The later of two beginnings counts, and an archive was only read from there.
+
+        // If both a first revision and a time are given, the later one counts. A continuous archive
+        // was only read from there on.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);
         let span = db_span(input, &space, &Span { from, to }, options.past)?;
         let until = TimeCutoff::for_damaged_input(input, &reading, &clock);
-        let mut rows = Rows {
-            listed: ChangeFilter {
+        let mut rows = PendingRows {
+            filter: ChangeFilter {
                 first_revision: since.first.max(from.unwrap_or_default()),
                 ..since.listed(options.since, to.unwrap_or_default(), until)
             },
-            versions: VersionGapDetector::new(head.compact_revision, span.from),
+            gap_detector: VersionGapDetector::new(head.compact_revision, span.from),
             tail: options.tail,
             waiting: VecDeque::new(),
         };
+
         let describer = ChangeDescriber {
             input,
             commit_status: committed,
@@ -148,28 +154,31 @@ pub fn log<T: Send, S: Sink<T>>(
                 ..describer.describe(merged)
             })
         };
-        let mut push = |made: Vec<T>| {
-            made.into_iter().try_for_each(|made| sink.push(made)).map_err(sink_error)
+        let mut push = |rendered: Vec<T>| {
+            rendered.into_iter().try_for_each(|rendered| sink.push(rendered)).map_err(sink_error)
         };
-        let mut merge = ChangeMerger::new(&past);
+
+        let mut merger = ChangeMerger::new(&past);
         changes(
             &space,
             &span,
             progress,
             |records| {
-                let is_wanted = |record: &Record<'_>| has_key(record.kv.key);
+                let is_wanted = |record: &Record<'_>| is_selected(record.kv.key);
                 records.filter(|record| record.as_ref().map_or(true, is_wanted)).collect()
             },
             |records: Vec<Record<'_>>| {
-                // Only one thread can follow the versions, so the others convert the previous rows meanwhile.
+                // Versions must be tracked in order by one thread, so the others convert the
+                // previous rows meanwhile.
                 let ready = rows.take_ready();
-                let add = || rows.add(merge.interleave_with(records));
-                let ((), made) = parallel::join(add, || parallel::map(&ready, convert));
-                push(made)
+                let add = || rows.add(merger.interleave_with(records));
+                let ((), rendered) = parallel::join(add, || parallel::map(&ready, convert));
+                push(rendered)
             },
         )?;
-        rows.add(merge.remaining_wal_changes());
-        for batch in rows.waiting.make_contiguous().chunks(BATCH) {
+
+        rows.add(merger.remaining_wal_changes());
+        for batch in rows.waiting.make_contiguous().chunks(BATCH_SIZE) {
             push(parallel::map(batch, convert))?;
         }
         Ok((Long { head, sink }, since))
@@ -177,7 +186,7 @@ pub fn log<T: Send, S: Sink<T>>(
     .map(Since::noted)
 }
 
-/// Returns the revisions of the db that a list of `span` needs.
+/// Returns the revisions that must be read from the db to list the changes in `span`.
 fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Result<Span, Error> {
     let to =
         span.to.map(|to| nearest_revision_readable_from_db(input, space, to, past)).transpose()?;
@@ -197,27 +206,31 @@ fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Resu
 type Row<'p, 'a> = (MergedChange<'p, 'a>, u64);
 
 /// The changes that wait for the sink.
-struct Rows<'p, 'a> {
-    listed: ChangeFilter,
-    versions: VersionGapDetector<'a>,
+struct PendingRows<'p, 'a> {
+    filter: ChangeFilter,
+    gap_detector: VersionGapDetector<'a>,
     tail: Option<usize>,
     waiting: VecDeque<Row<'p, 'a>>,
 }
 
-impl<'p, 'a> Rows<'p, 'a> {
-    /// Removes the rows that are certain to be listed. With `tail`, that is only known after the last change.
+impl<'p, 'a> PendingRows<'p, 'a> {
+    /// Removes the rows that are certain to be listed. With `tail`, that is only known after the
+    /// last change.
     fn take_ready(&mut self) -> Vec<Row<'p, 'a>> {
         if self.tail.is_some() { Vec::new() } else { std::mem::take(&mut self.waiting).into() }
     }
 
+    /// Queues the `changes` that pass the filter, and keeps only the last `tail` of them. Records
+    /// of the db that are not listed still count for the detection of missing versions.
     fn add(&mut self, changes: Vec<MergedChange<'p, 'a>>) {
         for change in changes {
-            let is_listed = self.listed.includes(&change);
-            // If the db is read from a later revision than the WAL, the distance would look like missing versions.
+            let is_listed = self.filter.includes(&change);
+            // If the db is read from a later revision than the WAL, the distance would look like
+            // missing versions.
             if !change.is_in_db && !is_listed {
                 continue;
             }
-            let missing = self.versions.count_versions_missing_before(&change);
+            let missing = self.gap_detector.count_versions_missing_before(&change);
             if is_listed {
                 self.waiting.push_back((change, missing));
             }

@@ -1,4 +1,4 @@
-//! The members of the cluster that the database lists.
+//! Lists the members of the cluster that the database records.
 
 use std::path::Path;
 
@@ -17,12 +17,14 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Members {
-    /// Members, ascending by id. In a database of 3.5 or older, these may include members that were removed long ago.
+    /// Members, ascending by id. In a database of 3.5 or older, these may include members that were
+    /// removed long ago.
     pub members: Vec<Member>,
     /// Ids of removed members, which etcd never reuses.
     pub removed: Vec<MemberId>,
-    /// Raft's configuration by the log and its snapshot, as a server has it. For a db without its log, the copy in the db,
-    /// which is out of date after a restore; `None` before 3.5, which stores no copy.
+    /// Raft's configuration according to the WAL and the raft snapshot, as a server would load it.
+    /// For a db without a WAL, this is the copy in the db, which is out of date after a restore;
+    /// `None` before 3.5, which stores no copy.
     pub conf_state: Option<ConfState>,
     /// Records that cannot be decoded.
     #[serde(skip)]
@@ -78,9 +80,13 @@ pub fn members(
             findings: [members.findings, removed.findings].concat(),
         })
     };
-    ask_about_few(path, &super::at::exactly(path, reading, progress)?, progress, question, |_| {
-        false
-    })
+    ask_about_few(
+        path,
+        &super::at::options_for_unversioned(path, reading, progress)?,
+        progress,
+        question,
+        |_| false,
+    )
 }
 
 impl Member {

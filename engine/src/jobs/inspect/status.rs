@@ -1,4 +1,4 @@
-//! Statistics of a snapshot, like those of `etcdutl snapshot status`.
+//! Computes the statistics of a snapshot, like those of `etcdutl snapshot status`.
 
 use std::path::Path;
 
@@ -47,11 +47,12 @@ pub struct Status {
     pub kind: Kind,
 }
 
-/// Checks the page tree and computes the statistics. A damaged freelist or meta page header does not prevent this,
-/// because all data is still readable. A wrong checksum is a finding of the answer's state.
+/// Checks the page tree and computes the statistics. A damaged freelist or meta page header does
+/// not prevent this, because all data is still readable. A wrong checksum is a finding of the
+/// answer's state.
 ///
-/// The statistics of a compressed snapshot come from its manifest, if all checksums of the file are right. In an object
-/// store, only the ends of the file are read.
+/// The statistics of a compressed snapshot come from its manifest, if all checksums of the file are
+/// right. In an object store, only the ends of the file are read.
 ///
 /// # Errors
 /// If the input cannot be read or a record is damaged.
@@ -61,35 +62,37 @@ pub fn status(
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
     let (reading, _) = &at::resolve(path, reading, 0, at::Reach::Db, progress)?;
-    let stated = ask_without_decompressing(path, reading, progress, |container, facts, kind| {
-        if reading.moment.is_some() {
-            return Ok(None);
-        }
-        let status = Status {
-            hash: facts.hash,
-            revision: facts.last_record,
-            total_key: facts.total_key,
-            total_size: facts.total_size,
-            version: facts.storage_version.clone(),
-            entries: facts.entries,
-            compact_revision: facts.compact_revision,
-            kind,
-        };
-        let is_trusted = is_url(path) || container.check(progress)?.findings.is_empty();
-        Ok(is_trusted.then_some(Checked { findings: Vec::new(), status: Some(status) }))
-    })?;
-    if let Some(stated) = stated {
-        return Ok(stated);
+    let from_manifest =
+        ask_without_decompressing(path, reading, progress, |container, facts, kind| {
+            if reading.moment.is_some() {
+                return Ok(None);
+            }
+            let status = Status {
+                hash: facts.hash,
+                revision: facts.last_record,
+                total_key: facts.total_key,
+                total_size: facts.total_size,
+                version: facts.storage_version.clone(),
+                entries: facts.entries,
+                compact_revision: facts.compact_revision,
+                kind,
+            };
+            let is_trusted = is_url(path) || container.check(progress)?.findings.is_empty();
+            Ok(is_trusted.then_some(Checked { findings: Vec::new(), status: Some(status) }))
+        })?;
+    if let Some(from_manifest) = from_manifest {
+        return Ok(from_manifest);
     }
+
     ask(path, &reading.without_adjacent_wal(path), progress, |input| {
         let kind = input.kind();
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
-        let (numbers, mut findings) =
+        let (statistics, mut findings) =
             match input.try_verify_pages_and_scan_in_one_pass(Passes::One, progress, count)? {
-                Some(regular) => {
-                    input.note_regular_pages(&regular, Passes::One, progress)?;
-                    (regular.result?, regular.findings)
+                Some(scanned) => {
+                    input.note_regular_pages(&scanned, Passes::One, progress)?;
+                    (scanned.result?, scanned.findings)
                 }
                 None => {
                     let db = input.db()?;
@@ -103,13 +106,13 @@ pub fn status(
             };
         input.remove_duplicate_torn_meta(&mut findings);
         let status = Status {
-            hash: numbers.hash,
-            revision: numbers.revision,
-            total_key: numbers.live_keys,
-            total_size: numbers.size_bytes,
-            version: numbers.version,
-            entries: numbers.entries,
-            compact_revision: numbers.compact_revision,
+            hash: statistics.hash,
+            revision: statistics.revision,
+            total_key: statistics.live_keys,
+            total_size: statistics.size_bytes,
+            version: statistics.version,
+            entries: statistics.entries,
+            compact_revision: statistics.compact_revision,
             kind,
         };
         Ok(Checked { findings, status: Some(status) })

@@ -67,7 +67,8 @@ pub struct Top {
     pub bytes: Account,
     /// Number of pages of each type.
     pub pages: Pages,
-    /// Number of key parts in a listed prefix. This is lower than requested if there would be too many prefixes.
+    /// Number of key parts in a listed prefix. This is lower than requested if there would be too
+    /// many prefixes.
     pub depth: usize,
     /// The prefixes that use the most bytes, the largest first.
     pub prefixes: Vec<Prefix>,
@@ -130,14 +131,14 @@ pub struct Pages {
 #[non_exhaustive]
 pub struct Prefix {
     /// The prefix. JSON has `prefixBase64`, and also `prefix` if it is UTF-8.
-    #[serde(flatten, serialize_with = "as_prefix")]
+    #[serde(flatten, serialize_with = "serialize_prefix")]
     pub prefix: KeyName,
     /// Totals of the keys and their records.
     #[serde(flatten)]
     pub sums: Sums,
 }
 
-fn as_prefix<S: Serializer>(prefix: &KeyName, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_prefix<S: Serializer>(prefix: &KeyName, serializer: S) -> Result<S::Ok, S::Error> {
     let mut map = serializer.serialize_struct("Prefix", 2)?;
     match prefix.text() {
         Some(text) => map.serialize_field("prefix", text)?,
@@ -238,7 +239,8 @@ pub struct Compaction {
 /// Measures which keys use the most space.
 ///
 /// # Errors
-/// If the input cannot be read, a page or record is damaged, or a revision is compacted or in the future.
+/// If the input cannot be read, a page or record is damaged, or a revision is compacted or in the
+/// future.
 pub fn top(
     path: &Path,
     options: &Options,
@@ -247,7 +249,7 @@ pub fn top(
     let (reading, revision) =
         at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
     let options = &Options { reading, revision, ..options.clone() };
-    let wanted = stats::Options {
+    let stats_options = stats::Options {
         grouping: options.grouping.clone(),
         revision: Some(require_non_negative_revision(options.revision)?),
         compaction: options.compaction,
@@ -256,7 +258,7 @@ pub fn top(
     let reading = options.reading.leaving_db_compressed(StreamingScanNeeds::default());
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
-        let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
+        let (top, bytes, pages) = measure(input, &stats_options, progress, summarize)?;
         let top = Top { bytes, pages, ..top };
 
         // The figures about the db remain useful if another directory is unreadable.
@@ -270,52 +272,62 @@ pub fn top(
     })
 }
 
-/// Computes the use of the key space and passes it to `summarize`. Also returns the use of all bytes and pages, which
-/// is only known afterwards.
+/// Computes the use of the key space and passes it to `summarize`. Also returns the use of all
+/// bytes and pages, which is only known afterwards.
 ///
 /// # Errors
 /// As [`top`].
 pub(crate) fn measure<T>(
     input: &Input,
-    wanted: &stats::Options,
+    options: &stats::Options,
     progress: &dyn Progress,
     summarize: impl Fn(&stats::Usage<'_>) -> T,
 ) -> Result<(T, Account, Pages), Error> {
     input.require_db_records()?;
-    let job = |db: &Db<'_>| {
-        usage(&Store::new(*db), wanted, progress).map(|usage| (summarize(&usage), usage.total))
+    let compute_usage = |db: &Db<'_>| {
+        usage(&Store::new(*db), options, progress).map(|usage| (summarize(&usage), usage.total))
     };
+
     // The prediction for an older revision reads the records again.
-    let is_newest = wanted.revision.is_none_or(|it| it == 0) && wanted.compaction.is_none();
+    let is_newest = options.revision.is_none_or(|it| it == 0) && options.compaction.is_none();
     let passes = if is_newest { Passes::One } else { Passes::Several };
     let (result, totals) =
-        match input.try_verify_pages_and_scan_in_one_pass(passes, progress, job)? {
-            Some(regular) => {
-                input.note_regular_pages(&regular, passes, progress)?;
-                (regular.result, regular.totals)
+        match input.try_verify_pages_and_scan_in_one_pass(passes, progress, compute_usage)? {
+            Some(scanned) => {
+                input.note_regular_pages(&scanned, passes, progress)?;
+                (scanned.result, scanned.totals)
             }
             None => {
                 let db = input.sound_db(progress)?;
                 input.look_for_missing_records(progress)?;
-                (job(&db), PageMap::read(&db, progress)?.totals())
+                (compute_usage(&db), PageMap::read(&db, progress)?.totals())
             }
         };
+
+    // For a compressed snapshot, the scan saw only an outline, whose pages are not the original
+    // ones.
     let totals = input.still_compressed_db().map_or(totals, |outline| outline.tree_summary.totals);
-    let ((summary, tally), size) = (result?, input.db()?.page_size());
-    Ok((summary, Account::new(&tally, &totals, size), Pages::of(totals.pages, size)))
+    let ((summary, tally), page_size) = (result?, input.db()?.page_size());
+    Ok((summary, Account::new(&tally, &totals, page_size), Pages::of(totals.pages, page_size)))
 }
 
 impl Top {
-    /// Leaves the bytes and the pages empty.
+    /// Lists the `limit` largest prefixes of `usage`, and sums up the others. The caller fills in
+    /// `bytes`, `pages` and the disk usage.
     fn of(usage: &stats::Usage<'_>, limit: usize) -> Self {
         let mut prefixes = usage.prefixes.clone();
-        prefixes.stable_sort_by_key(|one| (Reverse(one.tally.bytes()), one.prefix));
+        prefixes.stable_sort_by_key(|prefix_use| {
+            (Reverse(prefix_use.tally.bytes()), prefix_use.prefix)
+        });
         let rest = prefixes.split_off(limit.min(prefixes.len()));
         let mut others = Tally::default();
-        rest.iter().for_each(|one| others.add(&one.tally));
+        rest.iter().for_each(|prefix_use| others.add(&prefix_use.tally));
+
         let listed = prefixes.iter();
-        let prefixes =
-            listed.map(|one| Prefix { prefix: one.prefix.into(), sums: (&one.tally).into() });
+        let prefixes = listed.map(|prefix_use| Prefix {
+            prefix: prefix_use.prefix.into(),
+            sums: (&prefix_use.tally).into(),
+        });
         Self {
             revision: usage.revision,
             compact_revision: usage.compact_revision,
@@ -363,13 +375,13 @@ impl From<&Tally> for Sums {
 }
 
 impl From<&KeyUse<'_>> for Key {
-    fn from(of: &KeyUse<'_>) -> Self {
+    fn from(key_use: &KeyUse<'_>) -> Self {
         Self {
-            key: of.key.into(),
-            value_bytes: of.value_bytes,
-            version: of.version,
-            create_revision: of.create_revision,
-            mod_revision: of.mod_revision,
+            key: key_use.key.into(),
+            value_bytes: key_use.value_bytes,
+            version: key_use.version,
+            create_revision: key_use.create_revision,
+            mod_revision: key_use.mod_revision,
         }
     }
 }
@@ -383,19 +395,19 @@ impl Pages {
 }
 
 impl From<&stats::Prediction> for Prediction {
-    fn from(of: &stats::Prediction) -> Self {
+    fn from(prediction: &stats::Prediction) -> Self {
         let after = |after: stats::Rewritten| After {
             defragmented_bytes: after.defragmented,
             compacted_bytes: after.compacted,
         };
         Self {
-            bytes: of.bytes,
-            defragmentation: after(of.rewritten),
-            compaction: of.compaction.map(|revision| Compaction {
+            bytes: prediction.bytes,
+            defragmentation: after(prediction.rewritten),
+            compaction: prediction.compaction.map(|revision| Compaction {
                 revision,
-                records_removed: of.removed.records,
-                bytes_removed: of.removed.bytes,
-                after: after(of.compacted),
+                records_removed: prediction.removed.records,
+                bytes_removed: prediction.removed.bytes,
+                after: after(prediction.compacted),
             }),
         }
     }

@@ -12,16 +12,17 @@ use crate::{
 /// How far back a job can read.
 #[derive(Clone, Copy)]
 pub(crate) enum Reach {
-    /// To the last compaction.
+    /// The job reads back to the last compaction.
     Db,
-    /// If the flag is set, to the beginning of the WAL, for the state at one revision.
+    /// The job reads the state at one revision. If the flag is set, that revision may lie as far
+    /// back as the beginning of the WAL.
     StateInWal(bool),
-    /// The same for the end of a list of changes.
+    /// The job lists changes up to a revision. The flag means the same as for `StateInWal`.
     ChangesInWal(bool),
 }
 
 /// Returns the options and the revision with which a job follows [`Options::moment`]. Its own
-/// `revision` comes first, unless that is 0.
+/// `revision` takes precedence, unless that is 0.
 ///
 /// Only these options let [`ask`](crate::jobs::ask) accept a moment, so they must not be passed to
 /// a job that does not read the returned revision.

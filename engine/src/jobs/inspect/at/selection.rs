@@ -18,12 +18,13 @@ pub struct Selected {
     pub reading: Options,
     /// The revision for a job that takes one; 0 for the latest that `reading` gives.
     pub revision: i64,
-    /// How a time became that revision; `None` for a continuous archive, which has measured its times.
+    /// How a time became that revision; `None` for a continuous archive, which has measured its
+    /// times.
     pub at: Option<At>,
 }
 
-/// Decides how a job reads `moment` of the input at `path`, whatever its kind. The job's answer has what stays uncertain, in
-/// [`StateRead::findings`](crate::jobs::StateRead::findings).
+/// Decides how a job reads `moment` of the input at `path`, whatever its kind. The job reports any
+/// remaining uncertainty in [`StateRead::findings`](crate::jobs::StateRead::findings).
 ///
 /// # Errors
 /// As [`before`](super::before). The job itself refuses a revision that the input does not have.
@@ -36,7 +37,8 @@ pub fn select(
     select_as(path, reading, (moment, Wanted::Certain), progress)
 }
 
-/// Like [`select`], for a job that reads the past: a time may lie before the last compaction if the WAL reaches back to it.
+/// Works like [`select`], for a job that also reads compacted revisions from the WAL. A time may
+/// lie before the last compaction if the WAL reaches back to it.
 ///
 /// # Errors
 /// As [`select`].
@@ -52,8 +54,9 @@ pub fn select_past(
     if matches!(InputKind::of(path, reading), Ok(InputKind::ContinuousArchive)) {
         return select(path, reading, moment, progress);
     }
+
     let is_before = matches!(moment, Moment::Before(_));
-    let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
+    let search_wal = |input: &Input| compacted_revision_at(input, time, is_before, progress);
     let Some(at) = ask(
         path,
         &reading
@@ -61,7 +64,7 @@ pub fn select_past(
             .without_hash_check()
             .following_moment(),
         progress,
-        in_wal,
+        search_wal,
     )?
     .answer
     else {
@@ -71,6 +74,7 @@ pub fn select_past(
             _ => error,
         });
     };
+
     let moment = Some(Moment::Revision(at.revision));
     let reading = Options {
         moment,
@@ -79,8 +83,8 @@ pub fn select_past(
     Ok(Selected { reading, revision: at.revision, at: Some(at) })
 }
 
-/// Like [`select_past`], for the end of a list of changes. If a damaged input does not show the revision of a time, the job
-/// lists the changes by their own times.
+/// Works like [`select_past`], for the end of a list of changes. If a damaged input does not show
+/// the revision of a time, the job lists the changes by their own times.
 ///
 /// # Errors
 /// As [`select`].
@@ -100,34 +104,42 @@ pub fn select_until(
     }
 }
 
-/// Returns `None` unless the WAL shows that the revision of `time` is one that the db lacks.
-fn by_wal(
+/// Looks up the revision of `time` in the WAL. Returns `None` if the WAL does not show it, or if
+/// the db can still be read at that revision.
+fn compacted_revision_at(
     input: &Input,
     time: Time,
     is_before: bool,
     progress: &dyn Progress,
 ) -> Result<Option<At>, Error> {
     let space = input.key_space(progress)?;
-    let past = WalHistory::read(input, &space, &|_| false, progress)?;
+    let wal_history = WalHistory::read(input, &space, &|_| false, progress)?;
     let Some(possible) =
-        past.newest_revision_possibly_written_by(time).filter(|revision| *revision > 0)
+        wal_history.newest_revision_possibly_written_by(time).filter(|revision| *revision > 0)
     else {
         return Ok(None);
     };
     let certain =
-        past.newest_revision_certainly_written_by(time).map(|certain| certain.min(possible));
+        wal_history.newest_revision_certainly_written_by(time).map(|certain| certain.min(possible));
     let Some(revision) = (if is_before { certain } else { Some(possible) }) else {
         return Ok(None);
     };
     if space.readable(Some(revision)).is_ok() {
         return Ok(None);
     }
+
     let next = revision.saturating_add(1);
-    let next = Some((next, past.write_time_bounds(next)));
-    Ok(Some(At { revision, written: past.write_time_bounds(revision), certain, possible, next }))
+    let next = Some((next, wal_history.write_time_bounds(next)));
+    Ok(Some(At {
+        revision,
+        written: wal_history.write_time_bounds(revision),
+        certain,
+        possible,
+        next,
+    }))
 }
 
-/// Like [`select`]. `before` is the meaning of [`Moment::Before`].
+/// Works like [`select`], but `before` decides which revision a [`Moment::Before`] stands for.
 pub(crate) fn select_as(
     path: &Path,
     reading: &Options,
@@ -135,45 +147,51 @@ pub(crate) fn select_as(
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
     let mut selected = match moment {
-        Moment::Revision(revision) => by_revision(path, reading, revision, progress),
-        Moment::At(time) => by_time(path, reading, moment, (time, Wanted::Possible), progress),
-        Moment::Before(time) => by_time(path, reading, moment, (time, before), progress),
+        Moment::Revision(revision) => select_revision(path, reading, revision, progress),
+        Moment::At(time) => select_time(path, reading, moment, (time, Wanted::Possible), progress),
+        Moment::Before(time) => select_time(path, reading, moment, (time, before), progress),
     }?;
     selected.reading.job.selected_moment = selected.reading.moment;
     Ok(selected)
 }
 
-fn by_time(
+/// Turns `time` into a revision and records what is uncertain about it. If a continuous archive has
+/// measured the times, the selection keeps `moment` instead, and the archive is opened at it.
+fn select_time(
     path: &Path,
     reading: &Options,
     moment: Moment,
     (time, wanted): (Time, Wanted),
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
-    let with = |moment| Options { moment: Some(moment), ..reading.clone() };
-    let measured = Selected { reading: with(moment), revision: 0, at: None };
+    let with_moment = |moment| Options { moment: Some(moment), ..reading.clone() };
+    let by_archive_times = Selected { reading: with_moment(moment), revision: 0, at: None };
     if reading.wal_dir.is_none()
         && matches!(InputKind::of(path, reading), Ok(InputKind::ContinuousArchive))
     {
-        return Ok(measured);
+        return Ok(by_archive_times);
     }
-    // This state has every revision that is in question.
-    let widest = with(Moment::At(time))
+
+    // The state at the newest possible revision contains all candidates.
+    let widest = with_moment(Moment::At(time))
         .with_needed_content(NeededContent::Records)
         .without_hash_check()
         .following_moment();
-    let at =
-        ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
-    Ok(at.map_or(measured, |at| Selected {
-        reading: with(Moment::Revision(at.revision))
+    let at = ask(path, &widest, progress, |input| {
+        choose_unless_measured(input, time, wanted, progress)
+    })?
+    .answer;
+    Ok(at.map_or(by_archive_times, |at| Selected {
+        reading: with_moment(Moment::Revision(at.revision))
             .with_job(|job| job.time_to_revision_warnings = at.findings(time)),
         revision: at.revision,
         at: Some(at),
     }))
 }
 
-/// Returns `None` if the times of a continuous archive decide.
-fn by_evidence(
+/// Chooses the revision of `time`, or returns `None` if the times of a continuous archive decide.
+/// They do so unless a member's WAL, which has no measured times, continues the archive.
+fn choose_unless_measured(
     input: &Input,
     time: Time,
     wanted: Wanted,
@@ -189,14 +207,16 @@ fn by_evidence(
             .transpose(),
         wanted,
     ) {
-        (found, Wanted::Possible) => found,
-        // The archive alone is certainly earlier, whatever the WAL has compacted.
+        (chosen, Wanted::Possible) => chosen,
+        // The end of the archive is certainly early enough, whatever the WAL has compacted.
         (Err(error), _) if matches!(error.cause(), Cause::Option(_)) => Ok(None),
-        (found, _) => Ok(found?.filter(|at| at.certain > Some(archived.revision))),
+        (chosen, _) => Ok(chosen?.filter(|at| at.certain > Some(archived.revision))),
     }
 }
 
-fn by_revision(
+/// Selects `revision`. In a directory of full and delta snapshots, this stops reading at `revision`
+/// if only an earlier chain of snapshots still has it.
+fn select_revision(
     path: &Path,
     reading: &Options,
     revision: i64,

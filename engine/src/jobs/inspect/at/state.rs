@@ -1,4 +1,4 @@
-//! Gives the moment of their options to the jobs that read a whole db, and so take no revision.
+//! Applies [`Options::moment`] for the jobs that read a whole db, and therefore take no revision.
 
 use std::{path::Path, sync::Arc};
 
@@ -21,7 +21,9 @@ use crate::{
 };
 
 impl Input {
-    /// This state without the revisions after the moment of `reading`, which must be the options that it was opened with.
+    /// Returns this input without the revisions after the moment of `reading`, which must be the
+    /// options that it was opened with. If there are such revisions, this writes a temporary copy
+    /// of the db.
     pub(crate) fn at_moment(
         &self,
         reading: &Options,
@@ -40,13 +42,19 @@ impl Input {
         if revision == 0 || revision == self.revisions()?.current {
             return Ok(Self(Arc::clone(&self.0)));
         }
+
         let (db, path) = (self.db()?, &self.located().path);
         // The copy gets new pages and a new digest, which would hide damage.
         verified(self, &self.image(), scratch(None).as_ref(), progress)?;
         let part = Part { revision: Some(revision), ..Part::all_keys_at_newest_revision() };
         let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
             .map_err(|error| self.add_context_to_mvcc_error(error))?;
-        let remark = later_leases(revision, self.revisions()?.current, cut.summary().orphans.len());
+        let warning = partial_rollback_warning(
+            revision,
+            self.revisions()?.current,
+            cut.summary().orphans.len(),
+        );
+
         let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;
         self.check()?;
@@ -54,11 +62,13 @@ impl Input {
         if !self.is_snapshot() {
             source = source.overlaid(written.bytes - TRAILER as u64, &[])?;
         }
-        Ok(Opened::from_earlier_revision(&self.0, source, remark).into())
+        Ok(Opened::from_earlier_revision(&self.0, source, warning).into())
     }
 }
 
-fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
+/// Warns that only the keys were rolled back to `revision`. `orphans` is the number of keys whose
+/// lease does not exist at the `newest` revision.
+fn partial_rollback_warning(revision: i64, newest: i64, orphans: usize) -> Finding {
     let mut message = format!(
         "the keys are from revision {revision}, but leases, users, alarms and the raft index are from revision {newest}, so no WAL can be applied to this data"
     );
@@ -69,24 +79,27 @@ fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
     Finding::warning(Code::MomentNotReached, Place::File, message)
 }
 
-/// The options for a job about what has no revisions, such as leases and users. Only a log leads to their earlier states.
-pub(crate) fn exactly(
+/// Returns the options for a job that reads data without revisions, such as leases and users. A db
+/// has no history of these, so the WAL is applied only up to the entry that wrote the requested
+/// revision, or a continuous archive is opened at the requested time.
+pub(crate) fn options_for_unversioned(
     path: &Path,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Options, Error> {
     let Some(moment) = reading.moment else { return Ok(reading.clone()) };
     let reading = reading.following_moment();
-    let refused = |why: String| {
+    let refuse = |why: String| {
         let message =
             format!("a db keeps no history of leases, users, members or alarms, and {why}");
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
-    let entry = ask(path, &reading.without_hash_check(), progress, |input| {
+
+    let last_index = ask(path, &reading.without_hash_check(), progress, |input| {
         let revision = match moment {
             Moment::Revision(revision) => revision,
             _ if input.is_continuous_archive() => return Ok(None),
-            _ => return refused("only a continuous archive records the time of each change; for a WAL, specify a revision or a raft index".to_owned()),
+            _ => return refuse("only a continuous archive records the time of each change; for a WAL, specify a revision or a raft index".to_owned()),
         };
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
@@ -94,21 +107,23 @@ pub(crate) fn exactly(
         match clock.and_then(|clock| clock.entry_that_created_revision(revision)) {
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
-            None => refused(format!(
+            None => refuse(format!(
                 "no WAL contains the entry that wrote revision {revision}; specify a backup from that point in time or a continuous archive"
             )),
         }
     })?;
     Ok(Options {
-        to: entry.answer.or(reading.to),
+        to: last_index.answer.or(reading.to),
         ..reading.with_job(|job| job.open_input_cache = None)
     })
 }
 
-/// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.
+/// Refuses a `moment` that cannot be read from the newest state of a continuous archive: a
+/// compacted revision, or any time, because a time may lie in another history. Other inputs always
+/// pass.
 pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(), Error> {
-    let has_it = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some(revisions)) if revisions.compacted <= wanted);
-    if has_it || !opened.is_continuous_archive() {
+    let has_revision = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some(revisions)) if revisions.compacted <= wanted);
+    if has_revision || !opened.is_continuous_archive() {
         return Ok(());
     }
     let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends before the point you need, also specify the member's WAL dir";

@@ -14,13 +14,14 @@ use crate::{
     recovery::diagnose::{self, ServerStart, StartOutcome},
 };
 
+/// The description of an input, and the first damage that left a part of it unknown.
 pub(super) struct GatheredInfo {
     pub readable: ReadableInfo,
     /// Why the first of the unknown fields cannot be read.
     pub first_damage: Option<Error>,
 }
 
-/// Fields that are read from the db together.
+/// Fields that are read from the db together. If `read` meets damage, all of them are unknown.
 struct DbPart {
     json_names: &'static [&'static str],
     read: fn(&OpenDb<'_>, &mut Info) -> Result<(), Error>,
@@ -49,12 +50,14 @@ struct OpenDb<'a> {
     progress: &'a dyn Progress,
 }
 
+/// Describes `input`, and predicts whether each server version starts on it. Damage makes fields
+/// unknown instead of failing.
 pub(super) fn gather(
     input: &Input,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<GatheredInfo, Error> {
-    let readable = ReadableInfo { info: without_db(input, reading), unknown: Vec::new() };
+    let readable = ReadableInfo { info: info_without_db(input, reading), unknown: Vec::new() };
     let mut gathered = GatheredInfo { readable, first_damage: None };
 
     let db_checks = if let Some(why) = diagnose::unopenable_db_beside_wal(input) {
@@ -75,12 +78,13 @@ pub(super) fn gather(
     gathered.readable.info.servers = predict_starts(input, &findings);
 
     if gathered.first_damage.is_some() || unapplied_wal_finding(input).is_some() {
-        add_facts_of_damaged(&mut gathered.readable.info, input, &findings);
+        add_damage_details(&mut gathered.readable.info, input, &findings);
     }
     Ok(gathered)
 }
 
 impl GatheredInfo {
+    /// Reads each of the [`DB_PARTS`], and marks the fields of a damaged part as unknown.
     fn read_db(&mut self, input: &Input, progress: &dyn Progress) -> Result<(), Error> {
         // A member can be described even if its WAL cannot be used.
         let db = input.file_db()?;
@@ -102,7 +106,7 @@ impl GatheredInfo {
 }
 
 /// Describes the files and the WAL, and leaves the fields of [`DB_PARTS`] empty.
-fn without_db(input: &Input, reading: &Options) -> Info {
+fn info_without_db(input: &Input, reading: &Options) -> Info {
     let identity = input.raft_identity(reading);
     let committed = input.committed();
     Info {
@@ -147,12 +151,14 @@ fn without_db(input: &Input, reading: &Options) -> Info {
     }
 }
 
+/// Returns the value of [`Info::trailer`] for the file on disk, which may have a checksum even if
+/// the db in memory has none.
 fn checksum_state(input: &Input) -> &'static str {
     let has_checksum_on_disk =
         matches!(input.db_on_disk(), DbOnDisk::BaseOfReplay(file) if file.sha256.is_some());
     match input.image().trailer() {
         Trailer::Present(_) => "present",
-        // An outline has no digest of its own.
+        // The outline of a compressed snapshot, which omits the values, has no digest of its own.
         Trailer::Absent if input.is_snapshot() || has_checksum_on_disk => "present",
         Trailer::Absent => "absent",
         Trailer::Odd { .. } => "odd",
@@ -160,10 +166,10 @@ fn checksum_state(input: &Input) -> &'static str {
 }
 
 fn read_header(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
-    let file = db.input.still_compressed_db().map_or(*db.store.db().meta(), |outline| outline.meta);
-    info.page_size = file.page_size;
-    info.txid = file.txid.0;
-    info.total_size = file.size_bytes();
+    let meta = db.input.still_compressed_db().map_or(*db.store.db().meta(), |outline| outline.meta);
+    info.page_size = meta.page_size;
+    info.txid = meta.txid.0;
+    info.total_size = meta.size_bytes();
     Ok(())
 }
 
@@ -186,13 +192,15 @@ fn read_settings(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     Ok(())
 }
 
+/// Counts the live keys, unless the WAL replay has already counted them.
 fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     if let Some(keys) = db.input.wal_replay().and_then(|report| report.keys) {
         info.total_key = keys;
         return Ok(());
     }
 
-    // In a damaged tree, many branches may share a page, which a parallel scan would read each time.
+    // In a damaged tree, many branches may share a page, which a parallel scan would read each
+    // time.
     let scan = if db.has_intact_pages { Scan::Parallel } else { Scan::InOrder };
     let space = KeySpace::open(&db.store)?;
     info.total_key = KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, db.progress)?
@@ -200,6 +208,7 @@ fn count_keys(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     Ok(())
 }
 
+/// Reads the time of the last write and the server starts, but only if the pages are intact.
 fn read_times(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     if db.has_intact_pages {
         let clock = Clock::read(db.input, db.progress)?;
@@ -238,23 +247,26 @@ fn read_authentication(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
     Ok(())
 }
 
+/// Predicts for each server version whether it starts on the member's data dir, or on a data dir
+/// that is restored from the file.
 fn predict_starts(input: &Input, findings: &[Finding]) -> Vec<Server> {
     // If the settings cannot be read, the findings make every outcome unknown.
     let settings = input.database().ok().and_then(|db| MetaRecords::read(&Store::new(db)).ok());
     let (meta, _) = settings.unwrap_or_default();
 
-    let each = servers::Server::ALL.map(|server| {
+    let predictions = servers::Server::ALL.map(|server| {
         let ServerStart { outcome, why, .. } = match input.located().member {
             Some(_) => ServerStart::on_data_dir(input, findings, server),
             None => ServerStart::after_restore(&meta, findings, server),
         };
         Server { version: server.version(), starts: outcome == StartOutcome::Starts, outcome, why }
     });
-    each.into()
+    predictions.into()
 }
 
-/// Names the damage, and takes from the WAL what usually comes from both files.
-fn add_facts_of_damaged(info: &mut Info, input: &Input, findings: &[Finding]) {
+/// Adds the causes of damage that `info` does not report yet. Also derives the server starts from
+/// the WAL alone, although they usually come from both the WAL and the db.
+fn add_damage_details(info: &mut Info, input: &Input, findings: &[Finding]) {
     let causes = finding::causes(findings).into_iter().map(|cause| cause.finding);
     let is_new = |cause: &&Finding| {
         cause.severity == Severity::Damage && info.findings.iter().all(|it| it.code != cause.code)

@@ -17,6 +17,9 @@ use crate::{
     jobs::reading::json,
 };
 
+/// The unit in which `stat` counts the blocks of a file.
+const STAT_BLOCK_BYTES: u64 = 512;
+
 /// The disk space that is allocated to a data dir and its WAL directory, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -52,7 +55,8 @@ pub struct OtherFile {
 }
 
 impl DiskUsage {
-    /// Lists up to `limit` other files. Returns `None` unless `opened` is a member's directory.
+    /// Measures the member's files, and lists up to `limit` files that etcd does not read. Returns
+    /// `None` unless `opened` is a member's directory.
     pub(super) fn measure(
         opened: &Opened,
         reading: &Options,
@@ -79,19 +83,19 @@ impl DiskUsage {
         let snapfiles = files.snapfiles.iter().map(|(_, path)| path);
         let received = files.received.iter().map(|(_, path)| path);
         let mut usage = Self {
-            db: counter.follow(&files.db),
-            wal: segments.chain(&preallocated).map(|path| counter.follow(path)).sum(),
+            db: counter.count_file(&files.db),
+            wal: segments.chain(&preallocated).map(|path| counter.count_file(path)).sum(),
             wal_segments: files.segments.len(),
-            raft_snapshots: snapfiles.chain(received).map(|path| counter.follow(path)).sum(),
+            raft_snapshots: snapfiles.chain(received).map(|path| counter.count_file(path)).sum(),
             ..Self::default()
         };
 
         // Whatever has not been counted by now is another file.
         let own_dirs = [root, member_dir, &member_dir.join("snap"), &files.wal_dir];
-        let dir_bytes: u64 = own_dirs.iter().map(|dir| counter.follow(dir)).sum();
+        let dir_bytes: u64 = own_dirs.iter().map(|dir| counter.count_file(dir)).sum();
         for dir in own_dirs {
-            for path in counter.list(dir) {
-                let bytes = counter.walk(&path);
+            for path in counter.list_dir(dir) {
+                let bytes = counter.count_tree(&path);
                 usage.other += bytes;
                 usage.other_files.extend((bytes > 0).then_some(OtherFile { path, bytes }));
             }
@@ -120,12 +124,12 @@ struct FileId {
 
 impl BlockCounter {
     /// Counts a file that etcd uses, which may be a symlink to another disk.
-    fn follow(&mut self, path: &Path) -> u64 {
+    fn count_file(&mut self, path: &Path) -> u64 {
         self.note_failure(path, path.metadata()).and_then(|it| self.count_once(&it)).unwrap_or(0)
     }
 
     /// Counts a tree without following symlinks.
-    fn walk(&mut self, root: &Path) -> u64 {
+    fn count_tree(&mut self, root: &Path) -> u64 {
         let mut total = 0;
         let mut pending = vec![root.to_path_buf()];
         while let Some(path) = pending.pop() {
@@ -135,26 +139,33 @@ impl BlockCounter {
             let Some(bytes) = self.count_once(&metadata) else { continue };
             total += bytes;
             if metadata.is_dir() {
-                pending.extend(self.list(&path));
+                pending.extend(self.list_dir(&path));
             }
         }
         total
     }
 
+    /// Returns the space that is allocated to a file, or `None` if the file has already been
+    /// counted.
     fn count_once(&mut self, metadata: &Metadata) -> Option<u64> {
-        let bytes = if cfg!(unix) { metadata.blocks().saturating_mul(512) } else { metadata.len() };
+        let bytes = if cfg!(unix) {
+            metadata.blocks().saturating_mul(STAT_BLOCK_BYTES)
+        } else {
+            metadata.len()
+        };
         self.counted
             .insert(FileId { device: metadata.dev(), inode: metadata.ino() })
             .then_some(bytes)
     }
 
-    fn list(&mut self, dir: &Path) -> Vec<PathBuf> {
+    fn list_dir(&mut self, dir: &Path) -> Vec<PathBuf> {
         let paths =
             fs::read_dir(dir).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
         self.note_failure(dir, paths).unwrap_or_default()
     }
 
-    /// A file that does not exist takes no space.
+    /// Returns the value of `result`, or records `path` as unreadable. A file that does not exist
+    /// takes no space, so that error is not recorded.
     fn note_failure<T>(&mut self, path: &Path, result: io::Result<T>) -> Option<T> {
         if let Err(error) = &result
             && error.kind() != io::ErrorKind::NotFound
