@@ -1,4 +1,4 @@
-//! Jobs that look for something: a text in one input, and keys, objects or a text in each backup of a shelf.
+//! Jobs that search one input for a text, or a directory of backups for keys, objects or a text.
 
 pub mod find;
 pub mod trace;

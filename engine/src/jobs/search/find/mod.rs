@@ -1,4 +1,5 @@
-//! Searches keys and values for a pattern, also within objects, base64, gzip, JSON and certificates.
+//! Searches keys and values for a pattern, also within objects, base64, gzip, JSON and
+//! certificates.
 
 mod past;
 mod records;
@@ -40,7 +41,8 @@ pub struct Options {
     pub revision: i64,
     /// Whether to search all other bytes of the files too: other revisions, the WAL and free pages.
     pub past: bool,
-    /// Path of the API server's encryption configuration. Without it, encrypted objects stay unopened.
+    /// Path of the API server's encryption configuration. Without it, encrypted objects stay
+    /// unopened.
     pub encryption_config: Option<PathBuf>,
     /// Whether matches in Secrets have their text.
     pub show_secrets: bool,
@@ -59,9 +61,11 @@ pub struct Match {
     /// The Kubernetes object, if the key names one.
     #[serde(flatten)]
     pub object: Option<ObjectName>,
-    /// `key`, `value` or the path of a field, followed by each layer of packing: `data.release > base64 > gzip > json.manifest`.
+    /// `key`, `value` or the path of a field, followed by each layer of packing:
+    /// `data.release > base64 > gzip > json.manifest`.
     pub field: String,
-    /// The line around the match, with control characters escaped; `None` if it may belong to a Secret.
+    /// The line around the match, with control characters escaped; `None` if it may belong to a
+    /// Secret.
     pub text: Option<String>,
     /// Where it is stored.
     #[serde(flatten)]
@@ -79,7 +83,8 @@ pub struct Location {
     pub revision: Option<i64>,
     /// The index of the entry in the WAL.
     pub raft_index: Option<u64>,
-    /// What came of that entry; `None` also for a WAL that is not the member's current one.
+    /// The outcome of that entry's request. It is also `None` for a WAL that is not the member's
+    /// current one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outcome: Option<Outcome>,
     /// The file, unless the match is part of the key space.
@@ -88,12 +93,12 @@ pub struct Location {
     pub offset: Option<u64>,
 }
 
-/// The kinds of places.
+/// The kind of place in which a match is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Place {
-    /// What a client would read.
+    /// The record that a client would read.
     Current,
     /// Another revision that a database still has.
     History,
@@ -101,7 +106,8 @@ pub enum Place {
     Wal,
     /// A record in space that the database no longer uses.
     FreePages,
-    /// Bytes outside every record of a key: remains, users, members and the v2 store.
+    /// Bytes outside every record of a key, such as fragments of old data, users, members and the
+    /// v2 store.
     OtherBytes,
 }
 
@@ -129,10 +135,12 @@ pub struct Unopened {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Found<S> {
-    /// The sink with the matches: first those of the key space by key and revision, then those of each file.
+    /// The sink with the matches: first those of the key space by key and revision, then those of
+    /// each file.
     #[serde(skip)]
     pub sink: S,
-    /// The revision that was searched; 0, and `null` in JSON, if the db of a member could not be used.
+    /// The revision that was searched; 0, and `null` in JSON, if the db of a member could not be
+    /// used.
     #[serde(serialize_with = "crate::jobs::reading::change::zero_as_null")]
     pub revision: i64,
     /// Number of matches.
@@ -147,7 +155,7 @@ pub struct Found<S> {
 }
 
 impl<S> Found<S> {
-    /// Whether every value was opened, and no part of the input is damaged or was left out.
+    /// Returns whether every value was opened, and no part of the input is damaged or was left out.
     ///
     /// ```
     /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
@@ -162,17 +170,19 @@ impl<S> Found<S> {
     pub fn has_searched_everything(&self, state: &StateRead) -> bool {
         self.unopened.is_empty()
             && state.lacking.is_none()
-            && state.findings_about(Topic::Data).all(|remark| remark.severity == Severity::Note)
+            && state.findings_about(Topic::Data).all(|finding| finding.severity == Severity::Note)
     }
 }
 
 /// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.
 ///
-/// A search of the past also reads a member whose db is missing, empty or damaged. A finding in the state of the answer says so.
+/// With [`Options::past`], this also reads a member whose db is missing, empty or damaged. A
+/// finding in the state of the answer says so.
 ///
 /// # Errors
-/// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or record is damaged, the
-/// revision is compacted or in the future, the sink fails, or the namespace does not exist while the past is not searched.
+/// If the pattern is invalid, the input or the encryption configuration cannot be read, a page or
+/// record is damaged, the revision is compacted or in the future, the sink fails, or the namespace
+/// does not exist while the past is not searched.
 pub fn find<T, S: Sink<T>>(
     path: &Path,
     options: &Options,
@@ -184,12 +194,13 @@ pub fn find<T, S: Sink<T>>(
         at::resolve(path, &options.reading, options.revision, at::Reach::Db, progress)?;
     let options = &Options { reading, revision, ..options.clone() };
     let finder = Finder::new(options, progress)?;
+
     // Without `has_db`, only the bytes of the files are searched.
     let search = |input: &Input, has_db: bool| {
         let mut sink = begin();
         let mut push = |found| sink.push(render(found));
         let mut report = Report::new(options, &mut push);
-        let strays = strays::of(input, options.past, progress)?;
+        let strays = strays::list(input, options.past, progress)?;
         let revision = if has_db {
             let revision = finder.run(input, &strays, &mut report)?;
             if input.is_wal_only() { 0 } else { revision }
@@ -203,8 +214,9 @@ pub fn find<T, S: Sink<T>>(
             )?;
             0
         };
+
         let lacks_namespace = report.lacks_namespace;
-        let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
+        let (count, hidden, unopened) = (report.count, report.hidden, report.into_unopened());
         if let Some(name) = &options.namespace
             && lacks_namespace
             && !options.past
@@ -216,6 +228,7 @@ pub fn find<T, S: Sink<T>>(
         }
         Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, None))
     };
+
     let reading = finder.reading(&options.reading).searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| match search(input, true) {
         Err(error) if options.past && options.revision == 0 => {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use rayon::prelude::*;
 
-use super::{Location, Options, Place, Report, past, report::Outcome};
+use super::{Location, Options, Place, Report, past, report::SearchResult};
 use crate::{
     base::parallel,
     base::progress::Progress,
@@ -23,9 +23,10 @@ use crate::{
 };
 
 /// Number of values whose matches are in memory together.
-pub(super) const BATCH: usize = 256;
-/// How much memory the matches of a compressed snapshot may take until they can be reported in order.
-const KEPT_BYTES: usize = 32 << 20;
+pub(super) const BATCH_SIZE: usize = 256;
+/// How much memory the matches of a compressed snapshot may take until they can be reported in
+/// order.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
 /// A search that is ready for any number of inputs.
 pub(in crate::jobs) struct Finder<'f> {
@@ -51,13 +52,14 @@ impl<'f> Finder<'f> {
         Ok(Self { options, pattern, thread_patterns, progress, configuration })
     }
 
-    /// The pattern for the current thread.
+    /// Returns the copy of the pattern for the current thread.
     pub(super) fn pattern(&self) -> &Pattern {
-        let own = rayon::current_thread_index().and_then(|thread| self.thread_patterns.get(thread));
-        own.unwrap_or(&self.pattern)
+        let thread_pattern =
+            rayon::current_thread_index().and_then(|thread| self.thread_patterns.get(thread));
+        thread_pattern.unwrap_or(&self.pattern)
     }
 
-    /// How the input of [`Finder::run`] must be opened.
+    /// Returns the options with which the input of [`Finder::run`] must be opened.
     pub fn reading(&self, reading: &member::Options) -> member::Options {
         let (reading, prefix) =
             (reading.at_revision(self.options.revision), self.options.prefix.clone());
@@ -69,7 +71,8 @@ impl<'f> Finder<'f> {
         }
     }
 
-    /// Searches `input`, and returns its revision. The `strays` beside it are searched with the past, or named.
+    /// Searches `input`, and returns the revision that was searched. The `strays` beside it are
+    /// only searched with [`Options::past`]; otherwise they are reported as skipped.
     pub fn run(
         &self,
         input: &Input,
@@ -78,20 +81,23 @@ impl<'f> Finder<'f> {
     ) -> Result<i64, Error> {
         let space = input.key_space(self.progress)?;
         let revision = space.readable(Some(self.options.revision))?;
-        let mut candidates = self.candidates(input, &space, revision, report)?;
+        let mut candidates = self.find_candidates(input, &space, revision, report)?;
         candidates.par_sort_by_key(|(record, _)| record.kv.key);
         if input.values().are_compressed() {
-            self.in_compressed(input, candidates, report)?;
+            self.search_compressed(input, candidates, report)?;
         } else {
-            self.each(&candidates, report, |one| self.candidate(one, one.0.kv.value))?;
+            self.search_each(&candidates, report, |candidate| {
+                self.search_candidate(candidate, candidate.0.kv.value)
+            })?;
         }
+
         if self.options.past {
             past::search(self, input, &space, strays, report)?;
             return Ok(revision);
         }
-        strays.iter().for_each(|entry| report.skip(entry));
+        strays.iter().for_each(|entry| report.add_skipped(entry));
         if let keys @ 1.. = input.read_v2_summary().keys {
-            report.leave(
+            report.add_unopened(
                 "in the v2 store, which is only read when you search past versions",
                 keys,
                 None,
@@ -100,7 +106,10 @@ impl<'f> Finder<'f> {
         Ok(revision)
     }
 
-    fn candidates<'a>(
+    /// Scans the key space for the records that may match. Values that are still compressed cannot
+    /// be tested here, so each record of a selected key is then a candidate. Also updates which
+    /// keys of `report` exist, and whether the namespace does.
+    fn find_candidates<'a>(
         &self,
         input: &Input,
         space: &KeySpace<'a>,
@@ -111,91 +120,107 @@ impl<'f> Finder<'f> {
         report.existing.retain(|key| !matches!(index.get(&key.0), Ok(None)));
         let has_values = !input.values().are_compressed();
         let lacks_namespace = AtomicBool::new(report.lacks_namespace);
-        let read = |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
-            let (mut found, pattern) = (Vec::new(), self.pattern());
-            for record in records {
-                let record = record?;
-                let (key, value) = (record.kv.key, record.kv.value);
-                if lacks_namespace.load(Relaxed)
-                    && self.names_namespace(key)
-                    && (self.options.past || index.get(key)?.is_some())
-                {
-                    lacks_namespace.store(false, Relaxed);
+
+        let filter_records =
+            |records: &mut dyn Iterator<Item = Result<Record<'a>, mvcc::Error>>| {
+                let (mut found, pattern) = (Vec::new(), self.pattern());
+                for record in records {
+                    let record = record?;
+                    let (key, value) = (record.kv.key, record.kv.value);
+                    if lacks_namespace.load(Relaxed)
+                        && self.is_in_namespace(key)
+                        && (self.options.past || index.get(key)?.is_some())
+                    {
+                        lacks_namespace.store(false, Relaxed);
+                    }
+                    if !self.is_selected(key) || (has_values && !pattern.may_match(key, value)) {
+                        continue;
+                    }
+                    if index.get(key)?.is_some_and(|newest| newest.key == record.key) {
+                        found.push((record, Place::Current));
+                    } else if self.options.past {
+                        found.push((record, Place::History));
+                    }
                 }
-                if !self.wants(key) || (has_values && !pattern.may_match(key, value)) {
-                    continue;
-                }
-                if index.get(key)?.is_some_and(|newest| newest.key == record.key) {
-                    found.push((record, Place::Current));
-                } else if self.options.past {
-                    found.push((record, Place::History));
-                }
-            }
-            Ok(found)
-        };
-        let mut all = Vec::new();
-        changes(space, &Span::default(), self.progress, read, |found| {
-            all.extend(found);
+                Ok(found)
+            };
+
+        let mut candidates = Vec::new();
+        changes(space, &Span::default(), self.progress, filter_records, |found| {
+            candidates.extend(found);
             Ok::<_, Error>(())
         })?;
         report.lacks_namespace = lacks_namespace.into_inner();
-        Ok(all)
+        Ok(candidates)
     }
 
-    /// Searches all values in one pass over the file. If the results do not fit into [`KEPT_BYTES`], the values that
-    /// have one are searched again in batches, each of which can cost another pass.
-    fn in_compressed(
+    /// Searches the values of a compressed snapshot in one pass over the file. If the results do
+    /// not fit into [`MAX_BUFFERED_BYTES`], the values that have one are searched again in batches,
+    /// each of which can cost another pass.
+    fn search_compressed(
         &self,
         input: &Input,
-        all: Vec<Candidate<'_>>,
+        candidates: Vec<Candidate<'_>>,
         report: &mut Report<'_>,
     ) -> Result<(), Error> {
         let values = input.values();
         let result_bytes = AtomicUsize::new(0);
-        let fits = |it: &Outcome| result_bytes.fetch_add(it.len_bytes(), Relaxed) < KEPT_BYTES;
-        let search = |one: &Candidate<'_>, value: &[u8]| {
-            let may_match = self.pattern().may_match(one.0.kv.key, value);
-            let outcome = may_match.then(|| self.candidate(one, value)).flatten();
-            (outcome.is_some(), outcome.filter(fits).map(Box::new))
+        let fits = |result: &SearchResult| {
+            result_bytes.fetch_add(result.len_bytes(), Relaxed) < MAX_BUFFERED_BYTES
         };
-        let results = values.map(&all, |one| one.0.kv.value, self.progress, search)?;
-        let (has_result, outcomes): (Vec<_>, Vec<_>) = results.into_iter().unzip();
-        if result_bytes.into_inner() < KEPT_BYTES {
-            return outcomes.into_iter().flatten().try_for_each(|outcome| {
+        let search = |candidate: &Candidate<'_>, value: &[u8]| {
+            let may_match = self.pattern().may_match(candidate.0.kv.key, value);
+            let result = may_match.then(|| self.search_candidate(candidate, value)).flatten();
+            (result.is_some(), result.filter(fits).map(Box::new))
+        };
+        let results =
+            values.map(&candidates, |candidate| candidate.0.kv.value, self.progress, search)?;
+        let (has_result, buffered): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+        if result_bytes.into_inner() < MAX_BUFFERED_BYTES {
+            return buffered.into_iter().flatten().try_for_each(|result| {
                 self.progress.go_on()?;
-                report.add(*outcome)
+                report.add(*result)
             });
         }
-        drop(outcomes);
+        drop(buffered);
 
-        let kept = all.into_iter().zip(has_result).filter(|it| it.1).map(|it| Ok::<_, Error>(it.0));
-        for batch in values.batches(kept, |one| values.len_bytes(one.0.kv.value)) {
-            let read = values.map(
+        let with_result =
+            candidates.into_iter().zip(has_result).filter(|it| it.1).map(|it| Ok::<_, Error>(it.0));
+        for batch in values.batches(with_result, |candidate| values.len_bytes(candidate.0.kv.value))
+        {
+            let decompressed = values.map(
                 &batch?,
-                |one| one.0.kv.value,
+                |candidate| candidate.0.kv.value,
                 self.progress,
-                |one, it| (*one, it.to_vec()),
+                |candidate, value| (*candidate, value.to_vec()),
             )?;
-            self.each(&read, report, |(one, value)| self.candidate(one, value))?;
+            self.search_each(&decompressed, report, |(candidate, value)| {
+                self.search_candidate(candidate, value)
+            })?;
         }
         Ok(())
     }
 
-    /// Searches `items` on all threads, and reports in their order.
-    pub(super) fn each<I: Sync>(
+    /// Searches `items` on all threads, and reports the results in the order of the items.
+    pub(super) fn search_each<I: Sync>(
         &self,
         items: &[I],
         report: &mut Report<'_>,
-        search: impl Fn(&I) -> Option<Outcome> + Sync,
+        search: impl Fn(&I) -> Option<SearchResult> + Sync,
     ) -> Result<(), Error> {
-        items.chunks(BATCH).try_for_each(|batch| {
+        items.chunks(BATCH_SIZE).try_for_each(|batch| {
             self.progress.go_on()?;
-            let outcomes: Vec<Outcome> = parallel::filter_map(batch, &search);
-            outcomes.into_iter().try_for_each(|outcome| report.add(outcome))
+            let results: Vec<SearchResult> = parallel::filter_map(batch, &search);
+            results.into_iter().try_for_each(|result| report.add(result))
         })
     }
 
-    fn candidate(&self, (record, place): &Candidate<'_>, value: &[u8]) -> Option<Outcome> {
+    /// Searches a record of the key space. `value` is its value, after decompression if necessary.
+    fn search_candidate(
+        &self,
+        (record, place): &Candidate<'_>,
+        value: &[u8],
+    ) -> Option<SearchResult> {
         let revision = Some(record.key.revision.main);
         let location = Location {
             place: *place,
@@ -205,31 +230,39 @@ impl<'f> Finder<'f> {
             file: None,
             offset: None,
         };
-        self.record(record.kv.key, value, location)
+        self.search_record(record.kv.key, value, location)
     }
 
-    pub(super) fn wants(&self, key: &[u8]) -> bool {
+    /// Returns whether `key` has the requested prefix and clients can read it.
+    pub(super) fn is_selected(&self, key: &[u8]) -> bool {
         is_readable_by_clients(key) && has_prefix(key, &self.options.prefix)
     }
 
-    /// Whether `key` looks like that of the chosen namespace, or of an object in it.
-    fn names_namespace(&self, key: &[u8]) -> bool {
+    /// Returns whether `key` looks like that of the selected namespace, or of an object in it.
+    fn is_in_namespace(&self, key: &[u8]) -> bool {
         let mut parts = key.rsplit(|byte| *byte == b'/');
         let (name, parent) = (parts.next(), parts.next());
         let chosen = self.options.namespace.as_deref().map(str::as_bytes);
         parent == chosen || (name == chosen && parent == Some(b"namespaces".as_slice()))
     }
 
-    /// Searches one record. Returns `None` if there is nothing to say about it.
-    pub(super) fn record(&self, key: &[u8], value: &[u8], location: Location) -> Option<Outcome> {
+    /// Searches one record. Returns `None` if it is outside the selected namespace, or if it was
+    /// searched completely without a hit.
+    pub(super) fn search_record(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        location: Location,
+    ) -> Option<SearchResult> {
         let object = ObjectKey::of_record(key, value);
         if let Some(namespace) = &self.options.namespace {
-            // Below an unusual prefix, a value that cannot be read leaves only its key to go by.
-            let by_key = || self.names_namespace(key);
+            // Below an unusual prefix, an unreadable value is not recognised as an object, so only
+            // its key can show the namespace.
+            let by_key = || self.is_in_namespace(key);
             object.map_or_else(by_key, |it| it.belongs_to(namespace)).then_some(())?;
         }
         let searched = search(self.pattern(), self.access(), (key, value), object);
-        (!searched.hits.is_empty() || searched.unopened.is_some()).then(|| Outcome {
+        (!searched.hits.is_empty() || searched.unopened.is_some()).then(|| SearchResult {
             key: Some(key.into()),
             object: object.as_ref().map(Into::into),
             location,
@@ -237,6 +270,7 @@ impl<'f> Finder<'f> {
         })
     }
 
+    /// Returns what the search may decrypt and show.
     pub(super) fn access(&self) -> Access<'_> {
         let configuration = self.configuration.as_ref();
         Access { configuration, shows_secrets: self.options.show_secrets }

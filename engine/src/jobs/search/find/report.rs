@@ -1,4 +1,4 @@
-//! Passes matches on, and counts them and what was not searched.
+//! Passes the matches to the caller, counts them, and records what was not searched.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,19 +13,21 @@ use crate::{
     kubernetes::search::{Hit, Searched},
 };
 
-/// The name of an encryption key is part of a reason, so a hostile file can have any number of them.
-const MOST_REASONS: usize = 20;
+/// Maximum number of distinct reasons for which values were not searched. The name of an encryption
+/// key is part of a reason, so a hostile file can have any number of them.
+const MAX_REASONS: usize = 20;
 
-/// The result for one record, or for the bytes between two.
-pub(super) struct Outcome {
+/// The result of searching one record, or the bytes between two records.
+pub(super) struct SearchResult {
     pub key: Option<KeyName>,
     pub object: Option<ObjectName>,
     pub location: Location,
     pub searched: Searched,
 }
 
-impl Outcome {
-    /// Estimates its memory. The name of the object repeats a part of the key.
+impl SearchResult {
+    /// Estimates the memory that this result uses. The key counts twice, because the name of the
+    /// object repeats a part of it.
     pub fn len_bytes(&self) -> usize {
         let hits = &self.searched.hits;
         let texts =
@@ -35,17 +37,22 @@ impl Outcome {
     }
 }
 
+/// Receives the results of a search in order, and passes each match to `push`.
 pub(in crate::jobs) struct Report<'r> {
     push: &'r mut dyn FnMut(Match) -> io::Result<()>,
     /// The keys with a match, if only the first one counts.
-    listed: Option<BTreeSet<KeyName>>,
+    matched_keys: Option<BTreeSet<KeyName>>,
+    /// The values that were not searched completely, by reason.
     unopened: BTreeMap<String, Unopened>,
+    /// The files and folders that were not searched.
     skipped: Vec<Unopened>,
     /// The keys that were not searched completely.
     pub unknown: BTreeSet<KeyName>,
     /// Keys that the caller asks about. The search removes those that do not exist.
     pub existing: BTreeSet<KeyName>,
+    /// Number of matches.
     pub count: u64,
+    /// Number of matches whose text is hidden.
     pub hidden: u64,
     /// Whether a namespace was chosen, and no key of it has been seen.
     pub lacks_namespace: bool,
@@ -53,11 +60,11 @@ pub(in crate::jobs) struct Report<'r> {
 
 impl<'r> Report<'r> {
     pub fn new(options: &Options, push: &'r mut dyn FnMut(Match) -> io::Result<()>) -> Self {
-        let listed = options.first_only.then(BTreeSet::new);
+        let matched_keys = options.first_only.then(BTreeSet::new);
         let (unopened, unknown, existing) = Default::default();
         Self {
             push,
-            listed,
+            matched_keys,
             unopened,
             unknown,
             existing,
@@ -68,18 +75,21 @@ impl<'r> Report<'r> {
         }
     }
 
-    pub(super) fn add(&mut self, outcome: Outcome) -> Result<(), Error> {
-        let Outcome { key, object, location, searched } = outcome;
+    /// Reports each hit of `result` as a match, and counts its value if it was not searched
+    /// completely.
+    pub(super) fn add(&mut self, result: SearchResult) -> Result<(), Error> {
+        let SearchResult { key, object, location, searched } = result;
         self.lacks_namespace &= key.is_none();
         if let Some(reason) = searched.unopened {
             self.unknown.extend(key.clone());
-            let group = self.group(&reason, key.clone());
+            let group = self.unopened_group(&reason, key.clone());
             group.values += 1;
             group.is_encrypted |= searched.is_encrypted;
         }
+
         for Hit { field, text, offset } in searched.hits {
-            if let Some((listed, key)) = self.listed.as_mut().zip(key.as_ref())
-                && !listed.insert(key.clone())
+            if let Some((matched_keys, key)) = self.matched_keys.as_mut().zip(key.as_ref())
+                && !matched_keys.insert(key.clone())
             {
                 break;
             }
@@ -95,14 +105,15 @@ impl<'r> Report<'r> {
         Ok(())
     }
 
-    /// Counts `values` that were not searched.
-    pub(super) fn leave(&mut self, reason: &str, values: u64, first: Option<KeyName>) {
-        self.group(reason, first).values += values;
+    /// Records that a number of `values` were not searched for `reason`.
+    pub(super) fn add_unopened(&mut self, reason: &str, values: u64, first: Option<KeyName>) {
+        self.unopened_group(reason, first).values += values;
     }
 
-    /// Returns the values that were not searched for `reason`. A new group begins with the key `first`.
-    fn group(&mut self, reason: &str, first: Option<KeyName>) -> &mut Unopened {
-        let has_room = self.unopened.len() < MOST_REASONS || self.unopened.contains_key(reason);
+    /// Returns the values that were not searched for `reason`. A new group begins with the key
+    /// `first`.
+    fn unopened_group(&mut self, reason: &str, first: Option<KeyName>) -> &mut Unopened {
+        let has_room = self.unopened.len() < MAX_REASONS || self.unopened.contains_key(reason);
         let reason = if has_room { reason } else { "other reasons" };
         self.unopened.entry(reason.to_owned()).or_insert_with(|| Unopened {
             reason: reason.to_owned(),
@@ -113,13 +124,14 @@ impl<'r> Report<'r> {
         })
     }
 
-    /// Names a file or folder that was not searched.
-    pub(super) fn skip(&mut self, entry: &Entry) {
-        let (reason, file) = (strays::reason(entry), Some(entry.path.display().to_string()));
+    /// Records a file or folder that was not searched.
+    pub(super) fn add_skipped(&mut self, entry: &Entry) {
+        let (reason, file) = (strays::skip_reason(entry), Some(entry.path.display().to_string()));
         self.skipped.push(Unopened { reason, values: 1, first: None, file, is_encrypted: false });
     }
 
-    pub fn unopened(self) -> Vec<Unopened> {
+    /// Returns everything that was not searched: first the values, then the files and folders.
+    pub fn into_unopened(self) -> Vec<Unopened> {
         self.unopened.into_values().chain(self.skipped).collect()
     }
 }

@@ -23,12 +23,12 @@ use crate::{
     keyspace::snapshot,
 };
 
-/// What one backup has. `V` is the content of a key.
-pub(super) struct State<V> {
+/// The traced keys and other facts of one backup. `V` is the content of a key.
+pub(super) struct BackupState<V> {
     pub revision: i64,
     pub members: BTreeSet<MemberId>,
-    pub keys: BTreeMap<KeyName, Seen<V>>,
-    /// Keys that it may have, although `keys` lacks them.
+    pub keys: BTreeMap<KeyName, KeyWrites<V>>,
+    /// Keys that the backup may have, although `keys` lacks them.
     pub unknown: BTreeSet<KeyName>,
     /// Keys of earlier backups that it has, whether or not they match a search.
     pub existing: BTreeSet<KeyName>,
@@ -40,25 +40,26 @@ pub(super) struct State<V> {
 
 /// The content of a key.
 pub(super) trait Content {
-    /// Whether it is known that an API server encrypted it.
+    /// Returns whether it is known that an API server encrypted it.
     fn is_encrypted(&self) -> bool {
         false
     }
 
-    /// Whether a client would read it, if it is the last one of its backup.
+    /// Returns whether a client would read it, if it is the last one of its backup.
     fn is_current(&self) -> bool {
         true
     }
 }
 
-/// One key in one backup.
-pub(super) struct Seen<V> {
+/// The writes of one key in one backup.
+pub(super) struct KeyWrites<V> {
     pub object: Option<ObjectName>,
-    /// Revisions in order, each with the content that it wrote, or `None` for a deletion. The last one is the final state.
+    /// Revisions in order, each with the content that it wrote, or `None` for a deletion. The last
+    /// one is the final state.
     pub writes: Vec<(i64, Option<V>)>,
 }
 
-impl<V> State<V> {
+impl<V> BackupState<V> {
     pub fn new(revision: i64, members: BTreeSet<MemberId>) -> Self {
         let (keys, unknown, existing, unopened) = Default::default();
         Self {
@@ -73,6 +74,7 @@ impl<V> State<V> {
         }
     }
 
+    /// Creates a state without keys, with the members that the db of `input` lists.
     pub fn of(input: &Input, revision: i64) -> Result<Self, Error> {
         let members = members(&Store::new(input.db()?))?;
         let members = members.records.iter().map(|member| member.id).collect_set();
@@ -84,15 +86,16 @@ impl<V> State<V> {
 type Describe<'d, V, T> = &'d dyn Fn(&KeyName, Option<&V>, &V) -> Option<T>;
 
 /// Reads one backup.
-type Read<'r, V> = &'r dyn Fn(&Path, &member::Options) -> Result<Answered<State<V>>, Error>;
+type Read<'r, V> = &'r dyn Fn(&Path, &member::Options) -> Result<Answered<BackupState<V>>, Error>;
 
-/// Reads each backup of `shelf`. One that fails is a gap.
+/// Reads each backup of `shelf` and traces its keys. A backup that cannot be read becomes a gap.
 ///
-/// Only the end shows which clusters overlap. If that changes anything, all are read again.
+/// Reading a backup can reveal its members or show that it is a gap, which can change the
+/// assignment of backups to clusters. In that case, all backups are read again.
 pub(super) fn follow<V: Content, T>(
     shelf: &Shelf,
     progress: &dyn Progress,
-    read: impl Fn(&Path, &member::Options) -> Result<Answered<State<V>>, Error>,
+    read: impl Fn(&Path, &member::Options) -> Result<Answered<BackupState<V>>, Error>,
     describe: Describe<'_, V, T>,
 ) -> Result<Traced<T>, Error> {
     let mut lineages = Lineages::new(shelf, progress);
@@ -106,9 +109,9 @@ pub(super) fn follow<V: Content, T>(
         strays: BTreeMap::new(),
     };
     loop {
-        let assumed = lineages.number(&follower.members);
-        let traced = follower.pass(&assumed)?;
-        let numbers = lineages.number(&follower.members);
+        let assumed = lineages.assign(&follower.members);
+        let traced = follower.read_all(&assumed)?;
+        let numbers = lineages.assign(&follower.members);
         progress.go_on()?;
         if numbers.iter().all(|(backup, number)| assumed.get(backup) == Some(number)) {
             return Ok(traced);
@@ -116,29 +119,31 @@ pub(super) fn follow<V: Content, T>(
     }
 }
 
-/// What is known about the backups, by their indexes.
+/// Reads the backups, and keeps what is known about them between passes, by their indexes.
 struct Follower<'f, V, T> {
     shelf: &'f Shelf,
     progress: &'f dyn Progress,
     read: Read<'f, V>,
     describe: Describe<'f, V, T>,
-    /// The members of each backup that is no gap.
+    /// The members of each backup that is not a gap.
     members: BTreeMap<usize, BTreeSet<MemberId>>,
     gaps: BTreeMap<usize, Gap>,
-    /// The data beside the members in tar and zip archives, and why it is not read. The shelf lists that in directories.
+    /// The data beside the members in tar and zip archives, and why it is not read. For plain
+    /// directories, the shelf lists such data itself.
     strays: BTreeMap<PathBuf, Gap>,
 }
 
 impl<V: Content, T> Follower<'_, V, T> {
-    /// `numbers` has the cluster of each backup that is no gap.
-    fn pass(&mut self, numbers: &BTreeMap<usize, usize>) -> Result<Traced<T>, Error> {
+    /// Reads all backups once, the oldest first. `cluster_numbers` has the cluster of each backup
+    /// that is not a gap.
+    fn read_all(&mut self, cluster_numbers: &BTreeMap<usize, usize>) -> Result<Traced<T>, Error> {
         let shelf = self.shelf;
         let (mut backups, mut clusters) = (Vec::new(), BTreeMap::new());
         let mut bombs = Bombs::default();
-        for (at, (time, item)) in shelf.items.iter().enumerate() {
+        for (index, (time, item)) in shelf.items.iter().enumerate() {
             let path = &item.deltas().last().unwrap_or(&item.file).path;
             let mut backup = Backup::unread(path.clone(), Some(*time));
-            if let Some(&number) = numbers.get(&at) {
+            if let Some(&number) = cluster_numbers.get(&index) {
                 let cluster = clusters.entry(number).or_insert_with(|| Cluster::new(number));
                 let answered = (self.read)(&item.file.path, &item.reading(&shelf.options.reading));
                 let answered = match answered.inspect_err(|error| bombs.count(error)) {
@@ -149,7 +154,7 @@ impl<V: Content, T> Follower<'_, V, T> {
                     }
                     answered => answered,
                 };
-                match whole(path, answered.and_then(|it| self.note_strays(it)))? {
+                match state_or_gap(path, answered.and_then(|it| self.note_strays(it)))? {
                     Ok(mut state) => {
                         (backup.revision, backup.cluster) = (Some(state.revision), Some(number));
                         backup.goes_back = state.revision < cluster.revision;
@@ -157,26 +162,30 @@ impl<V: Content, T> Follower<'_, V, T> {
                             !may_share_members(&cluster.members, &state.members);
                         backup.unopened = std::mem::take(&mut state.unopened);
                         backup.lacks_namespace = state.lacks_namespace;
-                        self.members.insert(at, state.members.clone());
-                        cluster.add(at, state, self.describe);
+                        self.members.insert(index, state.members.clone());
+                        cluster.add(index, state, self.describe);
                     }
-                    Err(why) => self.add_gap(at, why),
+                    Err(why) => self.add_gap(index, why),
                 }
             }
-            if let Some(gap) = self.gaps.get(&at) {
+            if let Some(gap) = self.gaps.get(&index) {
                 backup = backup.with_gap(gap.clone());
+                // The gap may belong to any cluster and may have any key.
                 clusters.values_mut().for_each(|cluster| cluster.unknown = None);
             }
             backups.push(backup);
         }
+
         let unread = shelf
             .unread
             .iter()
             .map(|(path, why)| (path.clone(), Gap::new((*why).to_owned(), None)));
-        let gap = |(path, why)| Backup::unread(path, None).with_gap(why);
-        backups.extend(unread.chain(self.strays.clone()).map(gap));
-        let lives = clusters.into_values().flat_map(|cluster| cluster.lives.into_values());
-        let traces = lives.map(|life| life.trace).filter(|it| !it.versions.is_empty()).collect();
+        let as_gap = |(path, why)| Backup::unread(path, None).with_gap(why);
+        backups.extend(unread.chain(self.strays.clone()).map(as_gap));
+
+        let trackers = clusters.into_values().flat_map(|cluster| cluster.trackers.into_values());
+        let traces =
+            trackers.map(|tracker| tracker.trace).filter(|it| !it.versions.is_empty()).collect();
         let companions = shelf.companions.clone();
         Ok(Traced { final_states_only: !shelf.options.past, backups, companions, traces })
     }
@@ -187,12 +196,17 @@ impl<V: Content, T> Follower<'_, V, T> {
     }
 
     /// Notes the data that lies beside a member in a tar or zip file.
-    fn note_strays(&mut self, mut read: Answered<State<V>>) -> Result<Answered<State<V>>, Error> {
+    fn note_strays(
+        &mut self,
+        mut read: Answered<BackupState<V>>,
+    ) -> Result<Answered<BackupState<V>>, Error> {
         if let Some(input) = read.answer.input.take().filter(|it| it.is_packed_member()) {
-            let entries = strays::of(&input, true, self.progress)?;
+            let entries = strays::list(&input, true, self.progress)?;
             let entries = entries.iter().filter(|it| !it.is_left_by_server());
             self.strays.extend(
-                entries.map(|it| (it.path.clone(), Gap::new(strays::reason(it), it.read_fault()))),
+                entries.map(|it| {
+                    (it.path.clone(), Gap::new(strays::skip_reason(it), it.read_fault()))
+                }),
             );
         }
         Ok(read)
@@ -225,8 +239,12 @@ impl Gap {
     }
 }
 
-/// Returns the state, or why the backup is a gap. A state that lacks its end could lack any key.
-fn whole<S>(backup: &Path, read: Result<Answered<S>, Error>) -> Result<Result<S, Gap>, Error> {
+/// Returns the state, or why the backup is a gap. A damaged or incomplete backup is a gap too,
+/// because it could lack any key. The outer error is an interruption.
+fn state_or_gap<S>(
+    backup: &Path,
+    read: Result<Answered<S>, Error>,
+) -> Result<Result<S, Gap>, Error> {
     match read {
         Err(error) if error.kind() == ErrorKind::Interrupted => Err(error),
         Err(error) => Ok(Err(Gap::of_error(backup, &error))),
@@ -246,6 +264,7 @@ impl Backup {
         Self { gap: Some(gap.message), gap_cause: Some(gap.cause), ..self }
     }
 
+    /// Creates the entry of a backup of which only the path and the time are known.
     fn unread(path: PathBuf, time: Option<Time>) -> Self {
         let (revision, cluster, gap, unopened) = Default::default();
         Self {
@@ -270,10 +289,11 @@ struct Cluster<V, T> {
     revision: i64,
     /// The keys of which the last backup says nothing; `None` for all.
     unknown: Option<BTreeSet<KeyName>>,
-    lives: BTreeMap<KeyName, Life<V, T>>,
+    trackers: BTreeMap<KeyName, KeyTracker<V, T>>,
 }
 
-struct Life<V, T> {
+/// The trace of one key while it is being built.
+struct KeyTracker<V, T> {
     trace: Trace<T>,
     /// The content when the key was last seen, unless it is gone.
     content: Option<V>,
@@ -286,24 +306,29 @@ impl<V: Content, T> Cluster<V, T> {
             members: BTreeSet::new(),
             revision: 0,
             unknown: None,
-            lives: BTreeMap::new(),
+            trackers: BTreeMap::new(),
         }
     }
 
-    fn add(&mut self, backup: usize, state: State<V>, describe: Describe<'_, V, T>) {
-        for (key, life) in &mut self.lives {
-            let was_there = life.content.as_ref().is_some_and(V::is_current);
-            let now = state.keys.get(key).and_then(|seen| seen.writes.last()?.1.as_ref());
-            let is_there = now.is_some_and(V::is_current) || state.existing.contains(key);
-            life.trace.is_deleted = !is_there && (was_there || life.trace.is_deleted);
+    /// Adds the next backup of this cluster. Ends the versions of the keys that it lacks, and
+    /// records the writes of the keys that it has.
+    fn add(&mut self, backup: usize, state: BackupState<V>, describe: Describe<'_, V, T>) {
+        for (key, tracker) in &mut self.trackers {
+            let existed = tracker.content.as_ref().is_some_and(V::is_current);
+            let current = state.keys.get(key).and_then(|seen| seen.writes.last()?.1.as_ref());
+            let exists = current.is_some_and(V::is_current) || state.existing.contains(key);
+            tracker.trace.is_deleted = !exists && (existed || tracker.trace.is_deleted);
             if !state.keys.contains_key(key) && !state.unknown.contains(key) {
-                life.end(backup);
+                tracker.mark_gone(backup);
             }
         }
-        let shown_to = if state.revision < self.revision { 0 } else { self.revision };
-        for (key, Seen { object, writes }) in state.keys {
+
+        // The previous backup has covered the writes up to its revision, unless the revision went
+        // back.
+        let covered_revision = if state.revision < self.revision { 0 } else { self.revision };
+        for (key, KeyWrites { object, writes }) in state.keys {
             let mut was_absent = self.unknown.as_ref().is_some_and(|keys| !keys.contains(&key));
-            let life = self.lives.entry(key.clone()).or_insert_with(|| {
+            let tracker = self.trackers.entry(key.clone()).or_insert_with(|| {
                 let trace = Trace {
                     key,
                     object,
@@ -311,31 +336,36 @@ impl<V: Content, T> Cluster<V, T> {
                     versions: Vec::new(),
                     is_deleted: false,
                 };
-                Life { trace, content: None }
+                KeyTracker { trace, content: None }
             });
             let mut writes = writes.into_iter().peekable();
             while let Some((revision, content)) = writes.next() {
                 let until = writes.peek().map(|(next, _)| next.saturating_sub(1));
-                if revision <= shown_to && until.is_some() {
+                if revision <= covered_revision && until.is_some() {
                     continue;
                 }
                 was_absent |= content.is_none();
                 match content {
-                    Some(content) => life.see((backup, until), content, was_absent, describe),
-                    None => life.end(backup),
+                    Some(content) => {
+                        tracker.observe((backup, until), content, was_absent, describe)
+                    }
+                    None => tracker.mark_gone(backup),
                 }
             }
         }
+
         self.members.extend(state.members);
         (self.revision, self.unknown) = (state.revision, Some(state.unknown));
     }
 }
 
-impl<V: Content, T> Life<V, T> {
-    fn see(
+impl<V: Content, T> KeyTracker<V, T> {
+    /// Records that the backup `last` has the content `current`. This starts a new version if
+    /// `describe` finds a difference, and extends the last version otherwise.
+    fn observe(
         &mut self,
         (last, last_revision): (usize, Option<i64>),
-        now: V,
+        current: V,
         was_absent: bool,
         describe: Describe<'_, V, T>,
     ) {
@@ -345,24 +375,25 @@ impl<V: Content, T> Life<V, T> {
             None => Onset::FirstSeen,
         };
         let versions = &mut self.trace.versions;
-        if let Some(content) = describe(&self.trace.key, self.content.as_ref(), &now) {
+        if let Some(content) = describe(&self.trace.key, self.content.as_ref(), &current) {
             versions.push(Version {
                 change,
                 first: last,
                 last,
                 last_revision,
                 gone: None,
-                is_encrypted: now.is_encrypted(),
+                is_encrypted: current.is_encrypted(),
                 content,
             });
         } else if let Some(same) = versions.last_mut() {
             (same.last, same.last_revision) = (last, last_revision);
-            same.is_encrypted = now.is_encrypted();
+            same.is_encrypted = current.is_encrypted();
         }
-        self.content = Some(now);
+        self.content = Some(current);
     }
 
-    fn end(&mut self, backup: usize) {
+    /// Records that `backup` lacks the key, unless the key was already gone.
+    fn mark_gone(&mut self, backup: usize) {
         if let Some(last) = self.content.take().and(self.trace.versions.last_mut()) {
             last.gone = Some(backup);
         }

@@ -3,7 +3,7 @@
 use super::{
     Shelf, Traced,
     follow::follow,
-    records::{Reader, value},
+    records::{KeyReader, value},
 };
 use crate::{
     base::progress::Progress,
@@ -12,7 +12,8 @@ use crate::{
     kubernetes::kube::ObjectKey,
 };
 
-/// Follows a key, or all keys with a prefix. Of a compressed snapshot, this only reads the chunks that hold them.
+/// Follows a key, or all keys with a prefix. Of a compressed snapshot, this only reads the chunks
+/// that hold them.
 ///
 /// # Errors
 /// If the work was interrupted. A backup that cannot be read is a gap in the answer.
@@ -22,7 +23,7 @@ pub fn keys(
     shown: ShownValues,
     progress: &dyn Progress,
 ) -> Result<Traced<Record>, Error> {
-    let reader = Reader {
+    let reader = KeyReader {
         which,
         choose: &|keys| Ok(keys.sorted.iter().map(|key| (*key, None)).collect()),
         past: shelf.options.past,
@@ -32,17 +33,17 @@ pub fn keys(
         shelf,
         progress,
         |path, reading| {
-            let mut read = reader.read(path, reading)?;
-            for (key, seen) in &mut read.answer.keys {
-                let put = seen.writes.iter().find_map(|(_, record)| record.as_ref());
+            let mut answered = reader.read(path, reading)?;
+            for (key, key_writes) in &mut answered.answer.keys {
+                let put = key_writes.writes.iter().find_map(|(_, record)| record.as_ref());
                 let object = put.and_then(|put| ObjectKey::of_record(&key.0, value(put)));
-                seen.object = object.as_ref().filter(|it| !it.is_internal()).map(Into::into);
+                key_writes.object = object.as_ref().filter(|it| !it.is_internal()).map(Into::into);
             }
-            Ok(read)
+            Ok(answered)
         },
-        &|key, before, now: &Record| {
-            (before != Some(now)).then(|| {
-                let mut record = now.clone();
+        &|key, before, current: &Record| {
+            (before != Some(current)).then(|| {
+                let mut record = current.clone();
                 record.keep_shown_value(&key.0, shown);
                 record
             })

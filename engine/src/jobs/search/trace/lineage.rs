@@ -1,4 +1,5 @@
-//! Decides which backups form one history. A recovery gives a cluster new members, and its history goes on.
+//! Decides which backups belong to the history of one cluster, its *lineage*. A recovery gives a
+//! cluster new members, so common members alone are not enough to decide that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +9,7 @@ use std::{
 
 use super::{
     Shelf,
-    records::{Chosen, Keys, Reader},
+    records::{BackupKeys, ChosenKeys, KeyReader},
 };
 use crate::{
     base::collections::CollectTree,
@@ -18,19 +19,21 @@ use crate::{
     jobs::keys::Which,
 };
 
-/// So many records of two backups are compared.
-const SAMPLE: usize = 128;
+/// Number of records that are sampled from a backup to compare it with another.
+const SAMPLE_SIZE: usize = 128;
 
 /// Backups with common members, by their indexes.
 struct Group {
     first: usize,
     last: usize,
-    all: Vec<usize>,
+    backups: Vec<usize>,
 }
 
+/// Assigns the backups of a shelf to lineages.
 pub(super) struct Lineages<'l> {
     shelf: &'l Shelf,
     progress: &'l dyn Progress,
+    /// The hashes of the sampled records, by the index of each backup that has been sampled.
     samples: BTreeMap<usize, BTreeSet<u64>>,
 }
 
@@ -39,41 +42,54 @@ impl<'l> Lineages<'l> {
         Self { shelf, progress, samples: BTreeMap::new() }
     }
 
-    /// Numbers the histories from 1, and returns the number of each backup. `members` has those of each backup that counts.
-    pub fn number(
+    /// Numbers the lineages from 1, and returns the number for each backup. `members` has the
+    /// members of each backup that is not a gap, by its index.
+    pub fn assign(
         &mut self,
         members: &BTreeMap<usize, BTreeSet<MemberId>>,
     ) -> BTreeMap<usize, usize> {
-        // The newest group of each history.
-        let (mut ends, mut numbers) = (BTreeMap::new(), BTreeMap::new());
-        for group in groups(members) {
-            let number = self.continued_by(&group, &ends).unwrap_or(ends.len() + 1);
-            numbers.extend(group.all.iter().map(|backup| (*backup, number)));
-            ends.insert(number, group);
+        // The newest group of each lineage.
+        let (mut newest_groups, mut numbers) = (BTreeMap::new(), BTreeMap::new());
+        for group in group_by_members(members) {
+            let number =
+                self.predecessor_of(&group, &newest_groups).unwrap_or(newest_groups.len() + 1);
+            numbers.extend(group.backups.iter().map(|backup| (*backup, number)));
+            newest_groups.insert(number, group);
         }
         numbers
     }
 
-    /// The history that ended before `next` began, and has a common record or the same job.
-    fn continued_by(&mut self, next: &Group, ends: &BTreeMap<usize, Group>) -> Option<usize> {
+    /// Returns the lineage that `next` continues. Of those that ended before `next` began, this is
+    /// the one with the most records in common, or else the only one that the same backup job has
+    /// written.
+    fn predecessor_of(
+        &mut self,
+        next: &Group,
+        newest_groups: &BTreeMap<usize, Group>,
+    ) -> Option<usize> {
         let time = |backup: usize| self.shelf.items.get(backup).map(|(time, _)| time.whole());
-        let ended =
-            Vec::from_iter(ends.iter().filter(|(_, end)| time(end.last) < time(next.first)));
-        let common = ended
-            .iter()
-            .map(|(number, end)| (self.common(end.last, next.first), end.last, **number));
-        if let (1.., _, number) = common.max()? {
+        let ended = Vec::from_iter(
+            newest_groups.iter().filter(|(_, end)| time(end.last) < time(next.first)),
+        );
+        let overlaps = ended.iter().map(|(number, end)| {
+            (self.count_common_records(end.last, next.first), end.last, **number)
+        });
+        if let (1.., _, number) = overlaps.max()? {
             return Some(number);
         }
-        // Single backups of several clusters follow each other too.
-        let mut of_job = ended.iter().filter(|(_, end)| {
-            end.all.len().max(next.all.len()) > 1 && self.job(end.last) == self.job(next.first)
+
+        // Single backups of different clusters also follow each other, so one of the two groups
+        // must have several backups.
+        let mut same_job = ended.iter().filter(|(_, end)| {
+            end.backups.len().max(next.backups.len()) > 1
+                && self.job_pattern(end.last) == self.job_pattern(next.first)
         });
-        of_job.next().filter(|_| of_job.next().is_none()).map(|(number, _)| **number)
+        same_job.next().filter(|_| same_job.next().is_none()).map(|(number, _)| **number)
     }
 
-    /// What the paths of one job have in common. Our own names change with the id of the cluster.
-    fn job(&self, backup: usize) -> Option<String> {
+    /// Returns the pattern that the paths of one backup job have in common. The names that we
+    /// generate change with the cluster id, so only their directory counts.
+    fn job_pattern(&self, backup: usize) -> Option<String> {
         let (_, item) = self.shelf.items.get(backup)?;
         let path: &Path = &item.file.path;
         Some(
@@ -84,36 +100,37 @@ impl<'l> Lineages<'l> {
     }
 
     /// Counts the sampled records that two backups share.
-    fn common(&mut self, one: usize, other: usize) -> usize {
+    fn count_common_records(&mut self, first: usize, second: usize) -> usize {
         let Self { shelf, progress, samples } = self;
-        let [one, other] = [one, other].map(|backup| {
-            let read = || sample(shelf, backup, *progress).unwrap_or_default();
+        let [first, second] = [first, second].map(|backup| {
+            let read = || sample_hashes(shelf, backup, *progress).unwrap_or_default();
             samples.entry(backup).or_insert_with(read).clone()
         });
-        one.intersection(&other).count()
+        first.intersection(&second).count()
     }
 }
 
 /// Groups the backups by their `members`, which are listed by the index of each backup.
-fn groups(members: &BTreeMap<usize, BTreeSet<MemberId>>) -> Vec<Group> {
+fn group_by_members(members: &BTreeMap<usize, BTreeSet<MemberId>>) -> Vec<Group> {
     let indexes = Vec::from_iter(members.keys().copied());
     let facts_of =
-        |own: &BTreeSet<MemberId>| BackupFacts { members: own.clone(), ..BackupFacts::default() };
+        |ids: &BTreeSet<MemberId>| BackupFacts { members: ids.clone(), ..BackupFacts::default() };
     let facts = Vec::from_iter(members.values().map(facts_of));
     let group_of = |positions: Vec<usize>| {
-        let all = Vec::from_iter(positions.into_iter().map(|position| indexes[position]));
-        Some(Group { first: *all.first()?, last: *all.last()?, all })
+        let backups = Vec::from_iter(positions.into_iter().map(|position| indexes[position]));
+        Some(Group { first: *backups.first()?, last: *backups.last()?, backups })
     };
     let series = group_into_series(&Vec::from_iter(&facts), SeriesGrouping::Members);
     series.into_iter().filter_map(group_of).collect()
 }
 
-/// The hashes of some records of a backup. A restore keeps their revisions.
-fn sample(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Option<BTreeSet<u64>> {
+/// Hashes the key, revision and value of some records of a backup. A restore keeps all three, so
+/// backups from before and after a recovery share hashes.
+fn sample_hashes(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Option<BTreeSet<u64>> {
     let (_, item) = shelf.items.get(backup)?;
-    let reader = Reader {
+    let reader = KeyReader {
         which: &Which::default(),
-        choose: &|keys| Ok(lowest(keys)),
+        choose: &|keys| Ok(sample_keys(keys)),
         past: false,
         progress,
     };
@@ -125,11 +142,11 @@ fn sample(shelf: &Shelf, backup: usize, progress: &dyn Progress) -> Option<BTree
     Some(hashes.collect_set())
 }
 
-/// The keys with the lowest hashes, so that similar backups choose the same ones.
-fn lowest<'k>(keys: &Keys<'k>) -> Chosen<'k> {
+/// Chooses the keys with the lowest hashes, so that similar backups choose the same ones.
+fn sample_keys<'k>(keys: &BackupKeys<'k>) -> ChosenKeys<'k> {
     let mut chosen = keys.sorted.to_vec();
     chosen.sort_by_cached_key(|key| hash(key));
-    chosen.truncate(SAMPLE);
+    chosen.truncate(SAMPLE_SIZE);
     chosen.sort_unstable();
     chosen.into_iter().map(|key| (key, None)).collect()
 }

@@ -1,7 +1,12 @@
-//! Reads a folder of backups as a history: in which backup something appeared, changed and was last seen.
+//! Reads a folder of backups as a history: in which backup something appeared, changed and was last
+//! seen.
 //!
-//! [`Shelf::at`] lists the backups. [`keys()`], [`objects()`] and [`matches()`] each read something else from them, and `follow`
-//! compares that. The answer is in memory, and so are the chosen values of two backups.
+//! [`Shelf::at`] lists the backups. [`keys()`], [`objects()`] and [`matches()`] each read something
+//! else from them, and `follow` compares that from one backup to the next. The answer is in memory,
+//! and so are the chosen values of two backups.
+//!
+//! A *shelf* is a folder of backups. A *gap* is a backup that cannot be read, and therefore says
+//! nothing about any key.
 
 mod follow;
 mod keys;
@@ -41,7 +46,7 @@ pub struct Options {
     pub past: bool,
 }
 
-/// What the backups of a shelf show. `T` describes one version.
+/// The history of the traced keys across the backups of a shelf. `T` describes one version.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -50,7 +55,7 @@ pub struct Traced<T> {
     pub final_states_only: bool,
     /// The backups, the oldest first. Versions refer to them by their index.
     pub backups: Vec<Backup>,
-    /// The files that are no backups.
+    /// The files that are not backups.
     pub companions: Vec<Companion>,
     /// The keys, sorted by cluster and key.
     pub traces: Vec<Trace<T>>,
@@ -61,26 +66,29 @@ pub struct Traced<T> {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Backup {
-    /// The path or URL that reads it.
+    /// The path or URL with which the backup can be read.
     #[serde(serialize_with = "json::path")]
     pub path: PathBuf,
-    /// The time in its manifest or its name, or else that of the file. `None` for a gap whose place is unknown.
+    /// The time in its manifest or its name, or else that of the file. `None` for a gap whose place
+    /// is unknown.
     pub time: Option<Time>,
     /// Its latest revision; `None` for a gap.
     pub revision: Option<i64>,
-    /// Numbers the clusters from 1. Backups belong together if they share a member, or if a recovery lies between them.
-    /// `None` for a gap.
+    /// The number of its cluster, starting at 1. Backups belong together if they share a member, or
+    /// if a recovery lies between them. `None` for a gap.
     pub cluster: Option<usize>,
     /// Whether it has no member of the backups before it in its cluster, as after a recovery.
     pub has_new_members: bool,
-    /// Whether the backup before it has a higher revision: the cluster was restored, or the times are wrong.
+    /// Whether the backup before it has a higher revision: the cluster was restored, or the times
+    /// are wrong.
     pub goes_back: bool,
     /// Why it could not be read. It then says nothing about any key.
     pub gap: Option<String>,
-    /// The same reason without the leading path of the backup, and with the problem of the machine behind it.
+    /// The same reason without the leading path of the backup, and with the system fault that
+    /// caused it, if any.
     #[serde(skip)]
     pub gap_cause: Option<FlattenedError>,
-    /// The values that a search could not open. It says nothing about their keys.
+    /// The values that a search could not open. The backup says nothing about their keys.
     pub unopened: Vec<Unopened>,
     /// Whether a search of one namespace met no key of it.
     #[serde(skip)]
@@ -101,8 +109,8 @@ pub struct Trace<T> {
     pub cluster: usize,
     /// Its versions, the oldest first.
     pub versions: Vec<Version<T>>,
-    /// Whether the key was deleted after a backup had it as a current version, and did not come back. For a search, a key that
-    /// only stops matching is not deleted.
+    /// Whether the key was deleted after a backup had it as a current version, and did not come
+    /// back. For a search, a key that only stops matching is not deleted.
     #[serde(skip)]
     pub is_deleted: bool,
 }
@@ -112,7 +120,7 @@ pub struct Trace<T> {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Version<T> {
-    /// What came before it.
+    /// How this version began.
     pub change: Onset,
     /// The first backup that has it.
     pub first: usize,
@@ -122,7 +130,8 @@ pub struct Version<T> {
     pub last_revision: Option<i64>,
     /// The backup that shows that the key was gone afterwards.
     pub gone: Option<usize>,
-    /// Whether an API server encrypted the value in the last backup. A search does not tell.
+    /// Whether an API server encrypted the value in the last backup. This is always false for a
+    /// search.
     #[serde(skip)]
     pub is_encrypted: bool,
     /// The content.
@@ -130,15 +139,16 @@ pub struct Version<T> {
     pub content: T,
 }
 
-/// What came before a version.
+/// How a version of a key began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Onset {
-    /// Unknown: this is the oldest backup, or the one before it could not be read.
+    /// The earlier state is unknown, because this is the oldest backup, or the one before it could
+    /// not be read.
     FirstSeen,
-    /// The key did not exist.
+    /// The key did not exist before.
     Appeared,
-    /// Another version.
+    /// The version replaced another one.
     Changed,
 }

@@ -1,4 +1,4 @@
-//! The backups of a folder, in the order of their times.
+//! Lists the backups of a folder in the order of their times.
 
 use std::{
     collections::BTreeSet,
@@ -19,18 +19,19 @@ use crate::{
 /// A folder, or a prefix of an object store, with backups in it or in its subfolders.
 #[derive(Debug)]
 pub struct Shelf {
-    /// The oldest first.
+    /// The backups with their times, the oldest first.
     pub(super) items: Vec<(Time, Item)>,
     /// The members of each item, where they are known without unpacking it.
     pub(super) members: Vec<BTreeSet<MemberId>>,
-    /// What may hold backups but is not read, and why.
+    /// The paths that may hold backups but are not read, each with the reason.
     pub(super) unread: Vec<(PathBuf, &'static str)>,
     pub(super) companions: Vec<Companion>,
     pub(super) options: Options,
 }
 
 impl Shelf {
-    /// Whether `path` is a folder that is not itself one input, as a data dir or a continuous archive is.
+    /// Returns whether `path` is a folder that is not itself one input, as a data dir or a
+    /// continuous archive is.
     pub fn is_possible(path: &Path, reading: &member::Options) -> bool {
         InputKind::is_plain_directory(path, reading)
     }
@@ -38,7 +39,8 @@ impl Shelf {
     /// Lists the backups below `path`. Returns `None` if there is none at all.
     ///
     /// # Errors
-    /// If the folder cannot be listed, the period has no backup, or the options select a part of a log.
+    /// If the folder cannot be listed, the period has no backup, or the options select a part of a
+    /// log.
     pub fn at(
         path: &Path,
         options: &Options,
@@ -55,6 +57,7 @@ impl Shelf {
                 "a revision or WAL range can only be selected for a single backup: specify the backup's path, or select backups by time",
             );
         }
+
         let facts = describe_items(found.items.iter(), reading, progress);
         progress.go_on()?;
         let (mut items, mut members) = (Vec::new(), Vec::new());
@@ -73,16 +76,17 @@ impl Shelf {
                 "no backups were found in the requested period: specify a longer period",
             );
         }
+
         let (unread, companions): (Vec<_>, _) = found
             .companions
             .into_iter()
             .filter(|it| !it.is_paired)
             .partition(|it| it.may_hold_data);
-        let archive = |path| {
+        let unread_archive = |path| {
             (path, "a continuous archive, which is only read if you specify its path directly")
         };
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
-        let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
+        let unread = unread.chain(found.archives.into_iter().map(unread_archive)).collect();
         Ok(Some(Self { items, members, unread, companions, options: options.clone() }))
     }
 }
