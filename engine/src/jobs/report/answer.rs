@@ -1,4 +1,4 @@
-//! The answer of a report, with a summary of each input, and its JSON.
+//! Defines the answer of a report, which has a summary of each input, and its JSON form.
 
 use std::path::PathBuf;
 
@@ -72,10 +72,10 @@ impl<T> Part<T> {
 impl<T> Summary<T> {
     pub(super) fn new(input: &Input, reading: &Options, facts: &Facts<'_>, shown: T) -> Self {
         let damage = facts.count(Severity::Damage);
-        let of_file = if damage > 0 { "damaged" } else { "sound" };
+        let file_verdict = if damage > 0 { "damaged" } else { "sound" };
         Self {
             shown,
-            verdict: facts.verdict.map_or(of_file, Verdict::as_str),
+            verdict: facts.verdict.map_or(file_verdict, Verdict::as_str),
             sound: facts.is_sound(),
             findings: facts.findings.len(),
             damage,
@@ -88,7 +88,7 @@ impl<T> Summary<T> {
 
 /// JSON for a single input.
 #[derive(Serialize)]
-struct OneJson<'a> {
+struct SingleInputJson<'a> {
     sound: bool,
     findings: usize,
     sha256: &'a str,
@@ -101,7 +101,7 @@ struct OneJson<'a> {
 /// JSON for several inputs.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct SeveralJson<'a> {
+struct SeveralInputsJson<'a> {
     sound: bool,
     verdict: &'a str,
     recover_from: Option<&'a str>,
@@ -132,15 +132,15 @@ struct MemberJson<'a> {
 
 impl<'a, T> From<&'a Part<T>> for MemberJson<'a> {
     fn from(part: &'a Part<T>) -> Self {
-        let read = part.read.as_ref().ok();
+        let summary = part.read.as_ref().ok();
         Self {
             path: &part.path,
-            verdict: read.map_or("unreadable", |read| read.verdict),
+            verdict: summary.map_or("unreadable", |summary| summary.verdict),
             sound: part.is_sound(),
-            findings: read.map(|read| read.findings),
-            sha256: read.map(|read| read.sha256.as_str()),
-            rebuilt: read.and_then(|read| read.state.rebuilt.as_ref()),
-            committed: read.map(|read| read.committed),
+            findings: summary.map(|summary| summary.findings),
+            sha256: summary.map(|summary| summary.sha256.as_str()),
+            rebuilt: summary.and_then(|summary| summary.state.rebuilt.as_ref()),
+            committed: summary.map(|summary| summary.committed),
             error: part.read.as_ref().err().map(String::as_str),
         }
     }
@@ -148,14 +148,21 @@ impl<'a, T> From<&'a Part<T>> for MemberJson<'a> {
 
 impl<T> Serialize for Report<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if let [Part { read: Ok(read), .. }] = self.parts.as_slice() {
-            let Summary { findings, sha256, committed, state, .. } = read;
+        if let [Part { read: Ok(summary), .. }] = self.parts.as_slice() {
+            let Summary { findings, sha256, committed, state, .. } = summary;
             let (sound, rebuilt) = (self.is_sound(), state.rebuilt.as_ref());
-            return OneJson { sound, findings: *findings, sha256, rebuilt, committed: *committed }
-                .serialize(serializer);
+            return SingleInputJson {
+                sound,
+                findings: *findings,
+                sha256,
+                rebuilt,
+                committed: *committed,
+            }
+            .serialize(serializer);
         }
+
         let Answer { entries_uncommitted, revision_committed, .. } = self.answer;
-        SeveralJson {
+        SeveralInputsJson {
             sound: self.is_sound(),
             verdict: self.answer.verdict.as_str(),
             recover_from: self.answer.recover_from.as_deref(),

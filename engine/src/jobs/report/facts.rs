@@ -1,4 +1,5 @@
-//! Collects the facts about one input. Damage in one part of a file does not hide the facts about the others.
+//! Collects the facts about one input. Damage in one part of a file does not hide the facts about
+//! the others.
 
 use std::path::Path;
 
@@ -34,14 +35,15 @@ use crate::{
     recovery::diagnose::{Diagnosis, ServerStart, Verdict, checks_of_unopenable_db},
 };
 
-/// Number of parts of a key that form its prefix. For Kubernetes these are the root, the resource and the namespace.
-const DEPTH: usize = 3;
+/// Number of parts of a key that form its prefix. For Kubernetes these are the root, the resource
+/// and the namespace.
+const PREFIX_DEPTH: usize = 3;
 /// Number of keys in each list, such as the list of the largest keys.
-const MOST: usize = 12;
-/// Maximum number of stretches in the timeline.
-const STRETCHES: usize = 240;
+const KEYS_PER_LIST: usize = 12;
+/// Maximum number of stretches, which are equal ranges of revisions, in the timeline.
+const MAX_STRETCHES: usize = 240;
 /// Number of findings whose page is looked up by searching for the record.
-const LOOKED_UP: usize = 2000;
+const MAX_PAGE_LOOKUPS: usize = 2000;
 
 /// Everything that the report shows about one input.
 #[derive(Debug)]
@@ -66,8 +68,8 @@ pub struct Facts<'a> {
     /// The Kubernetes objects; `None` if there are none or the database is damaged.
     #[cfg(feature = "kube")]
     pub kube: Option<super::KubeFacts>,
-    /// What salvage would recover. The outer `None` means that there is no damage that salvage could help with, the
-    /// inner one that no part of a key space was recognised.
+    /// What salvage would recover. The outer `None` means that there is no damage that salvage
+    /// could help with, the inner one that no part of a key space was recognised.
     pub saved: Option<Option<salvage::Report>>,
 }
 
@@ -140,15 +142,15 @@ impl Facts<'_> {
 
 /// Returns how to group keys by prefix.
 pub fn grouping() -> Grouping {
-    Grouping { depth: DEPTH, ..Grouping::default() }
+    Grouping { depth: PREFIX_DEPTH, ..Grouping::default() }
 }
 
 /// The keys that decrypt Kubernetes objects.
-pub(super) struct Keys(
+pub(super) struct EncryptionKeys(
     #[cfg(feature = "kube")] Option<crate::kubernetes::kube::encryption::Configuration>,
 );
 
-impl Keys {
+impl EncryptionKeys {
     #[cfg(feature = "kube")]
     pub(super) fn read(file: Option<&Path>) -> Result<Self, Error> {
         file.map(crate::jobs::kubernetes::kube_read::configuration).transpose().map(Self)
@@ -160,68 +162,71 @@ impl Keys {
     }
 }
 
-/// Collects the facts about `input`. `verified` is the verification of its state, `clock` has the times of its
-/// revisions, and `judged` is its diagnosis.
+/// Collects the facts about `input`. `verified` is the verification of its state, `clock` has the
+/// times of its revisions, and `start` predicts what etcd does on its files.
 pub(super) fn gather<'a>(
     (input, reading): (&'a Input, &member::Options),
     (verified, clock): (Option<Verification>, Clock),
-    (judged, start): (&Diagnosis, Option<ServerStart>),
+    (diagnosis, start): (&Diagnosis, Option<ServerStart>),
     #[cfg_attr(not(feature = "kube"), expect(unused_variables, reason = "only objects need keys"))]
-    keys: &Keys,
+    keys: &EncryptionKeys,
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Facts<'a>, Error> {
-    let (store, refusal) = match input.file_db() {
+    let (store, open_error) = match input.file_db() {
         Ok(db) => (Some(Store::new(db)), None),
         Err(error) => (None, Some(error)),
     };
-    let of_db = match refusal {
+    let db_checks = match open_error {
         None => verified.unwrap_or_default(),
-        // The page reports such damage; it is no reason to fail.
+        // The report describes such damage; it is no reason to fail.
         Some(error) => checks_of_unopenable_db(Some(Finding::unreadable(words.sentence(&error)))),
     };
-    let sound = of_db.is_sound();
+    let sound = db_checks.is_sound();
     // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
-    let damaged = of_db.checks.iter().any(|check| !check.sound && check.name != "trailer");
-    let verification = run_checks_after_db(input, of_db, reading, progress)?;
+    let needs_salvage =
+        db_checks.checks.iter().any(|check| !check.sound && check.name != "trailer");
+    let verification = run_checks_after_db(input, db_checks, reading, progress)?;
 
     // Each of these passes has serial parts, during which the others use the remaining cores.
-    let unreported = &CancellationOnly(progress);
-    let read_db = || store.as_ref().map(|store| database(store, sound, progress)).transpose();
+    let cancellation_only = &CancellationOnly(progress);
+    let read_db = || store.as_ref().map(|store| read_db_facts(store, sound, progress)).transpose();
     #[cfg(feature = "kube")]
     let read_kube =
-        || sound.then(|| super::KubeFacts::read(input, &clock, keys.0.as_ref(), unreported));
+        || sound.then(|| super::KubeFacts::read(input, &clock, keys.0.as_ref(), cancellation_only));
     #[cfg(not(feature = "kube"))]
     let read_kube = || ();
-    let (files, read) = parallel::join(
-        || files(input, Some(&verification), unreported),
+    let (files, db_and_kube) = parallel::join(
+        || files(input, Some(&verification), cancellation_only),
         || parallel::join(read_db, read_kube),
     );
-    let (files, db) = (files?, read.0?);
+    let (files, db) = (files?, db_and_kube.0?);
 
     // The diagnosis of a member includes the findings of its checks.
     let is_member = input.member_files().is_some();
-    let all = if is_member { &judged.findings } else { &verification.findings };
-    let mut found = all.clone();
+    let input_findings = if is_member { &diagnosis.findings } else { &verification.findings };
+    let mut all_findings = input_findings.clone();
     if input.rebuilt().is_some() {
         // The diagnosis has one finding for the whole db, but the page map needs the places.
-        found.extend(
+        all_findings.extend(
             verification.findings.iter().filter(|it| it.follows == Some(Place::File)).cloned(),
         );
     }
-    finding::sort(&mut found);
-    let (file_pages, findings) = place_on_disk(input, reading, db.as_ref(), found, progress)?;
-    let saved = if damaged && judged.verdict != Verdict::Empty {
-        Some(saved::try_out(input, progress)?)
+    finding::sort(&mut all_findings);
+    let (file_pages, findings) =
+        locate_findings(input, reading, db.as_ref(), all_findings, progress)?;
+
+    let saved = if needs_salvage && diagnosis.verdict != Verdict::Empty {
+        Some(saved::dry_run(input, progress)?)
     } else {
         None
     };
-    let verdict = is_member.then_some(judged.verdict);
+    let verdict = is_member.then_some(diagnosis.verdict);
     #[cfg(feature = "kube")]
-    let kube = match read.1 {
+    let kube = match db_and_kube.1 {
         Some(Err(error)) if progress.interrupted() => return Err(error),
         // The findings already describe the damage that causes other errors.
-        found => found.and_then(Result::ok).flatten(),
+        result => result.and_then(Result::ok).flatten(),
     };
     Ok(Facts {
         files,
@@ -241,24 +246,29 @@ pub(super) fn gather<'a>(
 /// A finding, with its page if that is known.
 type PlacedFinding = (Finding, Option<u64>);
 
-/// Maps the pages of the db file on disk, and finds the page of each finding. `data` has the facts about the built data.
-fn place_on_disk(
+/// Maps the pages of the db file on disk, and finds the page of each finding. `data` describes the
+/// db in memory. If the WAL has changed or replaced that db, the file is opened again.
+fn locate_findings(
     input: &Input,
     reading: &member::Options,
     data: Option<&DbFacts<'_>>,
     findings: Vec<Finding>,
     progress: &dyn Progress,
 ) -> Result<(Option<FilePages>, Vec<PlacedFinding>), Error> {
-    let is_data = input.located().member.is_none()
+    let data_matches_file = input.located().member.is_none()
         || matches!(input.db_on_disk(), DbOnDisk::Unchanged)
         || input.wal_replay().is_none_or(|report| report.base == Base::Db && report.applied == 0);
-    let failed = |error| explain_open_error(&input.located().db, error);
-    let file =
-        if is_data { None } else { Some(input.reopen_db_file(reading.access).map_err(failed)?) };
+    let explain = |error| explain_open_error(&input.located().db, error);
+    let file = if data_matches_file {
+        None
+    } else {
+        Some(input.reopen_db_file(reading.access).map_err(explain)?)
+    };
     let check_file = || {
         file.iter()
-            .try_for_each(|file| file.check().map_err(|it| failed(input.file_changed_error(it))))
+            .try_for_each(|file| file.check().map_err(|it| explain(input.file_changed_error(it))))
     };
+
     let store = match &file {
         Some(file) => Image::of_member(file.bytes()).db(Limits::default()).ok().map(Store::new),
         None => data.map(|data| data.store),
@@ -268,13 +278,14 @@ fn place_on_disk(
         return Ok((None, findings.into_iter().map(|finding| (finding, None)).collect()));
     };
     let map = match data {
-        Some(data) if is_data => data.map.clone(),
+        Some(data) if data_matches_file => data.map.clone(),
         _ => PageMap::read(store.db(), progress)?,
     };
+
     let meta = *store.db().meta();
-    let placed = findings.into_iter().enumerate().map(|(number, finding)| {
-        let page = match number {
-            0..LOOKED_UP => store.page_of(&finding.place),
+    let placed = findings.into_iter().enumerate().map(|(index, finding)| {
+        let page = match index {
+            0..MAX_PAGE_LOOKUPS => store.page_of(&finding.place),
             _ => finding.place.page(store.db().page_size()).map(PageId),
         };
         (finding, page.filter(|page| *page < meta.high_water_mark).map(|page| page.0))
@@ -284,7 +295,9 @@ fn place_on_disk(
     Ok((Some(FilePages { meta, map }), placed))
 }
 
-fn database<'a>(
+/// Collects the facts about a db, and leaves out those that damage makes unreadable. The live
+/// records are only identified if the db is `sound`.
+fn read_db_facts<'a>(
     store: &Store<'a>,
     sound: bool,
     progress: &dyn Progress,
@@ -295,13 +308,14 @@ fn database<'a>(
     let revision = space.as_ref().map(KeySpace::current_revision);
     let usage = if sound {
         let options =
-            Options { grouping: grouping(), revision: None, compaction: None, most: MOST };
+            Options { grouping: grouping(), revision: None, compaction: None, most: KEYS_PER_LIST };
         usage(store, &options, progress).map_err(|error| error.to_string())
     } else {
         Err("The file is damaged, so the live records cannot be identified reliably".to_owned())
     };
-    let readable = readable(db, &map, &grouping(), revision, STRETCHES, progress)?;
+    let readable = readable(db, &map, &grouping(), revision, MAX_STRETCHES, progress)?;
     progress.go_on()?;
+
     let listed = members(store).ok();
     let meta = MetaRecords::read(store).map(|(meta, _)| meta).ok();
     Ok(DbFacts {
@@ -316,11 +330,11 @@ fn database<'a>(
         removed: removed(store).map(|listed| listed.records).unwrap_or_default(),
         leases: small::leases(store).ok().map(|listed| listed.records.len()),
         alarms: small::alarms(store).ok().map(|listed| listed.records),
-        auth: who(store).ok(),
+        auth: read_auth_facts(store).ok(),
     })
 }
 
-fn who(store: &Store<'_>) -> Result<AuthFacts, bolt::Error> {
+fn read_auth_facts(store: &Store<'_>) -> Result<AuthFacts, bolt::Error> {
     Ok(AuthFacts {
         enabled: auth::enabled(store)?,
         users: auth::users(store)?.records.len(),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     answer::{Part, Report, Summary},
-    facts::{Facts, Keys, gather},
+    facts::{EncryptionKeys, Facts, gather},
 };
 use crate::{
     base::progress::Progress,
@@ -18,12 +18,15 @@ use crate::{
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
 
-/// Reads every input and calls `show` with its index and its facts. The answer contains the values that `show` returns.
+/// Reads every input and calls `show` with its index and its facts. The answer contains the values
+/// that `show` returns.
 ///
-/// If files change during the read, it starts again and may call `show` again for the same input. Given several inputs,
-/// the answer describes those that can be read, and says why the others cannot.
+/// If files change during the read, it starts again and may call `show` again for the same input.
+/// Given several inputs, the answer describes those that can be read, and says why the others
+/// cannot.
 ///
-/// `encryption_config` is the file with an API server's keys. With it, the facts include encrypted Kubernetes objects.
+/// `encryption_config` is the file with an API server's keys. With it, the facts include encrypted
+/// Kubernetes objects.
 ///
 /// # Errors
 /// If no input can be read, the encryption configuration is invalid, or the work was interrupted.
@@ -41,6 +44,8 @@ pub fn report<T>(
     })
 }
 
+/// Diagnoses the inputs together, then summarizes each one. All of that is repeated if files
+/// change. Among several inputs, one that cannot be read becomes a part with the reason.
 fn collect_report<T>(
     paths: &[PathBuf],
     reading: &Options,
@@ -49,33 +54,40 @@ fn collect_report<T>(
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
 ) -> Result<Report<T>, Error> {
-    let keys = Keys::read(encryption_config)?;
+    let keys = EncryptionKeys::read(encryption_config)?;
     let readings = vec![reading.clone(); paths.len()];
     let mut examiner = Examiner::new(paths, &readings, progress, words);
-    let look =
-        |number, one, start| look(number, (one, start), reading, &keys, progress, words, &show);
-    let (answer, looked) = retry_while_files_change(|is_last| {
-        let attempt = examiner.examine().map(|mut examined| {
+    let summarize = |index, input, start| {
+        summarize_input(index, (input, start), reading, &keys, progress, words, &show)
+    };
+
+    let (answer, attempts) = retry_while_files_change(|is_last| {
+        let round = examiner.examine().map(|mut examined| {
             let answer = examiner.answer(&examined);
             // The comparison has added what it found about each input.
-            for (one, member) in examined.iter_mut().zip(answer.iter().flat_map(|it| &it.members)) {
-                one.facts
+            for (input, member) in examined.iter_mut().zip(answer.iter().flat_map(|it| &it.members))
+            {
+                input
+                    .facts
                     .diagnosis
                     .iter_mut()
                     .for_each(|it| it.findings.clone_from(&member.findings));
             }
-            let start = |number: usize| answer.as_ref().ok()?.members.get(number)?.start.clone();
+            let start = |index: usize| answer.as_ref().ok()?.members.get(index)?.start.clone();
             let inputs = examined.into_iter().enumerate();
-            let looked =
-                Vec::from_iter(inputs.map(|(number, one)| look(number, one, start(number))));
-            (answer, looked)
+            let attempts =
+                Vec::from_iter(inputs.map(|(index, input)| summarize(index, input, start(index))));
+            (answer, attempts)
         });
-        let inputs = attempt.iter().flat_map(|(_, looked)| looked);
-        examiner.held_still(is_last, inputs.map(|one| one.input.as_deref())).then_some(attempt)
+        let inputs = round.iter().flat_map(|(_, attempts)| attempts);
+        examiner
+            .held_still(is_last, inputs.map(|attempt| attempt.input.as_deref()))
+            .then_some(round)
     })?;
     examiner.report_refused();
+
     let mut parts = Vec::new();
-    for (Looked { read, .. }, path) in looked.into_iter().zip(paths) {
+    for (SummaryAttempt { read, .. }, path) in attempts.into_iter().zip(paths) {
         let read = match read {
             Ok(read) => read,
             Err(error) if paths.len() > 1 && !progress.interrupted() => {
@@ -89,32 +101,47 @@ fn collect_report<T>(
     Ok(Report { answer: answer?, parts })
 }
 
-/// What the report shows of an input. It can be trusted only if the input's files did not change.
-struct Looked<T> {
+/// The summary of an input. It can be trusted only if the input's files did not change.
+struct SummaryAttempt<T> {
     input: Option<Input>,
+    /// The inner error says why the input was not diagnosed. The outer one is a failure to collect
+    /// its facts.
     read: Result<Result<Summary<T>, String>, Error>,
 }
 
-fn look<T>(
-    number: usize,
+/// Collects the facts about an examined input and passes them to `show`. The result keeps the input
+/// open, so that the caller can check whether its files have changed.
+fn summarize_input<T>(
+    index: usize,
     (examined, start): (Examined, Option<ServerStart>),
     reading: &Options,
-    keys: &Keys,
+    keys: &EncryptionKeys,
     progress: &dyn Progress,
     words: &dyn Words,
     show: impl Fn(usize, &Input, &Facts<'_>) -> T,
-) -> Looked<T> {
-    let (opened, judged) = match (examined.opened, examined.facts.diagnosis) {
-        (Some(opened), Ok(judged)) => (opened, judged),
-        (_, judged) => {
-            return Looked { input: None, read: Ok(Err(judged.err().unwrap_or_default())) };
+) -> SummaryAttempt<T> {
+    let (opened, diagnosis) = match (examined.opened, examined.facts.diagnosis) {
+        (Some(opened), Ok(diagnosis)) => (opened, diagnosis),
+        (_, diagnosis) => {
+            return SummaryAttempt {
+                input: None,
+                read: Ok(Err(diagnosis.err().unwrap_or_default())),
+            };
         }
     };
+
     let input = Input::from(opened);
-    let known = (examined.verification, examined.clock);
-    let facts = gather((&input, reading), known, (&judged, start), keys, progress, words);
+    let verification_and_clock = (examined.verification, examined.clock);
+    let facts = gather(
+        (&input, reading),
+        verification_and_clock,
+        (&diagnosis, start),
+        keys,
+        progress,
+        words,
+    );
     let read =
-        facts.map(|facts| Summary::new(&input, reading, &facts, show(number, &input, &facts)));
+        facts.map(|facts| Summary::new(&input, reading, &facts, show(index, &input, &facts)));
     let read = read.map(Ok).map_err(|error| add_path_and_hint(&input, error));
-    Looked { input: Some(input), read }
+    SummaryAttempt { input: Some(input), read }
 }

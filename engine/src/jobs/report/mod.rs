@@ -1,8 +1,8 @@
 //! Collects the facts for a report about one or several inputs.
 //!
-//! Start reading at [`report`], which opens and diagnoses the inputs. `facts` collects the facts about one of them,
-//! `kube` reads its Kubernetes objects, `files` hashes its files, and `saved` does a dry run of salvage. With the
-//! feature `html`, `html` renders the page.
+//! Start reading at [`report`], which opens and diagnoses the inputs. `facts` collects the facts
+//! about one of them, `kube` reads its Kubernetes objects, and `saved` does a dry run of salvage.
+//! With the feature `html`, `html` renders the page.
 
 mod answer;
 mod facts;

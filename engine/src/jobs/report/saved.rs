@@ -11,15 +11,15 @@ use crate::{
 
 /// A writer that discards all bytes. Salvage completes its report only while it writes.
 #[derive(Default)]
-struct Nowhere {
-    at: u64,
+struct NullWriter {
+    position: u64,
     len: u64,
 }
 
-impl Write for Nowhere {
+impl Write for NullWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.at = self.at.saturating_add(bytes.len() as u64);
-        self.len = self.len.max(self.at);
+        self.position = self.position.saturating_add(bytes.len() as u64);
+        self.len = self.len.max(self.position);
         Ok(bytes.len())
     }
 
@@ -28,28 +28,28 @@ impl Write for Nowhere {
     }
 }
 
-impl Seek for Nowhere {
+impl Seek for NullWriter {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let at = match to {
-            SeekFrom::Start(at) => Some(at),
-            SeekFrom::End(by) => self.len.checked_add_signed(by),
-            SeekFrom::Current(by) => self.at.checked_add_signed(by),
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(offset) => self.len.checked_add_signed(offset),
+            SeekFrom::Current(offset) => self.position.checked_add_signed(offset),
         };
-        self.at = at.ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(self.at)
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
     }
 }
 
 /// Returns the report of salvaging `input`, or `None` if no part of a key space is recognised.
-pub(super) fn try_out(input: &Opened, progress: &dyn Progress) -> Result<Option<Report>, Error> {
-    let try_out = || {
+pub(super) fn dry_run(input: &Opened, progress: &dyn Progress) -> Result<Option<Report>, Error> {
+    let run_salvage = || {
         let survey = Survey::read(input.image().database(), progress)?;
         let plan = Plan::new(survey, Options::default(), progress)?;
-        let (_never_sealed, report) = plan.write(Nowhere::default(), progress)?;
+        let (_never_sealed, report) = plan.write(NullWriter::default(), progress)?;
         Ok(report)
     };
-    match try_out() {
+    match run_salvage() {
         Err(salvage::Error::Interrupted(interrupted)) => Err(interrupted.into()),
-        tried => Ok(tried.ok()),
+        result => Ok(result.ok()),
     }
 }

@@ -1,28 +1,31 @@
-//! Renders the section on checks. It also lists those that did not run, because a reader would take them for passed.
+//! Renders the section on checks. It also lists those that did not run, because a reader would take
+//! them for passed.
 
 use maud::{Markup, html};
 
-use super::{scope::Scope, text::strange};
+use super::{scope::Scope, text::untrusted};
 use crate::{
     jobs::{Input, report::Facts},
     keyspace::snapshot::CheckStatus,
 };
 
 /// The checks that every report lists.
-const USUAL: [&str; 7] =
+const STANDARD_CHECKS: [&str; 7] =
     ["trailer", "pages", "records", "keyspace", "members", "wal", "against-wal"];
 
+/// Renders the result of each check, followed by the expected checks that did not run.
 pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
-    let made = &facts.verification.checks;
-    let expected = USUAL.into_iter().chain(input.position_in_wal_archive().map(|_| "replay"));
-    let omitted = expected.filter(|name| made.iter().all(|check| check.name != *name));
+    let performed = &facts.verification.checks;
+    let expected =
+        STANDARD_CHECKS.into_iter().chain(input.position_in_wal_archive().map(|_| "replay"));
+    let omitted = expected.filter(|name| performed.iter().all(|check| check.name != *name));
     html! {
         section id=(scope.id("checks")) {
             h2 { "Checks" }
             p.lead { "These are the checks that " code { "etcdsnap verify" } " runs. A skipped check does not count as passed." }
             table.wide {
                 tbody {
-                    @for check in made { (row(check.name, &result(facts.verification.status(check)), &check.detail)) }
+                    @for check in performed { (row(check.name, &status_badge(facts.verification.status(check)), &check.detail)) }
                     @for name in omitted { (row(name, &html! { "skipped" }, why_omitted(name, input))) }
                 }
             }
@@ -30,17 +33,17 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
     }
 }
 
-fn row(name: &str, result: &Markup, detail: &str) -> Markup {
+fn row(name: &str, status: &Markup, detail: &str) -> Markup {
     html! {
         tr {
             td data-check=(name) { b { (label(name)) } }
-            td { (result) }
-            td.msg { (strange(detail.as_bytes())) }
+            td { (status) }
+            td.msg { (untrusted(detail.as_bytes())) }
         }
     }
 }
 
-fn result(status: CheckStatus) -> Markup {
+fn status_badge(status: CheckStatus) -> Markup {
     match status {
         CheckStatus::Passed => html! { span.ok { "OK" } },
         CheckStatus::Warning => html! { b.warned { "warning" } },
@@ -49,6 +52,7 @@ fn result(status: CheckStatus) -> Markup {
     }
 }
 
+/// Returns the title that the page shows for the check `name`.
 fn label(name: &str) -> &'static str {
     match name {
         "trailer" => "SHA-256 checksum",
@@ -72,6 +76,7 @@ fn label(name: &str) -> &'static str {
     }
 }
 
+/// Explains why the check `name` did not run on `input`.
 fn why_omitted(name: &str, input: &Input) -> &'static str {
     match name {
         "replay" => {

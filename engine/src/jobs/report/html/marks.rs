@@ -7,9 +7,9 @@ use crate::{
 };
 
 /// Maximum number of findings to list, so that the page stays small.
-pub const LISTED: usize = 1000;
+pub const MAX_FINDINGS: usize = 1000;
 /// Maximum number of findings to mark in the map.
-const MARKED: usize = 300;
+const MAX_MARKS: usize = 300;
 
 /// A finding that is marked in the map.
 pub struct Mark<'f> {
@@ -24,10 +24,10 @@ pub struct Mark<'f> {
 /// Returns the first finding of each cell. Ignores notes, and findings that are not listed.
 pub fn marks<'f>(facts: &'f Facts<'_>, picture: &Picture) -> Vec<Mark<'f>> {
     let mut marks: Vec<Mark<'f>> = Vec::new();
-    for (number, (finding, page)) in facts.findings.iter().enumerate().take(LISTED) {
+    for (number, (finding, page)) in facts.findings.iter().enumerate().take(MAX_FINDINGS) {
         let cell = page.and_then(|page| picture.cell(page));
         let Some(cell) = cell.filter(|_| finding.severity != Severity::Note) else { continue };
-        if marks.len() < MARKED && !marks.iter().any(|mark| mark.cell == cell) {
+        if marks.len() < MAX_MARKS && !marks.iter().any(|mark| mark.cell == cell) {
             marks.push(Mark { number, finding, cell });
         }
     }

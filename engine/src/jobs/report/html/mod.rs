@@ -28,11 +28,12 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The page is a single file that loads nothing. Its short script only describes the db pages under the pointer. Text
-//! from the files is untrusted and escaped twice: control characters and invisible characters become visible, and maud
-//! escapes the result for HTML.
+//! The page is a single file that loads nothing. Its short script only describes the db pages under
+//! the pointer. Text from the files is untrusted and escaped twice: control characters and
+//! invisible characters become visible, and maud escapes the result for HTML.
 //!
-//! Start reading at [`page`]. `section` renders the part of one input, `several` the page of several inputs.
+//! Start reading at [`page`]. `section` renders the part of one input, `several` the page of
+//! several inputs.
 
 mod checks;
 mod findings;

@@ -28,8 +28,8 @@ use crate::{
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// Reads every input like [`report`], and renders its part of the [`page`]. The page shows `now` as the time of its
-/// creation.
+/// Reads every input like [`report`], and renders its part of the [`page`]. The page shows `now` as
+/// the time of its creation.
 ///
 /// # Errors
 /// If [`report`] fails.
@@ -41,28 +41,29 @@ pub fn read(
     progress: &dyn Progress,
     words: &dyn Words,
 ) -> Result<Report<Section>, Error> {
-    report(paths, reading, encryption_config, progress, words, |number, input, facts| {
+    report(paths, reading, encryption_config, progress, words, |index, input, facts| {
         let scope = match paths {
             [_] => Scope::only(),
-            _ => Scope::of(number.saturating_add(1)),
+            _ => Scope::of(index.saturating_add(1)),
         };
         Section::new(&scope, input, facts, now)
     })
 }
 
-/// Returns the HTML page about all inputs of `report`. It is a single file that loads nothing and sends nothing.
+/// Returns the HTML page about all inputs of `report`. It is a single file that loads nothing and
+/// sends nothing.
 pub fn page(report: &Report<Section>) -> String {
     let Report { answer, parts } = report;
     match parts.as_slice() {
         [only] => {
-            let title = text::short(only.path.display().to_string().as_bytes());
+            let title = text::untrusted_plain(only.path.display().to_string().as_bytes());
             let content = only.read.as_ref().map(|read| &read.shown.content).ok();
             let body = html! {
                 (heading(only))
                 @if super::verdict::lacks_majority(answer) {
-                    p { b { "Cluster status: " (text::short(answer.summary.as_bytes())) "." } }
+                    p { b { "Cluster status: " (text::untrusted_plain(answer.summary.as_bytes())) "." } }
                 }
-                (head::next(answer))
+                (head::next_steps(answer))
                 @if let Some(content) = content { (content) }
             };
             document(&title, &body)
@@ -73,10 +74,10 @@ pub fn page(report: &Report<Section>) -> String {
 
 /// Returns the document around `body`. `title` must be safe to show.
 fn document(title: &str, body: &Markup) -> String {
-    let hash = STANDARD.encode(Sha256::digest(SCRIPT.as_bytes()));
+    let script_hash = STANDARD.encode(Sha256::digest(SCRIPT.as_bytes()));
     // Forbids the page to load or send anything, and to run any script except the one below.
     let policy = format!(
-        "default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{hash}'; base-uri 'none'; form-action 'none'"
+        "default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{script_hash}'; base-uri 'none'; form-action 'none'"
     );
     let markup = html! {
         (DOCTYPE)

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::{
     scope::Scope,
-    text::{grouped, revision, several},
+    text::{count_of, grouped, revision},
 };
 use crate::forensics::salvage::Report;
 
@@ -15,28 +15,29 @@ pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
             h2 { "What can be salvaged" }
             p.lead { "Prefer a backup that passes " code { "etcdsnap verify" } ". If you have none, " code { "etcdsnap salvage" } " lists the unverified keys and saves the following:" }
             @match saved {
-                Some(report) => { (found(report)) }
+                Some(report) => { (salvage_summary(report)) }
                 None => p { "Nothing can be salvaged because no etcd key space was recognised." }
             }
         }
     }
 }
 
-fn found(report: &Report) -> Markup {
+/// Renders how many records salvage would save, and what would be lost.
+fn salvage_summary(report: &Report) -> Markup {
     let lost = report.pages.lost.iter().map(|lost| lost.count);
-    let pages = lost.fold(0_u64, u64::saturating_add);
+    let lost_pages = lost.fold(0_u64, u64::saturating_add);
     let kept = report.records.tree.saturating_add(report.records.found);
     html! {
         ul.plain {
             li {
-                (several(kept, "record", "records")) " of keys, up to revision "
+                (count_of(kept, "record", "records")) " of keys, up to revision "
                 b { (revision(report.revision)) } ": "
                 (grouped(report.records.tree)) " found through the page tree, and " (grouped(report.records.found))
                 " on pages that were recognised by their content."
             }
-            @if pages > 0 { li { (several(pages, "page", "pages")) " of the page tree cannot be read." } }
-            @if report.records.lost > 0 { li { (several(report.records.lost, "record", "records")) " can only be partially read and would be omitted." } }
-            @if report.keys.hole_count > 0 { li { "The history may have gaps in " (several(report.keys.hole_count, "place", "places")) "." } }
+            @if lost_pages > 0 { li { (count_of(lost_pages, "page", "pages")) " of the page tree cannot be read." } }
+            @if report.records.lost > 0 { li { (count_of(report.records.lost, "record", "records")) " can only be partially read and would be omitted." } }
+            @if report.keys.hole_count > 0 { li { "The history may have gaps in " (count_of(report.keys.hole_count, "place", "places")) "." } }
             @if report.keys_are_whole() { li { "No record is missing." } }
         }
     }

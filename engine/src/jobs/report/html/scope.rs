@@ -1,6 +1,6 @@
-//! Unique anchors on a page with several inputs.
+//! Keeps the anchors unique on a page with several inputs.
 
-/// Namespace for the anchors of one input.
+/// A namespace for the anchors of one input.
 pub struct Scope {
     prefix: String,
 }

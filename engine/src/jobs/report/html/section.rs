@@ -29,12 +29,12 @@ pub struct Section {
 impl Section {
     /// Renders the part of `input`. `now` is the time of the page's creation.
     pub(super) fn new(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime) -> Self {
-        let parts = parts(scope, input, facts, now);
+        let parts = topic_sections(scope, input, facts, now);
         let content = html! {
             @if let Some(rebuilt) = input.rebuilt() { (head::rebuilt(&rebuilt)) }
             @if let Some(db) = &facts.db {
-                (head::decides(input, db))
-                (head::figures(db))
+                (head::precautions(input, db))
+                (head::key_figures(db))
             }
             nav {
                 @for (id, name, _) in &parts {
@@ -59,12 +59,12 @@ pub fn judgement(part: &Part<Section>) -> Judgement {
 pub fn heading(part: &Part<Section>) -> Markup {
     html! {
         h1 { (path(&part.path)) }
-        (judgement(part).shown())
+        (judgement(part).render())
     }
 }
 
 /// Renders the sections, and returns them with their anchors and names. Leaves out empty sections.
-fn parts(
+fn topic_sections(
     scope: &Scope,
     input: &Input,
     facts: &Facts<'_>,
@@ -74,9 +74,9 @@ fn parts(
         facts.file_pages.as_ref().map(|file| Picture::new(&file.map, file.meta.high_water_mark.0));
     let marks = picture.as_ref().map(|picture| marks::marks(facts, picture)).unwrap_or_default();
     // Findings come first, unless all of them are notes.
-    let grave = facts.findings.iter().any(|(finding, _)| finding.severity != Severity::Note);
-    let found = |here: bool| {
-        if here && !facts.findings.is_empty() {
+    let has_problems = facts.findings.iter().any(|(finding, _)| finding.severity != Severity::Note);
+    let findings_if = |belongs_here: bool| {
+        if belongs_here && !facts.findings.is_empty() {
             findings::findings(
                 scope,
                 facts,
@@ -86,17 +86,18 @@ fn parts(
             html! {}
         }
     };
-    let mut parts = vec![("findings", "Findings", found(grave))];
+
+    let mut parts = vec![("findings", "Findings", findings_if(has_problems))];
     if let Some(saved) = &facts.saved {
         parts.push(("saved", "Salvage", saved::section(scope, saved.as_ref())));
     }
     #[cfg(feature = "kube")]
-    if let Some(of) = &facts.kube {
+    if let Some(kube_facts) = &facts.kube {
         parts.extend([
-            ("objects", "Objects", kube::objects(scope, of)),
-            ("deleted", "Deleted", kube::deleted(scope, &of.history)),
-            ("certificates", "Certificates", kube::certificates(scope, of, now)),
-            ("writers", "Writers", kube::writers(scope, &of.history)),
+            ("objects", "Objects", kube::objects(scope, kube_facts)),
+            ("deleted", "Deleted", kube::deleted(scope, &kube_facts.history)),
+            ("certificates", "Certificates", kube::certificates(scope, kube_facts, now)),
+            ("writers", "Writers", kube::writers(scope, &kube_facts.history)),
         ]);
     }
     if let Some(db) = &facts.db {
@@ -114,10 +115,11 @@ fn parts(
         ]);
     }
     parts.extend([
-        ("findings", "Findings", found(!grave)),
+        ("findings", "Findings", findings_if(!has_problems)),
         ("checks", "Checks", checks::section(scope, input, facts)),
         ("evidence", "Evidence", findings::evidence(scope, input, facts, now)),
     ]);
+
     parts.retain(|(_, _, part)| !part.0.is_empty());
     parts
 }

@@ -6,7 +6,7 @@ use super::{
     head,
     scope::Scope,
     section::{Section, heading, judgement},
-    text::{grouped, revision, several, short, strange},
+    text::{count_of, grouped, revision, untrusted, untrusted_plain},
     verdict::Judgement,
 };
 use crate::{
@@ -16,9 +16,9 @@ use crate::{
 };
 
 /// Maximum number of findings to list from the comparison of the members.
-const LISTED: usize = 200;
+const MAX_FINDINGS: usize = 200;
 /// Maximum number of member ids to list.
-const IDS: usize = 32;
+const MAX_IDS: usize = 32;
 
 /// Returns the title of a page with several inputs, such as "1 member and 1 backup".
 pub fn title(answer: &Answer, parts: &[Part<Section>]) -> String {
@@ -37,16 +37,18 @@ pub fn title(answer: &Answer, parts: &[Part<Section>]) -> String {
         (unreadable, "unreadable input", "unreadable inputs"),
     ];
     let present = kinds.into_iter().filter(|(count, ..)| *count > 0);
-    joined_with_and(&Vec::from_iter(present.map(|(count, one, more)| several(count, one, more))))
+    joined_with_and(&Vec::from_iter(
+        present.map(|(count, singular, plural)| count_of(count, singular, plural)),
+    ))
 }
 
 /// Renders the page of several inputs, which are numbered from 1.
 pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
     html! {
         h1 { (title(answer, parts)) }
-        (Judgement::together(answer).shown())
-        (head::next(answer))
-        (together(answer))
+        (Judgement::together(answer).render())
+        (head::next_steps(answer))
+        (cluster_section(answer))
         section #members {
             h2 { "Inputs" }
             div.scroll {
@@ -70,10 +72,12 @@ pub fn body(answer: &Answer, parts: &[Part<Section>]) -> Markup {
     }
 }
 
+/// Returns the id of the part about input `number`.
 fn anchor(number: usize) -> String {
     Scope::of(number).id("top")
 }
 
+/// Renders the row of input `number` in the table of all inputs.
 fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
     let judgement = judgement(part);
     let cell = |name: &str, value: Option<String>| {
@@ -82,13 +86,13 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
     html! {
         tr {
             td.msg {
-                a href={ "#" (anchor(number)) } { (strange(member.path.as_bytes())) }
-                @if let Some(name) = &member.name { " " span.tag { (strange(name.as_bytes())) } }
+                a href={ "#" (anchor(number)) } { (untrusted(member.path.as_bytes())) }
+                @if let Some(name) = &member.name { " " span.tag { (untrusted(name.as_bytes())) } }
                 @if member.running { " " span.tag { "running" } }
             }
             td class={ "sev " (judgement.level.css_class()) } { (judgement.word) }
             @if let Some(error) = &member.error {
-                td colspan="5" { (strange(error.as_bytes())) }
+                td colspan="5" { (untrusted(error.as_bytes())) }
             } @else {
                 td { (member.role.as_str()) @if !member.counts && member.role == MemberRole::Voter { ", does not count towards quorum" } }
                 (cell("revision", member.revision.map(revision)))
@@ -101,43 +105,44 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
 }
 
 /// Renders the quorum, and the findings from the comparison of the members.
-fn together(answer: &Answer) -> Markup {
-    let own =
+fn cluster_section(answer: &Answer) -> Markup {
+    let is_cluster_wide =
         |finding: &&Finding| !answer.members.iter().any(|member| member.findings.contains(finding));
-    let findings: Vec<&Finding> = answer.findings.iter().filter(own).collect();
+    let findings: Vec<&Finding> = answer.findings.iter().filter(is_cluster_wide).collect();
     html! {
         @if answer.quorum.is_some() || !findings.is_empty() {
             section #together {
                 h2 { "Cluster" }
-                @if let Some(quorum) = &answer.quorum { (voters(answer, quorum)) }
+                @if let Some(quorum) = &answer.quorum { (quorum_facts(answer, quorum)) }
                 @if !findings.is_empty() {
                     table.wide {
                         tbody {
-                            @for finding in findings.iter().take(LISTED) {
+                            @for finding in findings.iter().take(MAX_FINDINGS) {
                                 tr {
                                     td class={ "sev " (finding.severity.to_string()) } { (finding.severity.to_string()) }
-                                    td.msg { (strange(finding.message_for_people().as_bytes())) }
+                                    td.msg { (untrusted(finding.message_for_people().as_bytes())) }
                                     td.mono title=(finding.code.entry().summary) { (finding.code.as_str()) }
                                 }
                             }
                         }
                     }
                 }
-                @if findings.len() > LISTED {
-                    p.lead { "and " (grouped(findings.len().saturating_sub(LISTED) as u64)) " more: " code { "etcdsnap doctor" } " lists all of them." }
+                @if findings.len() > MAX_FINDINGS {
+                    p.lead { "and " (grouped(findings.len().saturating_sub(MAX_FINDINGS) as u64)) " more: " code { "etcdsnap doctor" } " lists all of them." }
                 }
             }
         }
     }
 }
 
-fn voters(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
-    let ids = |ids: &[String]| {
-        let mut shown = ids.get(..IDS).unwrap_or(ids).join(", ");
-        if ids.len() > IDS {
-            shown += &format!(" and {} more", grouped(ids.len().saturating_sub(IDS) as u64));
+/// Renders how many voters are present and intact, and how far their WALs agree.
+fn quorum_facts(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
+    let id_list = |ids: &[String]| {
+        let mut shown = ids.get(..MAX_IDS).unwrap_or(ids).join(", ");
+        if ids.len() > MAX_IDS {
+            shown += &format!(" and {} more", grouped(ids.len().saturating_sub(MAX_IDS) as u64));
         }
-        short(shown.as_bytes())
+        untrusted_plain(shown.as_bytes())
     };
     html! {
         dl.facts {
@@ -146,13 +151,13 @@ fn voters(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
                 (quorum.voters) ", of which " (quorum.here) @if quorum.here == 1 { " is" } @else { " are" } " in this report and "
                 (quorum.intact) @if quorum.intact == 1 { " is" } @else { " are" } " intact. Quorum needs " (quorum.needed)
             }
-            @if !quorum.missing_ids.is_empty() { dt { "Not in this report" } dd { code { (ids(&quorum.missing_ids)) } } }
-            @if !quorum.learner_ids.is_empty() { dt { "Learners" } dd { code { (ids(&quorum.learner_ids)) } } }
+            @if !quorum.missing_ids.is_empty() { dt { "Not in this report" } dd { code { (id_list(&quorum.missing_ids)) } } }
+            @if !quorum.learner_ids.is_empty() { dt { "Learners" } dd { code { (id_list(&quorum.learner_ids)) } } }
             @if let Some(agreed) = quorum.agreed_index { dt { "All WALs agree" } dd { "up to entry " (grouped(agreed)) } }
-            @if let Some(held) = quorum.majority_index { dt { "A quorum has" } dd { "all entries up to " (grouped(held)) } }
+            @if let Some(index) = quorum.majority_index { dt { "A quorum has" } dd { "all entries up to " (grouped(index)) } }
             @if answer.entries_uncommitted > 0 {
                 dt { "Possibly uncommitted" }
-                dd { (several(answer.entries_uncommitted, "entry", "entries")) " in the recovery source, based only on the source member's files" }
+                dd { (count_of(answer.entries_uncommitted, "entry", "entries")) " in the recovery source, based only on the source member's files" }
             }
             @if let Some(change) = quorum.pending_change {
                 dt { "Membership" } dd { "entry " (grouped(change)) " changes the membership and is possibly uncommitted" }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::{
     scope::Scope,
     shares::shares,
-    text::{percent, revision, several},
+    text::{count_of, percent, revision},
     tiles,
 };
 use crate::{base::text::size, jobs::report::DbFacts};
@@ -37,7 +37,7 @@ pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {
                             i class={ "b-" (share.class) } {} (share.name) " "
                             span {
                                 (size(share.bytes)) ", " (percent(share.bytes, total))
-                                @if let Some(records) = share.records { ", " (several(records, "record", "records")) }
+                                @if let Some(records) = share.records { ", " (count_of(records, "record", "records")) }
                             }
                         }
                     }
@@ -49,14 +49,14 @@ pub fn space(scope: &Scope, db: &DbFacts<'_>) -> Markup {
                     @if let Some(newest) = prediction.compaction {
                         li {
                             "Compacting to revision " (revision(newest)) " would remove "
-                            (several(prediction.removed.records, "record", "records")) " (" (size(prediction.removed.bytes))
+                            (count_of(prediction.removed.records, "record", "records")) " (" (size(prediction.removed.bytes))
                             "). After defragmentation, the size of the file would be " b { (size(prediction.compacted.defragmented)) } "."
                         }
                     } @else { li { "The history is already compacted." } }
-                    @let back = prediction.bytes.saturating_sub(prediction.rewritten.defragmented);
+                    @let freed = prediction.bytes.saturating_sub(prediction.rewritten.defragmented);
                     li {
-                        @if back > 0 {
-                            "Defragmentation alone would shrink the file to " b { (size(prediction.rewritten.defragmented)) } " and free " (size(back)) "."
+                        @if freed > 0 {
+                            "Defragmentation alone would shrink the file to " b { (size(prediction.rewritten.defragmented)) } " and free " (size(freed)) "."
                         } @else { "Defragmentation alone would free no space." }
                     }
                 }

@@ -13,21 +13,21 @@ use crate::base::{
 };
 
 /// Maximum number of bytes to show of an untrusted text, so that no file can make the page large.
-const SHOWN: usize = 600;
+const MAX_TEXT_BYTES: usize = 600;
 /// Maximum number of bytes to show of a path; the same as Linux's `PATH_MAX`.
-pub const PATH: usize = 4096;
+pub const MAX_PATH_BYTES: usize = 4096;
 
 /// Formats a count with the singular or plural noun.
-pub fn several(count: u64, one: &str, more: &str) -> String {
-    format!("{} {}", grouped(count), if count == 1 { one } else { more })
+pub fn count_of(count: u64, singular: &str, plural: &str) -> String {
+    format!("{} {}", grouped(count), if count == 1 { singular } else { plural })
 }
 
 /// Formats a number with commas between groups of three digits.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() * 4 / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             out.push(',');
         }
         out.push(digit);
@@ -62,37 +62,40 @@ pub fn page_size(bytes: u64) -> String {
     }
 }
 
-/// Formats a time. A file's time can be outside the range of the calendar; this shows such times in seconds before or
-/// after 1970.
-pub fn time(at: SystemTime) -> String {
+/// Formats a time. A file's time can be outside the range of the calendar; this shows such times in
+/// seconds before or after 1970.
+pub fn time(instant: SystemTime) -> String {
     /// 9999-12-31T23:59:59Z, the last second with a year of four digits.
-    const LAST: u64 = 253_402_300_799;
-    match at.duration_since(UNIX_EPOCH) {
-        Ok(since) if since.as_secs() <= LAST => Time::from(at).whole().to_string(),
+    const LAST_SECOND: u64 = 253_402_300_799;
+    match instant.duration_since(UNIX_EPOCH) {
+        Ok(since) if since.as_secs() <= LAST_SECOND => Time::from(instant).whole().to_string(),
         Ok(since) => format!("{} s after 1970", grouped(since.as_secs())),
         Err(before) => format!("{} s before 1970", grouped(before.duration().as_secs())),
     }
 }
 
-/// Renders untrusted text, such as a key, a name, an address or a message.
-pub fn strange(text: &[u8]) -> Markup {
-    html! { bdi { (short(text)) } }
+/// Renders untrusted text, such as a key, a name, an address or a message. The `bdi` element keeps
+/// right-to-left text from reordering its surroundings.
+pub fn untrusted(text: &[u8]) -> Markup {
+    html! { bdi { (untrusted_plain(text)) } }
 }
 
-/// Returns the same as plain text, for an attribute or a title.
-pub fn short(text: &[u8]) -> String {
-    cut(text, SHOWN)
+/// Truncates and escapes untrusted text like [`untrusted`], but returns plain text for an attribute
+/// or a title.
+pub fn untrusted_plain(text: &[u8]) -> String {
+    truncated(text, MAX_TEXT_BYTES)
 }
 
 /// Renders a path.
 pub fn path(path: &Path) -> Markup {
-    html! { bdi { (cut(path.display().to_string().as_bytes(), PATH)) } }
+    html! { bdi { (truncated(path.display().to_string().as_bytes(), MAX_PATH_BYTES)) } }
 }
 
-/// Truncates untrusted text to at most `most` bytes, and makes control characters and invisible characters visible.
-pub fn cut(text: &[u8], most: usize) -> String {
-    let mut shown = visible(text.get(..whole_words(text, most)).unwrap_or(text));
-    if text.len() > most {
+/// Truncates untrusted text to at most `max_bytes` bytes, and makes control characters and
+/// invisible characters visible.
+pub fn truncated(text: &[u8], max_bytes: usize) -> String {
+    let mut shown = visible(text.get(..whole_words(text, max_bytes)).unwrap_or(text));
+    if text.len() > max_bytes {
         shown.push('…');
     }
     shown

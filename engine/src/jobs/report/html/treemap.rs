@@ -13,65 +13,70 @@ pub struct Rect {
     pub h: f64,
 }
 
-/// Divides a rectangle, which is `aspect` times as wide as it is high, into one rectangle for each of `weights`. The
-/// areas are proportional to the weights, and the shapes are as square as possible. The greatest weight must come
-/// first.
+/// Divides a rectangle, which is `aspect` times as wide as it is high, into one rectangle for each
+/// of `weights`. The areas are proportional to the weights, and the shapes are as square as
+/// possible. The greatest weight must come first.
 ///
-/// The algorithm is from "Squarified Treemaps" by Bruls, Huizing and van Wijk. It starts a new row if another rectangle
-/// would make the shapes in the current one worse.
+/// The algorithm is from "Squarified Treemaps" by Bruls, Huizing and van Wijk. It starts a new row
+/// if another rectangle would make the shapes in the current one worse.
 pub fn squarified(weights: &[u64], aspect: f64) -> Vec<Rect> {
     let total: f64 = weights.iter().map(|weight| *weight as f64).sum();
-    let mut out = Vec::with_capacity(weights.len());
+    let mut rects = Vec::with_capacity(weights.len());
     if total <= 0.0 {
         return vec![Rect { x: 0.0, y: 0.0, w: 0.0, h: 0.0 }; weights.len()];
     }
+
     let (width, height) = (aspect, 1.0);
     let scale = width * height / total;
     let areas: Vec<f64> = weights.iter().map(|weight| *weight as f64 * scale).collect();
     let mut free = Rect { x: 0.0, y: 0.0, w: width, h: height };
     let mut rest = areas.as_slice();
     while !rest.is_empty() {
+        // The next row runs along the shorter side of the free space.
         let side = free.w.min(free.h);
-        let mut row = 1;
-        while row < rest.len()
-            && worst(rest.get(..=row).unwrap_or_default(), side)
-                <= worst(rest.get(..row).unwrap_or_default(), side)
+        let mut row_len = 1;
+        while row_len < rest.len()
+            && worst_aspect_ratio(rest.get(..=row_len).unwrap_or_default(), side)
+                <= worst_aspect_ratio(rest.get(..row_len).unwrap_or_default(), side)
         {
-            row += 1;
+            row_len += 1;
         }
-        let (now, later) = rest.split_at(row);
-        let sum: f64 = now.iter().sum();
-        let thick = if side > 0.0 { sum / side } else { 0.0 };
-        let mut along = 0.0;
-        for area in now {
-            let long = if thick > 0.0 { area / thick } else { 0.0 };
-            out.push(if free.w >= free.h {
-                Rect { x: free.x, y: free.y + along, w: thick, h: long }
+
+        let (row, later) = rest.split_at(row_len);
+        let row_area: f64 = row.iter().sum();
+        let thickness = if side > 0.0 { row_area / side } else { 0.0 };
+        let mut offset = 0.0;
+        for area in row {
+            let length = if thickness > 0.0 { area / thickness } else { 0.0 };
+            rects.push(if free.w >= free.h {
+                Rect { x: free.x, y: free.y + offset, w: thickness, h: length }
             } else {
-                Rect { x: free.x + along, y: free.y, w: long, h: thick }
+                Rect { x: free.x + offset, y: free.y, w: length, h: thickness }
             });
-            along += long;
+            offset += length;
         }
+
         if free.w >= free.h {
-            free.x += thick;
-            free.w = (free.w - thick).max(0.0);
+            free.x += thickness;
+            free.w = (free.w - thickness).max(0.0);
         } else {
-            free.y += thick;
-            free.h = (free.h - thick).max(0.0);
+            free.y += thickness;
+            free.h = (free.h - thickness).max(0.0);
         }
         rest = later;
     }
-    let hundredths = |rect: Rect| Rect {
+
+    let in_percent = |rect: Rect| Rect {
         x: rect.x / width * 100.0,
         y: rect.y * 100.0,
         w: rect.w / width * 100.0,
         h: rect.h * 100.0,
     };
-    out.into_iter().map(hundredths).collect()
+    rects.into_iter().map(in_percent).collect()
 }
 
 /// Returns the worst aspect ratio in a row of rectangles along a side of this length.
-fn worst(row: &[f64], side: f64) -> f64 {
+fn worst_aspect_ratio(row: &[f64], side: f64) -> f64 {
     let sum: f64 = row.iter().sum();
     let (least, greatest) = row.iter().fold((f64::MAX, 0.0_f64), |(least, greatest), area| {
         (least.min(*area), greatest.max(*area))
@@ -79,8 +84,8 @@ fn worst(row: &[f64], side: f64) -> f64 {
     if least <= 0.0 || sum <= 0.0 {
         return f64::MAX;
     }
-    let (side, sum) = (side * side, sum * sum);
-    (side * greatest / sum).max(sum / (side * least))
+    let (side_squared, sum_squared) = (side * side, sum * sum);
+    (side_squared * greatest / sum_squared).max(sum_squared / (side_squared * least))
 }
 
 #[cfg(test)]

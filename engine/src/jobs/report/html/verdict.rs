@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::text::{PATH, cut, several, short};
+use super::text::{MAX_PATH_BYTES, count_of, truncated, untrusted_plain};
 use crate::{
     base::finding::{Code, Severity},
     jobs::{Input, report::Facts},
@@ -45,8 +45,8 @@ impl Judgement {
     /// Returns the verdict on an input that was read.
     pub fn new(input: &Input, facts: &Facts<'_>) -> Self {
         match facts.verdict {
-            Some(verdict) => of_member(verdict, facts),
-            None => of_file(input, facts),
+            Some(verdict) => judge_member(verdict, facts),
+            None => judge_file(input, facts),
         }
     }
 
@@ -55,17 +55,19 @@ impl Judgement {
         Self {
             level: VerdictLevel::Bad,
             word: "Not read".to_owned(),
-            sentence: short(why.as_bytes()),
+            sentence: untrusted_plain(why.as_bytes()),
         }
     }
 
-    /// Returns the verdict on several inputs together.
+    /// Returns the verdict on several inputs together. Its sentence names the input to recover
+    /// from, but first advises starting the intact members if they form a quorum.
     pub fn together(answer: &Answer) -> Self {
         let level = match answer.verdict {
             Verdict::Healthy if answer.sound => VerdictLevel::Good,
             Verdict::Healthy | Verdict::Recoverable | Verdict::Empty => VerdictLevel::Warning,
             _ => VerdictLevel::Bad,
         };
+
         let mut sentence = match (&answer.recover_from, &answer.reason) {
             (Some(path), Some(reason)) => format!("Recover from {path}: {reason}."),
             (Some(path), None) => format!("Recover from {path}."),
@@ -74,46 +76,48 @@ impl Judgement {
         if let Some(quorum) = answer.quorum.as_ref().filter(|quorum| quorum.majority)
             && answer.recover_from.is_some()
         {
-            let voters = several(quorum.voters as u64, "voting member", "voting members");
+            let voters = count_of(quorum.voters as u64, "voting member", "voting members");
             let (intact, verb) = (quorum.intact, if quorum.intact == 1 { "is" } else { "are" });
-            let start = match quorum.damaged {
+            let advice = match quorum.damaged {
                 0 => {
                     format!(
                         "{intact} of {voters} {verb} intact, which is enough for quorum. Start the intact members."
                     )
                 }
-                _ => format!("{}. Follow the steps below.", titled_sentence(&answer.summary)),
+                _ => format!("{}. Follow the steps below.", capitalized(&answer.summary)),
             };
             sentence = match is_healthy(answer) {
-                true => start,
+                true => advice,
                 false => {
                     format!(
-                        "{start} Use the following fallback only if that is not possible. {sentence}"
+                        "{advice} Use the following fallback only if that is not possible. {sentence}"
                     )
                 }
             };
         }
+
         let lacks_majority = lacks_majority(answer);
         if lacks_majority
             || answer.recovery.as_ref().is_none_or(|recovery| !recovery.is_complete_and_intact())
         {
-            sentence = format!("{}. {sentence}", titled_sentence(&answer.summary));
+            sentence = format!("{}. {sentence}", capitalized(&answer.summary));
         }
         let level = if lacks_majority && level == VerdictLevel::Good {
             VerdictLevel::Warning
         } else {
             level
         };
-        let damage = answer.findings.iter().find(|found| found.severity == Severity::Damage);
+
+        let damage = answer.findings.iter().find(|finding| finding.severity == Severity::Damage);
         if let Some(damage) = damage {
             sentence += &format!(" But {}.", damage.message_for_people());
         }
-        let sentence = cut(sentence.as_bytes(), PATH);
-        Self { level, word: titled(answer.verdict.as_str()), sentence }
+        let sentence = truncated(sentence.as_bytes(), MAX_PATH_BYTES);
+        Self { level, word: verdict_words(answer.verdict.as_str()), sentence }
     }
 
     /// Renders the verdict.
-    pub fn shown(&self) -> Markup {
+    pub fn render(&self) -> Markup {
         html! {
             div class={ "verdict " (self.level.css_class()) } {
                 span.dot {}
@@ -127,8 +131,8 @@ impl Judgement {
 }
 
 /// Returns the number of findings with the worst severity as text, and quotes the first of them.
-fn first(facts: &Facts<'_>) -> String {
-    for (severity, one, more) in [
+fn worst_findings(facts: &Facts<'_>) -> String {
+    for (severity, singular, plural) in [
         (Severity::Damage, "damage finding", "damage findings"),
         (Severity::Warning, "warning", "warnings"),
     ] {
@@ -136,18 +140,23 @@ fn first(facts: &Facts<'_>) -> String {
             let of_severity = move |finding: &_| severity == *finding;
             facts.findings.iter().filter(move |found| of_severity(&found.0.severity))
         };
-        let any = findings().next();
+        let fallback = findings().next();
         // A wrong digest only shows that something is wrong. Other findings show what it is.
-        if let Some((first, _)) = findings().find(|found| found.0.code != Code::Digest).or(any) {
-            let found = several(facts.count(severity), one, more);
+        if let Some((first, _)) = findings().find(|found| found.0.code != Code::Digest).or(fallback)
+        {
+            let count = count_of(facts.count(severity), singular, plural);
             let lead = if facts.count(severity) == 1 { ":" } else { ". The first:" };
-            return format!("{found}{lead} {}", short(first.message_for_people().as_bytes()));
+            return format!(
+                "{count}{lead} {}",
+                untrusted_plain(first.message_for_people().as_bytes())
+            );
         }
     }
     String::new()
 }
 
-fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
+/// Puts the verdict on a member's files into words, and quotes the worst finding.
+fn judge_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
     let (level, meaning) = match verdict {
         Verdict::Healthy => match facts.start.as_ref().map(|start| start.outcome) {
             Some(StartOutcome::Starts) => {
@@ -172,17 +181,17 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
         }
         Verdict::Empty => (VerdictLevel::Warning, "No data was ever stored in this member."),
     };
-    let word = titled(verdict.as_str());
-    let sentence = format!("{meaning} {}", first(facts)).trim().to_owned();
+    let word = verdict_words(verdict.as_str());
+    let sentence = format!("{meaning} {}", worst_findings(facts)).trim().to_owned();
     Judgement { level, word, sentence }
 }
 
 /// Converts an identifier such as `salvage-only` to words.
-fn titled(word: &str) -> String {
-    titled_sentence(&word.replace('-', " "))
+fn verdict_words(identifier: &str) -> String {
+    capitalized(&identifier.replace('-', " "))
 }
 
-/// Whether each input is a healthy member or an intact snapshot, and they agree.
+/// Returns whether each input is a healthy member or an intact snapshot, and they agree.
 pub(super) fn is_healthy(answer: &Answer) -> bool {
     answer.sound
         && answer.members.iter().all(|member| {
@@ -190,18 +199,20 @@ pub(super) fn is_healthy(answer: &Answer) -> bool {
         })
 }
 
-/// Whether a cluster of several voters has no intact majority among the inputs.
+/// Returns whether a cluster of several voters has no intact majority among the inputs.
 pub(super) fn lacks_majority(answer: &Answer) -> bool {
     answer.quorum.as_ref().is_some_and(|quorum| !quorum.majority && quorum.voters > 1)
 }
 
-pub(super) fn titled_sentence(sentence: &str) -> String {
-    let mut word = sentence.to_owned();
-    word.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
-    word
+/// Returns `sentence` with its first letter in upper case, if that letter is ASCII.
+pub(super) fn capitalized(sentence: &str) -> String {
+    let mut text = sentence.to_owned();
+    text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+    text
 }
 
-fn of_file(input: &Input, facts: &Facts<'_>) -> Judgement {
+/// Judges a snapshot or db file by the severity of its findings.
+fn judge_file(input: &Input, facts: &Facts<'_>) -> Judgement {
     let (level, word) = if facts.count(Severity::Damage) > 0 {
         (VerdictLevel::Bad, "Damaged")
     } else if facts.count(Severity::Warning) > 0 {
@@ -210,7 +221,7 @@ fn of_file(input: &Input, facts: &Facts<'_>) -> Judgement {
         (VerdictLevel::Good, "OK")
     };
     let sentence = match input.image().trailer() {
-        _ if level != VerdictLevel::Good => first(facts),
+        _ if level != VerdictLevel::Good => worst_findings(facts),
         Trailer::Present(_) => "The SHA-256 checksum matches, so no byte has changed since the snapshot was taken. The pages, records, history and member list are valid.".to_owned(),
         _ => "The pages, records, history and member list are valid. A db file has no SHA-256 checksum, so a changed value cannot be detected.".to_owned(),
     };
