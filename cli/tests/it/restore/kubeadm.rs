@@ -199,6 +199,24 @@ fn manifests_that_other_people_wrote_work_too() {
 }
 
 #[test]
+fn a_mount_may_get_its_sub_path_through_a_merge_key() {
+    let mount = "    - mountPath: /var/lib/etcd\n";
+    for lines in [
+        "      subPath: sub\n",
+        "      <<: {subPath: sub}\n",
+        "      <<: {subPath: other}\n      subPath: sub\n",
+        // For the kubelet, a merge key overwrites the keys above it.
+        "      subPath: other\n      <<: {subPath: sub}\n",
+    ] {
+        let node =
+            Node::new(&manifest("1.36.3-cp1.yaml").replace(mount, &format!("{mount}{lines}")));
+        let (exit, planned, said) = node.restore(&["--dry-run"]);
+        assert_eq!(exit, Some(0), "{lines}: {said}");
+        assert_eq!(planned["dataDir"], text(&node.lib("etcd-restored/sub")), "{lines}");
+    }
+}
+
+#[test]
 fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
     let plain = manifest("1.36.3-cp1.yaml");
     let flag = |new: &str| {
@@ -246,6 +264,10 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
                 .replace("path: /var/lib/etcd\n", "path: *d\n")
                 .replace("name: etcd\n  namespace", "name: &d /var/lib/etcd\n  namespace"),
             "cannot be changed",
+        ),
+        (
+            plain.replace("path: /var/lib/etcd\n", "<<:\n        path: /var/lib/etcd\n"),
+            "without anchors, aliases or merge keys",
         ),
         (" ".repeat(1 << 21), "longer than 1 MiB: not etcd's static pod manifest"),
     ] {

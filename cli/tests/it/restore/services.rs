@@ -168,6 +168,20 @@ fn a_forced_start_is_refused_however_the_configuration_spells_it() {
 }
 
 #[test]
+fn the_copy_of_a_configuration_overrides_a_merged_data_dir() {
+    for config in [
+        "name: db1\n<<: {data-dir: \"@/data\"}\n",
+        "name: db1\ndata-dir: @/ignored\n<<: {data-dir: \"@/data\"}\n",
+    ] {
+        let dir = node(&[("etcd.yml", config)]);
+        shown(dir.path(), "restore three.db --manifest etcd.yml", 0);
+        // The entry that comes last wins.
+        let copy = read(dir.path(), "data-restored.yaml");
+        assert_eq!(copy, format!("{config}data-dir: @/data-restored\n"));
+    }
+}
+
+#[test]
 fn latin_1_is_taken_where_systemd_and_etcd_take_it() {
     let dir = node(&[]);
     let dir = dir.path();

@@ -89,7 +89,7 @@ impl Edited {
     /// Replaces the text at `path`.
     fn set(&mut self, path: &[&str], new: &str) -> Result<(), Error> {
         let refused = || Error::Unchangeable { place: path.join(".") };
-        let place = yaml::place(&self.text, path)?.ok_or_else(refused)?;
+        let place = yaml::place(&self.text, path).ok_or_else(refused)?;
         let old = self.text.get(place.clone()).ok_or_else(refused)?;
         let mut pod = self.pod.clone();
         *pod.pointer_mut(&pointer(path)).ok_or_else(refused)? = Value::String(new.to_owned());
@@ -106,7 +106,7 @@ impl Edited {
     /// Adds an entry to a list, after the one at `path`.
     fn insert_below(&mut self, path: &[&str], new: &str) -> Result<(), Error> {
         let refused = || Error::Unchangeable { place: path.join(".") };
-        let place = yaml::place(&self.text, path)?.ok_or_else(refused)?;
+        let place = yaml::place(&self.text, path).ok_or_else(refused)?;
         let before = self.text.get(..place.start).ok_or_else(refused)?;
         let start = before.rfind('\n').map_or(0, |at| at.saturating_add(1));
         let indentation = before.get(start..).ok_or_else(refused)?;

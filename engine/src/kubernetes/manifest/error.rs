@@ -67,8 +67,10 @@ pub enum Error {
         /// The problem.
         reason: String,
     },
-    /// The text cannot be changed at this place, because it is an alias or has an unusual format.
-    #[error("{place} cannot be changed: write its value as plain text, without anchors or aliases")]
+    /// The text cannot be changed at this place, because the value comes through an alias or a merge key, or has an unusual format.
+    #[error(
+        "{place} cannot be changed: write its value as plain text, without anchors, aliases or merge keys"
+    )]
     Unchangeable {
         /// The place, such as `spec.volumes.0.hostPath.path`.
         place: String,

@@ -1,21 +1,29 @@
 //! Parses a YAML document to the same value as the equivalent JSON. JSON is valid YAML, too.
 //!
-//! Scalars follow YAML's core schema. Limits on the depth and on the data that aliases copy bound the cost of hostile
-//! text. `place` finds the position of a value in the text.
+//! Scalars follow YAML's core schema. Octal numbers and merge keys (`<<`) work as in Go's `yaml.v2`,
+//! with which etcd and Kubernetes read their files. Limits on the depth and on the data that aliases
+//! copy bound the cost of hostile text. `place` finds the position of a value in the text.
 
+mod node;
 mod place;
 
-use std::{borrow::Cow, collections::HashMap};
+use std::borrow::Cow;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span};
-use serde_json::{Map, Number, Value};
+use serde_json::Value;
+use serde_saphyr::{
+    Options,
+    budget::BudgetBreach,
+    options::{DuplicateKeyPolicy, MergeKeyPolicy, NonFiniteFloatPolicy},
+};
 
-use crate::base::limits::Limits;
+use self::node::{INVALID_MERGE, Node};
 
 pub use place::place;
 
-/// Maximum number of values and bytes of text that anchors and aliases may copy in one document.
-const MAX_COPIED: usize = 1 << 18;
+/// Maximum nesting of lists and mappings. Each level takes several frames of the stack.
+const MAX_DEPTH: usize = 64;
+/// Maximum number of values, and of bytes of text, that anchors and aliases may add to a document.
+const MAX_COPIED: usize = 1 << 17;
 
 /// A syntax error, or a limit that was exceeded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,21 +40,35 @@ pub struct Error {
 /// Parses the first document of `text`. An empty text is `null`.
 ///
 /// # Errors
-/// If the text is not valid YAML, nests deeper than [`Limits::max_depth`], or repeats too much with aliases.
+/// If the text is not valid YAML, nests too deep, or repeats too much with aliases.
 pub fn read(text: &str) -> Result<Value, Error> {
-    let mut document = Document::default();
-    for event in Parser::new_from_str(text) {
-        let (event, span) = match event {
-            Ok(event) => event,
-            // JSON escapes a character beyond U+FFFF as a surrogate pair, which the parser of YAML refuses.
-            Err(error) => return serde_json::from_str(text).or(Err(error.into())),
-        };
-        match event {
-            Event::DocumentEnd | Event::StreamEnd => break,
-            event => document.take(event).map_err(|found| Error::at(&span, found))?,
-        }
+    match serde_saphyr::iter_from_str_with_options(text, options(text)).next() {
+        None => Ok(Value::Null),
+        Some(Ok(Node(value))) => Ok(value),
+        Some(Err(error)) => Err(Error::of(&error)),
     }
-    Ok(document.root.unwrap_or_default())
+}
+
+fn options(text: &str) -> Options {
+    serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            max_depth: MAX_DEPTH,
+            max_recorded_anchor_events: MAX_COPIED,
+            max_recorded_anchor_bytes: MAX_COPIED,
+            max_total_scalar_bytes: text.len().saturating_add(MAX_COPIED),
+        },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_COPIED },
+        // `Node` decides which of several equal keys counts.
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
+        merge_keys: MergeKeyPolicy::AsOrdinary,
+        strict_booleans: true,
+        legacy_octal_numbers: true,
+        allow_numeric_underscores: false,
+        non_finite_float_policy: NonFiniteFloatPolicy::AsString,
+        null_as_string: true,
+        skip_null_documents: false,
+        with_snippet: false,
+    }
 }
 
 /// Whether etcd and Kubernetes take `value` as true where they expect a switch. They read YAML 1.1.
@@ -56,138 +78,24 @@ pub(crate) fn is_true(value: &Value) -> bool {
 }
 
 impl Error {
-    fn at(span: &Span, found: &'static str) -> Self {
-        let (line, column) = (span.start.line(), span.start.col() + 1);
-        Self { line, column, found: found.into() }
-    }
-}
+    /// Keeps only the messages about syntax. The library's other messages may quote a value, which
+    /// may be a secret.
+    fn of(error: &serde_saphyr::Error) -> Self {
+        use serde_saphyr::Error as Cause;
 
-impl From<ScanError> for Error {
-    fn from(error: ScanError) -> Self {
-        let (line, column) = (error.marker().line(), error.marker().col() + 1);
-        Self { line, column, found: error.info().to_owned().into() }
-    }
-}
-
-/// A document under construction.
-#[derive(Default)]
-struct Document {
-    root: Option<Value>,
-    /// Lists and mappings that are not closed yet, the innermost last.
-    open: Vec<(Collection, usize)>,
-    anchors: HashMap<usize, Value>,
-    copied: usize,
-}
-
-enum Collection {
-    List(Vec<Value>),
-    /// The entries, and the key of the next value.
-    Mapping(Map<String, Value>, Option<String>),
-}
-
-impl Document {
-    fn take(&mut self, event: Event<'_>) -> Result<(), &'static str> {
-        match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                if let Some((Collection::Mapping(_, key @ None), _)) = self.open.last_mut() {
-                    *key = Some(text.into_owned());
-                    return Ok(());
-                }
-                let is_text =
-                    style != ScalarStyle::Plain || tag.is_some_and(|tag| tag.suffix == "str");
-                self.put(
-                    if is_text { Value::String(text.into_owned()) } else { plain(&text) },
-                    anchor,
-                )
+        let found = match error.original_error() {
+            Cause::ExternalMessage { msg, .. } => msg.clone().into(),
+            Cause::Message { msg, .. } if msg == INVALID_MERGE => INVALID_MERGE.into(),
+            Cause::UnknownAnchor { .. } => "an alias without an anchor".into(),
+            Cause::Budget { breach: BudgetBreach::Depth { .. }, .. } => "nested too deep".into(),
+            Cause::Budget { .. } | Cause::AliasReplayLimitExceeded { .. } => {
+                "too many values, or aliases repeat too much".into()
             }
-            Event::Alias(anchor) => {
-                let value = self.anchors.get(&anchor).ok_or("an alias within its own anchor")?;
-                let value = copy(value, &mut self.copied)?;
-                self.put(value, 0)
-            }
-            Event::SequenceStart(anchor, _) => self.begin(Collection::List(Vec::new()), anchor),
-            Event::MappingStart(anchor, _) => {
-                self.begin(Collection::Mapping(Map::new(), None), anchor)
-            }
-            Event::SequenceEnd | Event::MappingEnd => match self.open.pop() {
-                Some((Collection::List(list), anchor)) => self.put(Value::Array(list), anchor),
-                Some((Collection::Mapping(map, _), anchor)) => self.put(Value::Object(map), anchor),
-                None => Ok(()),
-            },
-            _ => Ok(()),
-        }
+            _ => "an invalid key or value".into(),
+        };
+        let (line, column) = error.location().map_or((1, 1), |at| (at.line(), at.column()));
+        Self { line: line as usize, column: column as usize, found }
     }
-
-    fn begin(&mut self, collection: Collection, anchor: usize) -> Result<(), &'static str> {
-        if self.open.len() >= Limits::default().max_depth {
-            return Err("nested too deep");
-        }
-        self.open.push((collection, anchor));
-        Ok(())
-    }
-
-    /// Adds a complete value to the innermost open list or mapping. `anchor` is 0 if the value has none.
-    fn put(&mut self, value: Value, anchor: usize) -> Result<(), &'static str> {
-        if anchor > 0 {
-            let kept = copy(&value, &mut self.copied)?;
-            self.anchors.insert(anchor, kept);
-        }
-        match self.open.last_mut() {
-            None => self.root = Some(value),
-            Some((Collection::List(list), _)) => list.push(value),
-            Some((Collection::Mapping(map, key), _)) => {
-                let key = key.take().ok_or("a key that is not a string")?;
-                map.insert(key, value);
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Copies `value`, and adds its size to `copied`.
-fn copy(value: &Value, copied: &mut usize) -> Result<Value, &'static str> {
-    *copied = copied.saturating_add(size(value));
-    if *copied > MAX_COPIED { Err("aliases repeat too much") } else { Ok(value.clone()) }
-}
-
-/// Returns the number of values and bytes of text in `value`. Its depth is bounded.
-fn size(value: &Value) -> usize {
-    match value {
-        Value::Array(list) => 1 + list.iter().map(size).sum::<usize>(),
-        Value::Object(map) => {
-            1 + map.iter().map(|(key, value)| key.len() + size(value)).sum::<usize>()
-        }
-        Value::String(text) => 1 + text.len(),
-        Value::Null | Value::Bool(_) | Value::Number(_) => 1,
-    }
-}
-
-/// Parses a scalar without quotes according to the core schema.
-fn plain(text: &str) -> Value {
-    match text {
-        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
-        "true" | "True" | "TRUE" => Value::Bool(true),
-        "false" | "False" | "FALSE" => Value::Bool(false),
-        _ => number(text).map_or_else(|| Value::String(text.to_owned()), Value::Number),
-    }
-}
-
-fn number(text: &str) -> Option<Number> {
-    let radix = |digits: &str, radix| u64::from_str_radix(digits, radix).ok().map(Number::from);
-    if let Some(digits) = text.strip_prefix("0x") {
-        return radix(digits, 16);
-    }
-    if let Some(digits) = text.strip_prefix("0o") {
-        return radix(digits, 8);
-    }
-    let is_number =
-        text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E'));
-    if !is_number {
-        return None;
-    }
-    let unsigned = text.parse::<u64>().ok().map(Number::from);
-    let signed = || text.parse::<i64>().ok().map(Number::from);
-    unsigned.or_else(signed).or_else(|| Number::from_f64(text.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -205,7 +113,38 @@ mod tests {
         assert_eq!(read(yaml), Ok(expected.clone()));
         assert_eq!(read(&expected.to_string()), Ok(expected));
         assert_eq!(read(""), Ok(Value::Null));
-        assert_eq!(read("a: 1\n---\nb: 2\n"), Ok(json!({"a": 1})));
+        assert_eq!(read("a: 1\na: 2\n"), Ok(json!({"a": 2})));
+        assert_eq!(read("[1_000, 010, 100000000000000000000]"), Ok(json!(["1_000", 8, 1e20])));
+        assert!(read("[089, 07777777777777777777777777777777777777777777777]").is_ok());
+    }
+
+    #[test]
+    fn only_the_first_document_counts() {
+        for rest in ["---\n", "---\nb: 2\n", "---\n[: {"] {
+            assert_eq!(read(&format!("a: 1\n{rest}")), Ok(json!({"a": 1})), "{rest}");
+        }
+        assert_eq!(read("---\n---\na: 1\n"), Ok(Value::Null));
+    }
+
+    #[test]
+    fn merge_keys_apply_from_top_to_bottom() {
+        for (yaml, expected) in [
+            ("<<: {a: 1, b: 1}\na: 2\n", json!({"a": 2, "b": 1})),
+            ("a: 2\n<<: {a: 1, b: 1}\n", json!({"a": 1, "b": 1})),
+            ("<<: [{a: 1}, {a: 2, b: 2}]\n", json!({"a": 1, "b": 2})),
+            ("a: &x {<<: {b: 1}}\n<<: *x\n", json!({"a": {"b": 1}, "b": 1})),
+        ] {
+            assert_eq!(read(yaml), Ok(expected), "{yaml}");
+        }
+        assert_eq!(read("<<: 1\n").unwrap_err().found, INVALID_MERGE);
+    }
+
+    #[test]
+    fn an_error_quotes_no_value() {
+        for yaml in ["a: !!int secret", "a: *secret", "a: 'secret", "<<: secret", "[secret]: 1"] {
+            let error = read(yaml).unwrap_err().to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
     }
 
     #[test]
@@ -225,13 +164,16 @@ mod tests {
     fn hostile_text_costs_little() {
         let found = |text: &str| read(text).map_err(|error| error.found.into_owned());
         assert_eq!(found(&"- ".repeat(500_000)), Err("nested too deep".into()));
-        assert_eq!(found(&"{a: ".repeat(200)), Err("nested too deep".into()));
+        assert_eq!(found(&("{a: ".repeat(200) + &"}".repeat(200))), Err("nested too deep".into()));
         let mut laughs = "a0: &a0 [lol, lol]\n".to_owned();
         for level in 1..40 {
             let before = level - 1;
             laughs += &format!("a{level}: &a{level} [*a{before}, *a{before}]\n");
         }
-        assert_eq!(found(&laughs), Err("aliases repeat too much".into()));
+        let long_text = format!("a: &a {}\nb: [*a, *a, *a, *a]", "x".repeat(1 << 16));
+        for text in [laughs, long_text] {
+            assert_eq!(found(&text), Err("too many values, or aliases repeat too much".into()));
+        }
         assert!(read("a: &a [*a]").is_err());
     }
 }

@@ -2,9 +2,7 @@
 
 use std::ops::Range;
 
-use saphyr_parser::{Event, Marker, Parser, Span};
-
-use super::Error;
+use serde_saphyr::granit_parser::{Event, Parser};
 
 /// A list or mapping that is not closed yet.
 struct Open {
@@ -23,47 +21,47 @@ enum Next {
     Value(String),
 }
 
-/// Finds the scalar at `path` in the first document of `text`, and returns its byte range, including quotes and anchor.
-/// A path consists of keys and indexes. Returns `None` if there is no scalar at `path`, or if it is an alias, whose
-/// value is written elsewhere.
+/// Finds the scalar at `path` in the first document of `text`, and returns its byte range, including
+/// quotes. A path consists of keys and indexes. Returns `None` if the text is not valid YAML, or no
+/// scalar is written at `path`, as for a value that comes through an alias or a merge key.
 ///
-/// # Errors
-/// If the text is not valid YAML.
-pub fn place(text: &str, path: &[&str]) -> Result<Option<Range<usize>>, Error> {
+/// A merge key may overwrite the scalar, so the caller must read its changed text again.
+pub fn place(text: &str, path: &[&str]) -> Option<Range<usize>> {
     let mut open: Vec<Open> = Vec::new();
     let mut found = None;
     for event in Parser::new_from_str(text) {
-        let (event, span) = event?;
+        let (event, span) = event.ok()?;
         match event {
-            Event::DocumentEnd | Event::StreamEnd => break,
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::DocumentEnd { .. } => break,
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 open.pop();
                 passed(&mut open);
             }
-            Event::Scalar(key, ..) if matches!(open.last(), Some(Open { at: Next::Key, .. })) => {
+            Event::Scalar { value: key, .. }
+                if matches!(open.last(), Some(Open { at: Next::Key, .. })) =>
+            {
                 if let Some(last) = open.last_mut() {
                     last.at = Next::Value(key.into_owned());
                 }
             }
-            Event::Scalar(..) => {
+            Event::Scalar { .. } => {
                 if is_on_path(&open, path) && open.len() == path.len() {
-                    // The last of several equal keys takes precedence. There can be very many, so only the last
-                    // span is converted.
-                    found = Some(span);
+                    // The last of several equal keys takes precedence.
+                    found = span.byte_range();
                 }
                 passed(&mut open);
             }
-            Event::Alias(_) => passed(&mut open),
-            Event::SequenceStart(..) => {
+            Event::Alias { .. } => passed(&mut open),
+            Event::SequenceStart { .. } => {
                 open.push(Open { on_path: is_on_path(&open, path), at: Next::Entry(0) });
             }
-            Event::MappingStart(..) => {
+            Event::MappingStart { .. } => {
                 open.push(Open { on_path: is_on_path(&open, path), at: Next::Key });
             }
             _ => {}
         }
     }
-    Ok(found.and_then(|span| bytes(text, &span)))
+    found.filter(|range| !range.is_empty())
 }
 
 /// Returns whether the next value is on the path.
@@ -88,28 +86,12 @@ fn passed(open: &mut [Open]) {
     }
 }
 
-/// Converts a span to a byte range. The parser's positions count characters, but its lines and columns are exact, even
-/// after comments.
-fn bytes(text: &str, span: &Span) -> Option<Range<usize>> {
-    let start = offset(text, &span.start)?;
-    let end = offset(text, &span.end)?;
-    (start < end).then_some(start..end)
-}
-
-fn offset(text: &str, marker: &Marker) -> Option<usize> {
-    let before: usize =
-        text.split_inclusive('\n').take(marker.line().checked_sub(1)?).map(str::len).sum();
-    let line = text.get(before..)?;
-    let column = line.char_indices().nth(marker.col()).map_or(line.len(), |(at, _)| at);
-    before.checked_add(column)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn at<'t>(text: &'t str, path: &[&str]) -> Option<&'t str> {
-        place(text, path).unwrap().map(|place| &text[place])
+        place(text, path).map(|place| &text[place])
     }
 
     #[test]
@@ -121,7 +103,7 @@ mod tests {
             (&["a", "1"], Some("\"é\"")),
             (&["a", "2", "0"], Some("1")),
             (&["a", "2", "1", "d"], Some("e")),
-            (&["f"], Some("&y /var/lib")),
+            (&["f"], Some("/var/lib")),
             (&["g"], None),
             (&["a"], None),
             (&["a", "3"], None),
@@ -131,6 +113,7 @@ mod tests {
             assert_eq!(at(text, path), expected, "{path:?}");
         }
         assert_eq!(at("{\"a\": {\"b\": [\"c\"]}}", &["a", "b", "0"]), Some("\"c\""));
+        assert_eq!(at("<<: {a: 1}\n", &["a"]), None);
         assert_eq!(at("a: 1\na: 2\n---\na: 3\n", &["a"]), Some("2"));
     }
 

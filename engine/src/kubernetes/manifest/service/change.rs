@@ -162,7 +162,7 @@ fn set_in_config(
     let refused = || Error::Unchangeable { place: key.to_owned() };
     config.as_object_mut().ok_or_else(refused)?.insert(key.to_owned(), value.into());
     let line = format!("{key}: {}", written(value, true));
-    let in_place = yaml::place(text, &[key])?.and_then(|place| {
+    let in_place = yaml::place(text, &[key]).and_then(|place| {
         Some(format!(
             "{}{}{}",
             text.get(..place.start)?,

@@ -270,16 +270,10 @@ impl Service {
     }
 }
 
-/// The value of `key` in a configuration. etcd ignores the case of keys, prefers the lower one, and follows YAML's merge key.
+/// The value of `key` in a configuration. etcd ignores the case of keys, and prefers lower case.
 fn field<'v>(mapping: &'v Value, key: &str) -> Option<&'v Value> {
-    let own = mapping.as_object()?.iter().filter(|(name, _)| name.eq_ignore_ascii_case(key));
-    if let Some((_, value)) = own.max_by_key(|(name, _)| *name) {
-        return Some(value);
-    }
-    match mapping.get("<<")? {
-        Value::Array(merged) => merged.iter().find_map(|one| field(one, key)),
-        merged => field(merged, key),
-    }
+    let spellings = mapping.as_object()?.iter().filter(|(name, _)| name.eq_ignore_ascii_case(key));
+    spellings.max_by_key(|(name, _)| *name).map(|(_, value)| value)
 }
 
 /// The variable that stands for `flag`.
