@@ -3,13 +3,9 @@
 use std::{fs::File, io::Read as _, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use etcdsnap_engine::internal::edited;
 use tokio_rustls::rustls::{
     crypto::{CryptoProvider, aws_lc_rs},
-    pki_types::{
-        CertificateDer, PrivateKeyDer,
-        pem::{self, PemObject as _},
-    },
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
 /// The ciphers.
@@ -30,19 +26,24 @@ pub fn random_word() -> Result<String> {
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let bytes = read(path)?;
     let found = CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    let found = found.with_context(|| path.display().to_string())?;
-    anyhow::ensure!(!found.is_empty(), lacks(path, "certificates", &bytes));
-    Ok(found)
+    // The parser's errors quote lines of the file, which may also hold a private key.
+    found.ok().filter(|found| !found.is_empty()).with_context(|| {
+        format!(
+            "{}: no certificates in PEM: expected complete blocks that begin with the line -----BEGIN CERTIFICATE-----",
+            path.display()
+        )
+    })
 }
 
 /// Reads the first private key in a file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
     let bytes = read(path)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
-        pem::Error::NoItemsFound => anyhow::anyhow!(lacks(path, "usable private key", &bytes)),
-        error => {
-            anyhow::Error::new(error).context(format!("{}: no usable private key", path.display()))
-        }
+    // The parser's errors quote lines of the file, which may be the whole key.
+    PrivateKeyDer::from_pem_slice(&bytes).ok().with_context(|| {
+        format!(
+            "{}: no usable private key in PEM: expected a complete PRIVATE KEY, RSA PRIVATE KEY or EC PRIVATE KEY block without a passphrase",
+            path.display()
+        )
     })
 }
 
@@ -84,10 +85,4 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     let read = File::open(path).and_then(|file| file.take(LONGEST).read_to_end(&mut bytes));
     read.with_context(|| path.display().to_string())?;
     Ok(bytes)
-}
-
-/// Says that the file has no `wanted`, and what it is instead.
-fn lacks(path: &Path, wanted: &str, bytes: &[u8]) -> String {
-    let what = edited::describe(bytes).map(|what| format!(": this is {what}"));
-    format!("{}: no {wanted} in PEM{}", path.display(), what.unwrap_or_default())
 }

@@ -20,10 +20,6 @@ pub mod diagnose {
     pub use crate::recovery::diagnose::{MissingPermission, RUNNING};
 }
 
-pub mod edited {
-    pub use crate::base::edited::describe;
-}
-
 #[cfg(feature = "kube")]
 pub mod kube {
     pub mod changes {

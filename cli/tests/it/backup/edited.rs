@@ -1,5 +1,5 @@
 //! Files that people edit, or mix up. Guards against a backup that stays locked because of a character that nobody sees,
-//! and against an error that hides the mix-up or prints a secret.
+//! and against an error that prints a secret.
 
 use std::{fs, path::Path};
 
@@ -75,53 +75,37 @@ fn a_manifest_may_have_a_byte_order_mark() {
 }
 
 #[test]
-fn a_file_of_the_wrong_kind_is_named_as_what_it_is() {
-    let (dir, (secret, public)) = (case("flag-before-command"), pair());
-    let pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: kube-apiserver\nspec: {}\n";
-    let pem = |label| format!("-----BEGIN {label}-----\nc2VjcmV0\n-----END {label}-----\n").into();
-    let files: [(&str, Vec<u8>); 15] = [
+fn a_file_of_the_wrong_kind_is_refused_with_what_was_expected() {
+    let (dir, (secret, _)) = (case("flag-before-command"), pair());
+    let key = "-----BEGIN EC PRIVATE KEY-----\nc2VjcmV0\n-----END EC PRIVATE KEY-----\n";
+    let files: [(&str, Vec<u8>); 6] = [
         ("an age identity", secret.clone().into()),
-        ("a file of public keys", public.into()),
-        (
-            "the EncryptionConfiguration of an API server",
-            r#"{"kind":"EncryptionConfiguration"}"#.into(),
-        ),
-        ("the manifest of the Pod \"kube-apiserver\"", pod.into()),
         ("a kubeconfig", "apiVersion: v1\nkind: Config\nusers: [{token: c2VjcmV0}]\n".into()),
-        ("kubeadm's InitConfiguration", "kind: InitConfiguration\n---\nkind: Pod\n".into()),
-        ("a k3s or RKE2 configuration file", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
-        ("a Compose file", "name: etcd\nservices:\n  etcd: {}\n".into()),
-        ("an etcd configuration file", "name: cp1\ndata-dir: old\n".into()),
-        ("a systemd unit", "[Service]\nExecStart=/usr/bin/etcd\n".into()),
-        ("an env file", "ETCD_NAME=cp1\n".into()),
-        ("a certificate", pem("CERTIFICATE")),
-        ("a private key in PEM", pem("EC PRIVATE KEY")),
-        ("a database or a snapshot", fs::read(dir.path().join("backup.db")).unwrap()),
+        ("a private key", key.into()),
+        ("a private key in one line", key.replace('\n', " ").into()),
+        ("a snapshot", fs::read(dir.path().join("backup.db")).unwrap()),
         ("an empty file", Vec::new()),
     ];
-    let settings = ["an etcd configuration file", "a systemd unit", "an env file"];
-    let mut flags = vec![
-        ("status backup.db --identity", &["an age identity"][..]),
-        ("convert backup.db out --encrypt", &["a file of public keys"]),
-        (
-            "kube get backup.db pods --encryption-config",
-            &["the EncryptionConfiguration of an API server"],
-        ),
-        ("restore backup.db --dry-run --manifest", &settings),
-        ("recover backup.db --dry-run --plan-from", &settings),
+    let mut lines = vec![
+        "status backup.db --identity",
+        "convert backup.db out --encrypt",
+        "kube get backup.db pods --encryption-config",
+        "restore backup.db --dry-run --manifest",
+        "recover backup.db --dry-run --plan-from",
     ];
     if cfg!(feature = "live") {
-        flags.push(("save out --endpoints unix:none --cacert", &["a certificate"]));
+        lines.push("save out --endpoints unix:none --cacert");
     }
     for (what, bytes) in sampled(4, &files) {
         fs::write(dir.path().join("file"), bytes).unwrap();
-        for (line, _) in flags.iter().filter(|(_, right)| !right.contains(what)) {
+        let is_wrong = |line: &&&str| !(*what == "an age identity" && line.ends_with("--identity"));
+        for line in lines.iter().filter(is_wrong) {
             let (code, said) = run(dir.path(), &format!("{line} file"));
-            assert!(
-                code == Some(2) && said.contains(&format!("this is {what}")),
-                "{line}: {what}: {said}"
-            );
-            assert!(!said.contains("c2VjcmV0") && !said.contains(&secret[20..40]), "{said}");
+            assert!(code == Some(2) && said.contains("expected"), "{line}: {what}: {said}");
+            // The last form is `c2Vj` as a list of bytes.
+            for form in [&secret[20..40], "c2VjcmV0", "99, 50, 86, 106"] {
+                assert!(!said.contains(form), "{line}: {what}: {said}");
+            }
         }
     }
 }

@@ -224,7 +224,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
     };
     let certificates = "mountPath: /etc/kubernetes/pki/etcd\n      name: etcd-certs";
     for (text_of, reason) in [
-        ("kind: Service\n".to_owned(), "the kind \"Service\", expected etcd's static pod manifest"),
+        ("kind: Service\n".to_owned(), "kind is \"Service\", expected a Pod manifest"),
         ("a: [\n".to_owned(), "line "),
         (
             plain.replace("    - etcd\n", "    - /bin/sh\n"),
@@ -269,7 +269,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
             plain.replace("path: /var/lib/etcd\n", "<<:\n        path: /var/lib/etcd\n"),
             "without anchors, aliases or merge keys",
         ),
-        (" ".repeat(1 << 21), "longer than 1 MiB: not etcd's static pod manifest"),
+        (" ".repeat(1 << 21), "longer than 1 MiB, expected a manifest"),
     ] {
         let node = Node::new(&text_of);
         let (exit, _, said) = node.restore(&[]);

@@ -23,10 +23,7 @@ use super::{
     work_factor,
 };
 use crate::{
-    base::collections::set_of,
-    base::edited::{self, Wanted},
-    input::container::ReadAt,
-    keyspace::snapshot::Digest,
+    base::collections::set_of, base::edited, input::container::ReadAt, keyspace::snapshot::Digest,
 };
 
 /// No file with keys is longer, in bytes. A device or pipe may never end.
@@ -69,9 +66,7 @@ impl Identities {
             ));
         }
         self.files.push(path.to_path_buf());
-        let invalid = |why: &dyn fmt::Display| Error::Key(format!("{}: {why}", path.display()));
-        let bytes = key_file(path)?;
-        let text = edited::lossy_text(&bytes);
+        let text = edited::lossy_text(&key_file(path)?);
         #[cfg(feature = "ssh")]
         {
             let tidy = String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
@@ -85,9 +80,11 @@ impl Identities {
         let identities =
             |line: &str| IdentityFile::from_buffer(line.as_bytes()).ok()?.into_identities().ok();
         let keys = each_line(&text, identities).map_err(|problem| {
-            invalid(&Wanted::Identity.mistaken(&bytes).unwrap_or_else(|| {
-                format!("not an identity: {problem}; expected complete keys starting with AGE-SECRET-KEY- or comments starting with #")
-            }))
+            let or_ssh = if cfg!(feature = "ssh") { ", or a private SSH key without a passphrase" } else { "" };
+            Error::Key(format!(
+                "{}: {problem}; expected the file that `age-keygen` writes, with keys starting with AGE-SECRET-KEY-{or_ssh}",
+                path.display()
+            ))
         })?;
         self.keys.extend(keys.into_iter().flatten().map(Arc::from));
         Ok(())
@@ -157,13 +154,13 @@ impl Recipients {
                 continue;
             }
             require_existing_recipient_file(Path::new(word), number)?;
-            let bytes = key_file(word.as_ref())?;
-            let keys = each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
-                Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
-                    format!("{problem}; expected complete public keys (age1…) or comments starting with #")
-                })
-            });
-            all.extend(keys.map_err(|problem| Error::Key(format!("{word}: {problem}")))?);
+            let text = edited::lossy_text(&key_file(word.as_ref())?);
+            all.extend(each_line(&text, recipient).map_err(|problem| {
+                Error::Key(format!(
+                    "{word}: {problem}; expected one public key (age1…) on each line. \
+                     `age-keygen -y FILE` prints the public key of an identity"
+                ))
+            })?);
         }
         Ok(Self(RecipientKeys { keys: all, passphrase: None }))
     }

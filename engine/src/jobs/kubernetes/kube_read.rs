@@ -9,7 +9,6 @@ use super::{
     kube_store::{Store, ask_store, none},
 };
 use crate::{
-    base::edited::Wanted,
     base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
@@ -143,7 +142,7 @@ pub(crate) fn stored<'r>(
 /// # Errors
 /// If the file cannot be read, or an API server would reject it.
 pub(crate) fn configuration(path: &Path) -> Result<Configuration, Error> {
-    let text = read_config_file(path, Wanted::Encryption)?;
+    let text = read_config_file(path)?;
     let refused = |reason: String| Error::new(Cause::Option(reason.into())).at(path);
     Configuration::parse(&text).map_err(|error| refused(error.to_string()))
 }

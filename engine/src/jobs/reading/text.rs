@@ -3,7 +3,7 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 use crate::{
-    base::edited::{self, Wanted},
+    base::edited,
     base::staging::IoError,
     error::Error,
     kubernetes::{manifest::Kind, yaml},
@@ -15,26 +15,27 @@ const MAX_TEXT_BYTES: u64 = 1 << 20;
 /// Reads a text file of at most 1 MiB.
 ///
 /// # Errors
-/// If the file cannot be read, is too long, or is of another kind.
-pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<String, Error> {
+/// If the file cannot be read, is too long, or is not text.
+pub(crate) fn read_config_file(path: &Path) -> Result<String, Error> {
+    const EXPECTED: &str = "expected a manifest or a configuration file";
     let invalid_file = |message: String| Error::refusal(message).at(path);
 
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(IoError::at("open", path))?;
     file.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes).map_err(IoError::at("read", path))?;
 
-    if let Some(wrong_kind_message) = expected_kind.mistaken(&bytes) {
-        return Err(invalid_file(wrong_kind_message));
-    }
     if bytes.len() as u64 > MAX_TEXT_BYTES {
-        return Err(invalid_file(format!("longer than 1 MiB: not {}", expected_kind.name())));
+        return Err(invalid_file(format!("longer than 1 MiB, {EXPECTED}: check the path")));
     }
 
     if let Some(valid_unicode_text) = edited::decode_utf8_or_utf16(&bytes) {
         return Ok(valid_unicode_text);
     }
-    decode_allowing_invalid_bytes_in_non_yaml_comments(&bytes)
-        .map_err(|line| invalid_file(format!("line {line} is not UTF-8: save the file as UTF-8")))
+    decode_allowing_invalid_bytes_in_non_yaml_comments(&bytes).map_err(|line| {
+        invalid_file(format!(
+            "line {line} is not UTF-8, {EXPECTED}: check the path, or save the file as UTF-8"
+        ))
+    })
 }
 
 /// Decodes a file of systemd, which takes any bytes in a comment. etcd and Kubernetes do not take

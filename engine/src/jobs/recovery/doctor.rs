@@ -79,12 +79,10 @@ impl Options {
 /// If the file is no such pod, or the tag names no release from 3.4 to 3.7.
 #[cfg(feature = "kube")]
 pub fn release_of(manifest: &Path) -> Result<Server, Error> {
-    use crate::{
-        base::edited::Wanted, jobs::reading::text::read_config_file, kubernetes::manifest::Kind,
-    };
+    use crate::{jobs::reading::text::read_config_file, kubernetes::manifest::Kind};
 
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
-    let text = read_config_file(manifest, Wanted::Manifest)?;
+    let text = read_config_file(manifest)?;
     if Kind::of(&text).is_some() {
         return Err(refused(
             "the etcd release cannot be determined from service settings".to_owned(),

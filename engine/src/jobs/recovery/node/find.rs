@@ -8,7 +8,6 @@ use std::{
 use super::{Kubelet, Managed, Node, kubelet::CLIENTS, managed, processes};
 use crate::{
     base::{
-        edited::Wanted,
         finding::comma_list_up_to,
         staging::{IoError, parent},
     },
@@ -32,7 +31,7 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
         (None, Some(unit)) => unit_file(unit)?,
         (None, None) => only(&kubelet)?,
     };
-    let text = read_config_file(&path, Wanted::Manifest)?;
+    let text = read_config_file(&path)?;
     if let Some(refusal) = managed::by_settings(&text) {
         return Err(refusal.at(&path));
     }
@@ -87,7 +86,7 @@ impl Candidate {
         let all = systemd::units(Path::new("/")).into_iter().filter_map(|(name, file)| {
             let is_masked = systemd::target(&Path::new("/etc/systemd/system").join(&name))
                 .ends_with("dev/null");
-            let text = read_config_file(&file, Wanted::Named).unwrap_or_default();
+            let text = read_config_file(&file).unwrap_or_default();
             let names_etcd = text.contains("etcd");
             let is_running = names_etcd && running.iter().any(|unit| name == **unit);
             let is_etcd = is_running

@@ -8,10 +8,7 @@ use std::{
 use super::kubelet_settings::{self, KubeletStart, Read, Reserve, Settings};
 use crate::{
     base::collections::StableSort,
-    base::{
-        edited::{self, Wanted},
-        staging::IoError,
-    },
+    base::{edited, staging::IoError},
     error::Error,
     jobs::{reading::text::read_config_file, recovery::restore_nodes::with_suffix},
     kubernetes::{manifest::Manifest, yaml},
@@ -124,7 +121,7 @@ impl Kubelet {
             return Ok(());
         }
         fs::File::open(file).map_err(IoError::at("open", file))?;
-        self.add_text(file, &read_config_file(file, Wanted::Manifest).unwrap_or_default());
+        self.add_text(file, &read_config_file(file).unwrap_or_default());
         Ok(())
     }
 

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use super::{Site, refused, service};
 use crate::{
-    base::edited::{self, Wanted},
     error::Error,
     jobs::{reading::text::read_config_file, recovery::doctor::release_in},
     keyspace::schema::servers::Server,
@@ -26,7 +25,7 @@ impl Launcher {
     }
 
     pub(super) fn read_at(path: &Path, site: &Site<'_>) -> Result<Self, Error> {
-        let text = read_config_file(path, Wanted::Manifest)?;
+        let text = read_config_file(path)?;
         if let Some(kind) = Kind::of(&text) {
             let (service, unit) =
                 service::read(kind, path, text, site).map_err(|error| error.at(path))?;
@@ -36,12 +35,10 @@ impl Launcher {
     }
 
     pub(crate) fn of_pod(path: &Path, text: String) -> Result<Self, Error> {
-        let (what, release) = (edited::describe(text.as_bytes()), release_in(&text));
-        let pod = Manifest::parse(text).map_err(|error| match (error, what) {
-            (error @ manifest::Error::NoEtcd, Some(what)) => {
-                format!("{error}: this is {what}. Pass etcd's manifest instead")
-            }
-            (error, _) => error.to_string(),
+        let release = release_in(&text);
+        let pod = Manifest::parse(text).map_err(|error| match error {
+            manifest::Error::NoEtcd => format!("{error}: pass etcd's manifest instead"),
+            _ => error.to_string(),
         });
         Ok(Self::Pod(Box::new(pod.map_err(|why| refused(why).at(path))?), release))
     }

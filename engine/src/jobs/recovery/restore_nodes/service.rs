@@ -8,7 +8,6 @@ use std::{
 
 use super::{Given, NO_WAL_DIR, Node, Site, refused, systemd};
 use crate::{
-    base::edited::Wanted,
     base::os::SystemFault,
     base::staging::{IoError, is_mount_point},
     error::Error,
@@ -70,8 +69,7 @@ fn unit_of(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
     let in_tree = path.ancestors().find(|above| above.ends_with("etc")).and_then(Path::parent);
     let units = systemd::units(in_tree.or(site.root())?).into_values();
     let mut found = units.filter_map(|unit| {
-        let text =
-            read_config_file(&unit, Wanted::Named).ok().filter(|text| text.contains("etcd"))?;
+        let text = read_config_file(&unit).ok().filter(|text| text.contains("etcd"))?;
         let service =
             read_unit("etcd", &unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
         let reads_it = service.paths().any(|read| is_same(read, path));
@@ -88,14 +86,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 pub(crate) fn of_program(program: &str) -> Option<Service> {
     let path = systemd::units(Path::new("/"))
         .remove(Path::new(&format!("{program}.service")).as_os_str())?;
-    read_unit(
-        program,
-        &path,
-        read_config_file(&path, Wanted::Named).ok()?,
-        Some(program),
-        &Site::of_node(),
-    )
-    .ok()
+    read_unit(program, &path, read_config_file(&path).ok()?, Some(program), &Site::of_node()).ok()
 }
 
 /// Reads a unit of `program` with its drop-ins.
@@ -117,7 +108,7 @@ fn read_unit(
     let root = installed.or(site.root());
     let mut len_bytes = text.len();
     for drop_in in systemd::drop_ins(path, name, root)? {
-        let more = read_config_file(&drop_in, Wanted::Named)?;
+        let more = read_config_file(&drop_in)?;
         len_bytes += more.len();
         Service::limit("the unit and its drop-ins", len_bytes)
             .map_err(|error| refused(error.to_string()))?;
@@ -173,8 +164,8 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
     let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
     let (mut texts, mut len_bytes) = (Vec::new(), 0);
     while let Some(file) = files.next() {
-        let text = read_config_file(file, Wanted::Named)
-            .map_err(|error| io::Error::other(error.cause().to_string()))?;
+        let text =
+            read_config_file(file).map_err(|error| io::Error::other(error.cause().to_string()))?;
         len_bytes += text.len();
         Service::limit("the files that match", len_bytes).map_err(io::Error::other)?;
         // systemd reads each file on its own, so a quote must not continue in the next one.

@@ -1,20 +1,8 @@
 //! Files that people edit and name: keys, certificates, configurations and manifests.
 //!
-//! This module undoes what editors add to a text, and says what a file is when it is not what was asked for. It does not
-//! read files or validate them. Start reading at [`describe`].
+//! This module undoes what editors add to a text, and recognises private keys. It does not validate files.
 
-mod kind;
-#[cfg(any(feature = "age", feature = "kube"))]
-mod wanted;
-
-#[cfg(any(feature = "age", feature = "kube"))]
-pub(crate) use wanted::Wanted;
-
-/// Says what the file that begins with `bytes` is, such as "a kubeconfig", or `None` if it is no kind that people mix up.
-/// The words contain no secret of the file.
-pub fn describe(bytes: &[u8]) -> Option<String> {
-    kind::Kind::of(bytes).map(|kind| kind.to_string())
-}
+use serde_json::Value;
 
 /// Whether the text that begins with `bytes` contains a private key, or the keys that encrypt the values of an API server.
 pub(crate) fn has_private_key(bytes: &[u8]) -> bool {
@@ -24,13 +12,22 @@ pub(crate) fn has_private_key(bytes: &[u8]) -> bool {
         BEGINNINGS.iter().any(|beginning| line.starts_with(beginning))
             || (line.contains("-----BEGIN ") && line.contains("PRIVATE KEY"))
     };
-    let is_encryption_configuration = || matches!(kind::Kind::of(bytes), Some(kind::Kind::Object(kind, _)) if kind.starts_with("EncryptionConfig"));
 
     // A db or a report may quote a key among its values.
     let text = lossy_text(bytes);
     let is_other_format = text.contains('\0') || text.starts_with("<!DOCTYPE html>");
     !is_other_format
-        && (lines(&text).any(|(_, line)| is_key(line)) || is_encryption_configuration())
+        && (lines(&text).any(|(_, line)| is_key(line)) || is_encryption_configuration(&text))
+}
+
+/// Whether the top-level `kind` is that of an API server's encryption configuration. YAML is judged
+/// by its lines, so that a file with a syntax error counts too.
+fn is_encryption_configuration(text: &str) -> bool {
+    let is_its_kind = |kind: &str| kind.contains("EncryptionConfig");
+    match serde_json::from_str::<Value>(text) {
+        Ok(json) => json["kind"].as_str().is_some_and(is_its_kind),
+        Err(_) => text.lines().filter_map(|line| line.strip_prefix("kind:")).any(is_its_kind),
+    }
 }
 
 /// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark. A bare CR becomes LF.
