@@ -1,8 +1,9 @@
 //! What clients and servers with TLS have in common.
 
-use std::{fs::File, io::Read as _, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
+use etcdsnap_engine::internal::edited;
 use tokio_rustls::rustls::{
     crypto::{CryptoProvider, aws_lc_rs},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -24,8 +25,8 @@ pub fn random_word() -> Result<String> {
 
 /// Reads the certificates in a file. There must be at least one.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let bytes = read(path)?;
-    let found = CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
+    let text = read(path)?;
+    let found = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     // The parser's errors quote lines of the file, which may also hold a private key.
     found.ok().filter(|found| !found.is_empty()).with_context(|| {
         format!(
@@ -37,9 +38,9 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 
 /// Reads the first private key in a file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
-    let bytes = read(path)?;
+    let text = read(path)?;
     // The parser's errors quote lines of the file, which may be the whole key.
-    PrivateKeyDer::from_pem_slice(&bytes).ok().with_context(|| {
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).ok().with_context(|| {
         format!(
             "{}: no usable private key in PEM: expected a complete PRIVATE KEY, RSA PRIVATE KEY or EC PRIVATE KEY block without a passphrase",
             path.display()
@@ -78,11 +79,6 @@ pub fn unusable_key(certificate: &[u8]) -> Option<String> {
     ))
 }
 
-fn read(path: &Path) -> Result<Vec<u8>> {
-    /// Many times the CAs of a whole system. The path may be that of a backup, by mistake.
-    const LONGEST: u64 = 16 << 20;
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(LONGEST).read_to_end(&mut bytes));
-    read.with_context(|| path.display().to_string())?;
-    Ok(bytes)
+fn read(path: &Path) -> Result<String> {
+    edited::read_text(path).with_context(|| path.display().to_string())
 }

@@ -20,6 +20,10 @@ pub mod diagnose {
     pub use crate::recovery::diagnose::{MissingPermission, RUNNING};
 }
 
+pub mod edited {
+    pub use crate::base::edited::{lossy_text, read_text};
+}
+
 #[cfg(feature = "kube")]
 pub mod kube {
     pub mod changes {

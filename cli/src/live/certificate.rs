@@ -1,8 +1,9 @@
 //! The dates and names in a certificate.
 
-use std::{path::Path, time::SystemTime};
+use std::{fs, path::Path, time::SystemTime};
 
 use etcdsnap_engine::{kube::certs::Certificate, time::Time};
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 /// Says that a certificate is not valid now, or returns `None` if it is.
 pub fn outdated(certificate: &Certificate) -> Option<String> {
@@ -17,13 +18,23 @@ pub fn outdated(certificate: &Certificate) -> Option<String> {
     })
 }
 
-/// Says that a file cannot be read, or that its certificate is not valid now. A bundle of CAs may keep expired ones.
+/// Says that etcd or kubeadm cannot read a file, or that its certificate is not valid now. A bundle of CAs may keep expired ones.
 pub fn outdated_file(path: &Path) -> Option<String> {
-    let all = match crate::tls::certificates(path) {
-        Ok(all) => all,
-        Err(error) => return Some(format!("{error:#}")),
+    if let Err(error) = crate::tls::certificates(path) {
+        return Some(format!("{error:#}"));
+    }
+
+    // Go takes the bytes as they are: it skips a block behind a byte order mark, and all of UTF-16.
+    let bytes = fs::read(path).ok()?;
+    let all = Vec::from_iter(CertificateDer::pem_slice_iter(&bytes).flatten());
+    let Some(first) = all.first() else {
+        return Some(format!(
+            "{} begins with a byte order mark, so etcd and kubeadm cannot read it",
+            path.display()
+        ));
     };
-    let first = Certificate::from_der(all.first()?)?;
+
+    let first = Certificate::from_der(first)?;
     let why =
         outdated(&first).filter(|_| !(first.is_ca && all.iter().any(|one| is_current(one))))?;
     Some(format!("the certificate {} {why}", path.display()))

@@ -1,10 +1,10 @@
 //! The certificate with which a client signs in to an API server.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{
-    internal::{staging::parent, yaml},
+    internal::{edited, staging::parent, yaml},
     kube::certs::Certificate,
 };
 use tokio_rustls::rustls::{
@@ -21,24 +21,26 @@ pub struct Credential(pub(super) Arc<CertifiedKey>);
 impl Credential {
     /// That of the first user in a kubeconfig. Tokens and plugins are not followed.
     pub fn in_kubeconfig(file: &Path) -> Option<Self> {
-        let config = yaml::read(&fs::read_to_string(file).ok()?).ok()?;
+        let config = yaml::read(&edited::read_text(file).ok()?).ok()?;
         let user = &config["users"][0]["user"];
         let read = |field: &str| match user[format!("{field}-data")].as_str() {
-            Some(inline) => STANDARD.decode(inline).ok(),
-            None => fs::read(parent(file).join(user[field].as_str()?)).ok(),
+            Some(inline) => Some(edited::lossy_text(&STANDARD.decode(inline).ok()?)),
+            None => edited::read_text(&parent(file).join(user[field].as_str()?)).ok(),
         };
         Self::new(&read("client-certificate")?, &read("client-key")?)
     }
 
     pub fn in_files(certificate: &Path, key: &Path) -> Option<Self> {
-        Self::new(&fs::read(certificate).ok()?, &fs::read(key).ok()?)
+        Self::new(&edited::read_text(certificate).ok()?, &edited::read_text(key).ok()?)
     }
 
-    fn new(certificates: &[u8], key: &[u8]) -> Option<Self> {
-        let chain = CertificateDer::pem_slice_iter(certificates).collect::<Result<_, _>>().ok()?;
+    fn new(certificates: &str, key: &str) -> Option<Self> {
+        let chain = CertificateDer::pem_slice_iter(certificates.as_bytes())
+            .collect::<Result<_, _>>()
+            .ok()?;
         let key = provider()
             .key_provider
-            .load_private_key(PrivateKeyDer::from_pem_slice(key).ok()?)
+            .load_private_key(PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?)
             .ok()?;
         Some(Self(Arc::new(CertifiedKey::new(chain, key))))
     }

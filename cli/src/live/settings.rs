@@ -2,10 +2,16 @@
 //!
 //! Source: etcd `etcdctl/ctlv3/command/global.go` and `pkg/flags/flag.go`.
 
-use std::{collections::BTreeMap, env, io::IsTerminal as _, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    env,
+    io::{BufRead, IsTerminal as _},
+    path::PathBuf,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use etcdsnap_engine::pb::rpcpb::AuthenticateRequest;
+use etcdsnap_engine::{internal::edited, pb::rpcpb::AuthenticateRequest};
 
 use super::{
     endpoint::{self, Endpoint},
@@ -180,14 +186,36 @@ impl Given<'_> {
             (None, None) if std::io::stdin().is_terminal() => {
                 (user, rpassword::prompt_password("Password: ")?)
             }
-            (None, None) => {
-                let line = std::io::stdin().lines().next();
-                (
-                    user,
-                    line.context("--user requires a password: pass NAME:PASSWORD or --password")??,
-                )
-            }
+            (None, None) => (user, read_password(std::io::stdin().lock())?),
         };
         Ok(Some(AuthenticateRequest { name, password }))
+    }
+}
+
+/// Reads the first line of `input`, without waiting for the end of a pipe that stays open.
+fn read_password(mut input: impl BufRead) -> Result<String> {
+    let mut bytes = Vec::new();
+    input.read_until(b'\n', &mut bytes)?;
+    // In UTF-16, that byte is only half of a character.
+    if str::from_utf8(&bytes).is_err() {
+        bytes.extend_from_slice(input.fill_buf()?);
+    }
+    let password = edited::lossy_text(&bytes).lines().next().map(str::to_owned);
+    password.context("--user requires a password: pass NAME:PASSWORD or --password")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_may_have_a_byte_order_mark() {
+        let marked = "\u{feff}pässword\r\nmore\r\n";
+        let little_endian = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        let big_endian = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
+        for bytes in ["pässword".as_bytes(), marked.as_bytes(), &little_endian, &big_endian] {
+            assert_eq!(read_password(bytes).unwrap(), "pässword");
+        }
+        assert!(read_password(std::io::empty()).is_err());
     }
 }

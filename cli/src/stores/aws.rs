@@ -4,12 +4,12 @@
 
 use std::{
     collections::HashMap,
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
 use configparser::ini::Ini;
-use etcdsnap_engine::{FlattenedError, SystemFault};
+use etcdsnap_engine::{FlattenedError, SystemFault, internal::edited};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use object_store::{
     Certificate, ClientConfigKey, ClientOptions,
@@ -197,7 +197,7 @@ fn sections(
     let named = |why: String, fault| {
         io::Error::other(FlattenedError::new(format!("{}: {why}", path.display()), fault))
     };
-    let text = match fs::read_to_string(path) {
+    let text = match edited::read_text(path) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
         {
@@ -208,8 +208,7 @@ fn sections(
     let mut ini = Ini::new_cs();
     // A secret may contain `#` and `;`.
     ini.set_inline_comment_symbols(Some(&[]));
-    let all =
-        ini.read(text.trim_start_matches('\u{feff}').to_owned()).map_err(|why| named(why, None))?;
+    let all = ini.read(text).map_err(|why| named(why, None))?;
     let wanted =
         all.into_iter().filter(|(title, _)| is_wanted(&Vec::from_iter(title.split_whitespace())));
     Ok(wanted

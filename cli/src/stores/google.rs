@@ -1,5 +1,8 @@
 //! The settings for Google Cloud Storage, which are the library's variables.
 
+use std::path::Path;
+
+use etcdsnap_engine::internal::edited;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Setting};
 
 use super::{settings, variable};
@@ -7,10 +10,21 @@ use super::{settings, variable};
 /// Reads the settings.
 pub fn builder() -> GoogleCloudStorageBuilder {
     let account = variable("SERVICE_ACCOUNT").map(|path| (Setting::ServiceAccount, path));
-    account
+    let (mut accounts, mut all): (Vec<_>, Vec<_>) = account
         .into_iter()
         .chain(settings("GOOGLE_"))
-        .fold(GoogleCloudStorageBuilder::new(), |builder, (setting, value)| {
-            builder.with_config(setting, value)
-        })
+        .partition(|(setting, _)| *setting == Setting::ServiceAccount);
+
+    // The library reads only plain UTF-8, so it gets the file's text. It gets the path if it has to
+    // report that the file is unreadable, or that there are two keys.
+    if let Some((_, path)) = accounts.pop() {
+        let has_key = all.iter().any(|(setting, _)| *setting == Setting::ServiceAccountKey);
+        all.push(match edited::read_text(Path::new(&path)) {
+            Ok(key) if !has_key => (Setting::ServiceAccountKey, key),
+            _ => (Setting::ServiceAccount, path),
+        });
+    }
+    all.into_iter().fold(GoogleCloudStorageBuilder::new(), |builder, (setting, value)| {
+        builder.with_config(setting, value)
+    })
 }

@@ -1,7 +1,14 @@
 //! Files that people edit and name: keys, certificates, configurations and manifests.
 //!
-//! This module undoes what editors add to a text, and recognises private keys. It does not validate files.
+//! This module turns their bytes into text, whatever an editor has added, and recognises private keys.
 
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use encoding_rs::UTF_8;
 use serde_json::Value;
 
 /// Whether the text that begins with `bytes` contains a private key, or the keys that encrypt the values of an API server.
@@ -30,29 +37,35 @@ fn is_encryption_configuration(text: &str) -> bool {
     }
 }
 
-/// Decodes UTF-8, or the UTF-16 that PowerShell writes, and removes the byte order mark. A bare CR becomes LF.
-pub(crate) fn decode_utf8_or_utf16(bytes: &[u8]) -> Option<String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(&Vec::from_iter(rest.as_chunks().0.iter().copied().map(unit))).ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    };
-    text.as_deref().map(without_bare_returns)
+/// Reads a text file as [`lossy_text`] does. It stops after 16 MiB, which is many times the CAs of a
+/// whole system, because the path may be that of a backup or a device by mistake.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn read_text(path: &Path) -> io::Result<String> {
+    const MAX_BYTES: u64 = 16 << 20;
+
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
+    Ok(lossy_text(&bytes))
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The mark is removed,
+/// and a bare CR becomes LF. Invalid bytes, such as a comment in Latin-1, become U+FFFD.
+pub fn lossy_text(bytes: &[u8]) -> String {
+    without_bare_returns(&UTF_8.decode(bytes).0)
+}
+
+/// Like [`lossy_text`], but returns `None` if there are invalid bytes.
+pub(crate) fn strict_text(bytes: &[u8]) -> Option<String> {
+    let (text, _encoding, has_invalid_bytes) = UTF_8.decode(bytes);
+    (!has_invalid_bytes).then(|| without_bare_returns(&text))
 }
 
 /// systemd and YAML end a line at a CR. For systemd, LF CR is one line end.
 fn without_bare_returns(text: &str) -> String {
     let parts = text.split("\r\n").map(|part| part.replace("\n\r", "\n").replace('\r', "\n"));
     Vec::from_iter(parts).join("\r\n")
-}
-
-/// Like [`text`], for a file in which a comment in another encoding does no harm.
-pub(crate) fn lossy_text(bytes: &[u8]) -> String {
-    decode_utf8_or_utf16(bytes)
-        .unwrap_or_else(|| without_bare_returns(&String::from_utf8_lossy(bytes)))
 }
 
 /// Removes what nobody sees at the ends of `line`: blanks, and the characters without width that come with pasted text.

@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
     internal::{
+        edited,
         node::{ApiServer, Kubelet, StaticPod, is_running},
         shell,
     },
@@ -219,8 +220,8 @@ fn of_pod(
         .map_or("it has no log".to_owned(), |log| reason(&log));
     let flag = said.split_once("unknown flag: ").map(|(_, flag)| flag.trim_end_matches('"'));
     let has_flag = |flag: &&str| {
-        fs::read_to_string(&pod.file)
-            .is_ok_and(|it| it.split([' ', '=', '\n', '"']).any(|word| word == *flag))
+        edited::read_text(&pod.file)
+            .is_ok_and(|it| it.split([' ', '=', '\r', '\n', '"']).any(|word| word == *flag))
     };
     Ok(Some(match flag.filter(has_flag) {
         Some(flag) => trouble(

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     Error,
-    internal::{datadir::size_bytes, node::Kubelet, shell},
+    internal::{datadir::size_bytes, edited, node::Kubelet, shell},
 };
 use rustix::{
     fs::{Access, access},
@@ -139,7 +139,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
     let mut add = |kind, cause: String, remedy| all.push(Fault { kind, cause, remedy });
     if let Some(address) = node.addresses.iter().find(|it| lacks_address(**it)) {
         let naming = node.settings_files.iter().rfind(|file| {
-            super::settings_text(file).is_ok_and(|it| it.contains(&address.to_string()))
+            edited::read_text(file).is_ok_and(|it| it.contains(&address.to_string()))
         });
         let file = naming.unwrap_or(&node.manifest).display();
         add(

@@ -19,6 +19,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use etcdsnap_engine::{
     internal::{
+        edited::read_text,
         node::{Goal, Node, Phase},
         proc::Process,
         shell,
@@ -173,14 +174,8 @@ fn settings(node: &Node) -> NodeSettings {
         quota_bytes: node.quota_bytes,
         serves_kubernetes,
         is_kubeadm: serves_kubernetes
-            && fs::read_to_string(&node.manifest)
-                .is_ok_and(|it| it.contains("kubeadm.kubernetes.io/")),
+            && read_text(&node.manifest).is_ok_and(|it| it.contains("kubeadm.kubernetes.io/")),
     }
-}
-
-/// systemd takes a file whose comments are not UTF-8.
-fn settings_text(file: &Path) -> std::io::Result<String> {
-    Ok(String::from_utf8_lossy(&fs::read(file)?).into_owned())
 }
 
 /// Takes the connection, because an open one would delay a stop.
@@ -244,7 +239,7 @@ fn read_log(node: &Node, log: &str) -> EtcdLogFindings {
                 .any(|it| it.trim_start_matches('-') == word.trim_start_matches('-'))
         };
         let config_file =
-            node.settings_files.iter().find(|file| settings_text(file).is_ok_and(has_word))?;
+            node.settings_files.iter().find(|file| read_text(file).is_ok_and(has_word))?;
         Some(RejectedSetting { config_file: config_file.clone(), setting: word.to_owned() })
     });
     EtcdLogFindings {

@@ -5,7 +5,12 @@ use std::{fs, path::Path};
 
 use age::secrecy::ExposeSecret as _;
 
-use crate::{inspect::facts::case, support::program::etcdsnap_command, support::sweep::sampled};
+use super::node_files::OLD_CERTIFICATE;
+use crate::{
+    inspect::facts::{case, unpack},
+    support::program::etcdsnap_command,
+    support::sweep::sampled,
+};
 
 fn run(dir: &Path, line: &str) -> (Option<i32>, String) {
     let mut command = etcdsnap_command();
@@ -61,16 +66,102 @@ fn a_broken_key_is_named_by_its_line() {
     }
 }
 
+/// Returns `text` as it is, with a byte order mark, with CRLF, and in both orders of UTF-16.
+pub fn encodings(text: &str) -> [(&'static str, Vec<u8>); 5] {
+    let crlf = text.replace('\n', "\r\n");
+    let marked = format!("\u{feff}{crlf}");
+    [
+        ("clean", text.into()),
+        ("BOM", format!("\u{feff}{text}").into()),
+        ("CRLF", crlf.into()),
+        ("UTF-16LE", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+        ("UTF-16BE", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
+    ]
+}
+
+/// Each command stops before it would connect, at an answer that shows that it has read its files.
 #[test]
-fn a_manifest_may_have_a_byte_order_mark() {
-    let dir = case("flag-before-command");
-    let env = format!("\u{feff}ETCD_NAME=cp7\r\nETCD_DATA_DIR={}/old\r\n", dir.path().display());
-    let wide = Vec::from_iter(env.encode_utf16().flat_map(u16::to_le_bytes));
-    for bytes in [env.into_bytes(), wide] {
-        fs::write(dir.path().join("etcd.env"), bytes).unwrap();
-        let (code, said) =
-            run(dir.path(), "restore backup.db --manifest etcd.env --dry-run -w json");
-        assert!(code == Some(0) && said.contains(r#""name":"cp7""#), "{said}");
+fn every_kind_of_file_gives_the_same_result_in_every_encoding() {
+    /// The example in section 10.3 of RFC 8410.
+    const KEY: &str = "-----BEGIN PRIVATE KEY-----
+MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC
+-----END PRIVATE KEY-----
+";
+    const POD: &str = "kind: Pod
+spec:
+  containers:
+  - name: etcd
+    command: [etcd, --name=cp7, --data-dir=/data]
+    volumeMounts: [{name: data, mountPath: /data}]
+  volumes:
+  - name: data
+    hostPath:
+      path: @/old
+";
+    let dir = unpack("kube-36");
+    let dir = dir.path();
+    let encryption = fs::read_to_string(dir.join("encryption.json")).unwrap();
+    let files = [
+        ("etcd.yaml", POD),
+        ("etcd.service", "[Service]\nExecStart=/usr/bin/etcd --name cp7 --data-dir @/old\n"),
+        ("etcd.env", "ETCD_NAME=cp7\nETCD_DATA_DIR=@/old\n"),
+        ("etcd.yml", "name: cp7\ndata-dir: @/old\n"),
+        ("encryption.json", encryption.as_str()),
+        ("client.crt", OLD_CERTIFICATE),
+        ("client.key", KEY),
+        ("aws.ini", "[profile backup]\ncredential_process = none\n"),
+        ("google.json", "{\"client_email\": \"\"}\n"),
+    ];
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", ""),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", ""),
+        ("AWS_CONFIG_FILE", "aws.ini"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "none"),
+        ("AWS_PROFILE", "backup"),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("GOOGLE_SERVICE_ACCOUNT", "google.json"),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY", ""),
+    ];
+
+    let planned = format!(r#""dataDir":"{}/old-restored""#, dir.display());
+    let planned = planned.as_str();
+    let mut cases = vec![
+        ("restore snapshot.db --dry-run -w json --manifest etcd.yaml", 0, planned),
+        ("restore snapshot.db --dry-run -w json --manifest etcd.service", 0, planned),
+        ("restore snapshot.db --dry-run -w json --manifest etcd.env", 0, planned),
+        ("restore snapshot.db --dry-run -w json --manifest etcd.yml", 0, planned),
+        (
+            "kube get snapshot.db secrets -A -o name --encryption-config encryption.json",
+            0,
+            "secret/",
+        ),
+    ];
+    if cfg!(feature = "live") {
+        cases.push((
+            "save out --endpoints unix:none --cacert client.crt --cert client.crt --key client.key",
+            2,
+            "does not match the certificate client.crt (subject CN=system:node:cp1",
+        ));
+    }
+    if cfg!(feature = "stores") {
+        cases.push(("status s3://bucket/a.db", 2, "uses credential_process"));
+        cases.push(("status gs://bucket/a.db", 2, "missing field `private_key`"));
+    }
+
+    let files =
+        files.map(|(name, text)| (name, encodings(&text.replace('@', dir.to_str().unwrap()))));
+    for (number, (encoding, _)) in encodings("").iter().enumerate() {
+        for (name, encoded) in &files {
+            fs::write(dir.join(name), &encoded[number].1).unwrap();
+        }
+        for (line, code, expected) in &cases {
+            let mut command = etcdsnap_command();
+            command.args(line.split(' ')).envs(variables).env_remove("COLUMNS");
+            let ran = command.current_dir(dir).output().unwrap();
+            let said = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
+            assert_eq!(ran.status.code(), Some(*code), "{encoding}: {line}: {said}");
+            assert!(said.contains(expected), "{encoding}: {line}: {said}");
+        }
     }
 }
 
@@ -96,7 +187,7 @@ fn a_file_of_the_wrong_kind_is_refused_with_what_was_expected() {
     if cfg!(feature = "live") {
         lines.push("save out --endpoints unix:none --cacert");
     }
-    for (what, bytes) in sampled(4, &files) {
+    for (what, bytes) in sampled(3, &files) {
         fs::write(dir.path().join("file"), bytes).unwrap();
         let is_wrong = |line: &&&str| !(*what == "an age identity" && line.ends_with("--identity"));
         for line in lines.iter().filter(is_wrong) {

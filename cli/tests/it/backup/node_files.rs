@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tar::EntryType;
 use tempfile::TempDir;
 
+use super::edited::encodings;
 use crate::{
     inspect::facts::unpack,
     recovery::recover::{run, said, shown},
@@ -25,7 +26,7 @@ use crate::{
 const IDENTITY: &str = include_str!("../../../../testdata/released/35720b8/files/identity.txt");
 const RECIPIENT: &str = "age1z0ncryqnxrsfzn3xfxgvahqck7dk58pg7m7x5dw0x54gvq528s4sv8jwhw";
 /// Self-signed for `system:node:cp1`, and valid in 2020.
-const OLD_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
+pub const OLD_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
 MIHgMIGToAMCAQICAQEwBQYDK2VwMBoxGDAWBgNVBAMMD3N5c3RlbTpub2RlOmNw
 MTAeFw0yMDAxMDEwMDAwMDBaFw0yMTAxMDEwMDAwMDBaMBoxGDAWBgNVBAMMD3N5
 c3RlbTpub2RlOmNwMTAqMAUGAytlcAMhAMM97QfHIsqRBQgv7HG7Bu/fOUcfnAs4
@@ -211,6 +212,20 @@ fn a_blank_machine_gets_the_configuration_but_no_log_or_data() {
         assert_eq!(old, new, "{path}");
     }
     assert!(files.plan(&blank, &[]).unwrap().steps().iter().all(|it| it.change == Change::Keep));
+}
+
+#[test]
+fn the_ca_and_the_keys_of_a_node_fit_in_every_encoding() {
+    let site = Site::new();
+    let files = [CA, ENCRYPTION, "etc/kubernetes/manifests/kube-apiserver.yaml"]
+        .map(|path| (path, encodings(&fs::read_to_string(site.at("node").join(path)).unwrap())));
+    for (number, (encoding, _)) in encodings("").iter().enumerate() {
+        for (path, encoded) in &files {
+            site.write(path, &encoded[number].1);
+        }
+        let told = site.save(&format!("snapshot.db {number}.age"), 0);
+        assert!(!told.contains("not check"), "{encoding}: {told}");
+    }
 }
 
 #[test]

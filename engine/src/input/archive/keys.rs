@@ -3,8 +3,7 @@
 use std::{
     collections::HashSet,
     fmt,
-    fs::File,
-    io::{self, Read, Write},
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -25,9 +24,6 @@ use super::{
 use crate::{
     base::collections::set_of, base::edited, input::container::ReadAt, keyspace::snapshot::Digest,
 };
-
-/// No file with keys is longer, in bytes. A device or pipe may never end.
-const LONGEST_KEYS: u64 = 1 << 20;
 
 type Identity = Arc<dyn age::Identity + Send + Sync>;
 type Recipient = Arc<dyn age::Recipient + Send + Sync>;
@@ -66,7 +62,7 @@ impl Identities {
             ));
         }
         self.files.push(path.to_path_buf());
-        let text = edited::lossy_text(&key_file(path)?);
+        let text = key_file(path)?;
         #[cfg(feature = "ssh")]
         {
             let tidy = String::from_iter(edited::lines(&text).flat_map(|(_, line)| [line, "\n"]));
@@ -154,7 +150,7 @@ impl Recipients {
                 continue;
             }
             require_existing_recipient_file(Path::new(word), number)?;
-            let text = edited::lossy_text(&key_file(word.as_ref())?);
+            let text = key_file(word.as_ref())?;
             all.extend(each_line(&text, recipient).map_err(|problem| {
                 Error::Key(format!(
                     "{word}: {problem}; expected one public key (age1…) on each line. \
@@ -273,10 +269,9 @@ fn require_existing_recipient_file(path: &Path, recipient_number: usize) -> Resu
     )))
 }
 
-fn key_file(path: &Path) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(LONGEST_KEYS).read_to_end(&mut bytes)) {
-        Ok(_) => Ok(bytes),
+fn key_file(path: &Path) -> Result<String, Error> {
+    match edited::read_text(path) {
+        Ok(text) => Ok(text),
         Err(error) if Error::fault_of(&error).is_some() => {
             Err(Error::KeyFile { path: path.to_path_buf(), error })
         }

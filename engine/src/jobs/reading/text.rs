@@ -28,7 +28,7 @@ pub(crate) fn read_config_file(path: &Path) -> Result<String, Error> {
         return Err(invalid_file(format!("longer than 1 MiB, {EXPECTED}: check the path")));
     }
 
-    if let Some(valid_unicode_text) = edited::decode_utf8_or_utf16(&bytes) {
+    if let Some(valid_unicode_text) = edited::strict_text(&bytes) {
         return Ok(valid_unicode_text);
     }
     decode_allowing_invalid_bytes_in_non_yaml_comments(&bytes).map_err(|line| {
@@ -41,9 +41,7 @@ pub(crate) fn read_config_file(path: &Path) -> Result<String, Error> {
 /// Decodes a file of systemd, which takes any bytes in a comment. etcd and Kubernetes do not take
 /// them in YAML. The error is the number of a line that its program would refuse.
 fn decode_allowing_invalid_bytes_in_non_yaml_comments(bytes: &[u8]) -> Result<String, usize> {
-    const BYTE_ORDER_MARK: char = '\u{feff}';
-
-    let text = edited::lossy_text(bytes).trim_start_matches(BYTE_ORDER_MARK).to_owned();
+    let text = edited::lossy_text(bytes);
     let is_systemd_file = matches!(Kind::of(&text), Some(Kind::Unit | Kind::Env));
     let is_yaml = !is_systemd_file && yaml::read(&text).is_ok_and(|document| document.is_object());
 

@@ -1,8 +1,8 @@
 //! Finds certificates that are not valid now, and the commands that renew them.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
-use etcdsnap_engine::internal::{shell, yaml};
+use etcdsnap_engine::internal::{edited, shell, yaml};
 
 use crate::{
     live::{Credential, outdated_file},
@@ -102,7 +102,7 @@ fn bootstrap_command(host: &Host<'_>) -> Option<String> {
         return None;
     }
     let name = Credential::in_kubeconfig(KUBELET_CONFIG.as_ref())?.node_name()?;
-    let config = yaml::read(&fs::read_to_string(KUBELET_CONFIG).ok()?).ok()?;
+    let config = yaml::read(&edited::read_text(KUBELET_CONFIG.as_ref()).ok()?).ok()?;
     let server = config["clusters"][0]["cluster"]["server"].as_str()?.strip_prefix("https://")?;
     // kubeadm gives etcd the address that the API server advertises.
     let address = host_of(host.node.peer_urls.first()?)?;

@@ -95,7 +95,7 @@ impl NodeFiles {
                 all.len()
             ));
         };
-        let text = edited::lossy_text(self.get(path).unwrap_or_default()).to_string();
+        let text = edited::lossy_text(self.get(path).unwrap_or_default());
         match Manifest::parse(text).and_then(|pod| pod.directory("--data-dir")) {
             Ok(Some(_)) => Ok(path),
             Ok(None) => Err(format!("{path:?} sets no --data-dir")),
@@ -134,12 +134,13 @@ impl NodeFiles {
 
     /// The certificates in a PEM file, or those of the users in a kubeconfig.
     fn certificates(&self, path: &Path) -> Vec<Certificate> {
-        let mut text = self.get(path).unwrap_or_default().to_vec();
+        let mut text = edited::lossy_text(self.get(path).unwrap_or_default());
         for user in self.document(path)["users"].as_array().into_iter().flatten() {
             let field = |name: &str| user["user"][name].as_str();
             let inline = field("client-certificate-data").and_then(|it| STANDARD.decode(it).ok());
             let named = field("client-certificate").and_then(|it| self.get(&beside(path, it)));
-            text.extend(inline.as_deref().or(named).unwrap_or_default());
+            text.push('\n');
+            text += &edited::lossy_text(inline.as_deref().or(named).unwrap_or_default());
         }
         in_pem(&text).into_iter().map(|(certificate, _)| certificate).collect()
     }

@@ -78,7 +78,8 @@ impl Keys {
             Configuration::parse(&edited::lossy_text(&bytes))
                 .map_err(|why| format!("{path:?} is not valid: {why}"))
         };
-        let authorities = authorities.iter().filter_map(|path| read(path));
+        let authorities =
+            authorities.iter().filter_map(|path| Some(edited::lossy_text(&read(path)?)));
         Some(Self {
             prefix,
             authorities: authorities.flat_map(|text| in_pem(&text)).map(|(_, key)| key).collect(),
@@ -122,8 +123,7 @@ impl Keys {
             let Ok(object) = Object::decode(decrypted.as_deref().unwrap_or(&value)) else {
                 continue;
             };
-            let named =
-                in_pem(object.json()["data"][field].as_str().unwrap_or_default().as_bytes());
+            let named = in_pem(object.json()["data"][field].as_str().unwrap_or_default());
             let Some((last, _)) = named.last() else { continue };
             let message = format!(
                 "the node's CA belongs to another cluster: ConfigMap {name} contains the CA {:?}, valid from {}",

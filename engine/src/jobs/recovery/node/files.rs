@@ -23,7 +23,7 @@ impl Node {
     /// # Errors
     /// If not exactly one manifest runs etcd, its settings cannot be followed, or it names other directories.
     pub fn in_files(files: &Arc<NodeFiles>, allowed: &[PathBuf]) -> Result<Self, Error> {
-        let text = |path: &Path| files.get(path).map(|bytes| edited::lossy_text(bytes).to_string());
+        let text = |path: &Path| files.get(path).map(edited::lossy_text);
         let mut kubelet = Kubelet::configured(&text, None);
         for path in files.manifests() {
             kubelet.add_text(path, &text(path).unwrap_or_default());

@@ -86,8 +86,7 @@ pub struct ApiServer {
 impl Kubelet {
     /// Reads the kubelet of this machine. Without one, it has kubeadm's defaults and no pods.
     pub(super) fn read() -> Result<Self, Error> {
-        let read =
-            |path: &Path| fs::read(path).ok().map(|bytes| edited::lossy_text(&bytes).to_string());
+        let read = |path: &Path| edited::read_text(path).ok();
         let (flags, start) = kubelet_settings::of_machine(&read);
         let mut kubelet = Self { start, ..Self::configured(&read, flags) };
         for directory in [kubelet.manifests.clone(), kubelet.waiting.clone()] {

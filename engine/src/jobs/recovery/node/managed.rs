@@ -1,11 +1,9 @@
 //! The distributions that write etcd's settings themselves.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use crate::{
+    base::edited,
     error::{Error, Hint},
     jobs::recovery::restore_nodes::refused,
     kubernetes::yaml,
@@ -35,8 +33,8 @@ impl Managed {
     pub fn find() -> Option<Self> {
         RANCHER.into_iter().find_map(|program| {
             let usual = format!("/var/lib/rancher/{program}");
-            let config = fs::read_to_string(format!("/etc/rancher/{program}/config.yaml"))
-                .unwrap_or_default();
+            let config_file = format!("/etc/rancher/{program}/config.yaml");
+            let config = edited::read_text(config_file.as_ref()).unwrap_or_default();
             let config = yaml::read(&config).unwrap_or_default();
             let home = config["data-dir"].as_str().unwrap_or(&usual);
             let data_dir = format!("{home}/server/db/etcd");

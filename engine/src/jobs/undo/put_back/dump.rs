@@ -84,7 +84,7 @@ impl Dump {
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         const EXPECTED: &str = "Pass the unchanged output of `etcdctl get -w json`";
 
-        let text = edited::decode_utf8_or_utf16(bytes)
+        let text = edited::strict_text(bytes)
             .ok_or_else(|| format!("the dump is neither UTF-8 nor UTF-16. {EXPECTED}"))?;
         // These forms cannot show that keys are missing, so the user has to vouch for them.
         if text.trim_start().starts_with('[') {

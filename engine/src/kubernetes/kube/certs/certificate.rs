@@ -106,7 +106,7 @@ impl Certificate {
 }
 
 /// The certificates in a PEM file, each with its public key.
-pub(crate) fn in_pem(text: &[u8]) -> Vec<(Certificate, Vec<u8>)> {
+pub(crate) fn in_pem(text: &str) -> Vec<(Certificate, Vec<u8>)> {
     let decode = |block: &str| {
         let encoded = String::from_iter(block.split('-').next()?.split_whitespace());
         let der = base64::Engine::decode(&super::find::BASE64, encoded).ok()?;
@@ -114,11 +114,7 @@ pub(crate) fn in_pem(text: &[u8]) -> Vec<(Certificate, Vec<u8>)> {
         let key = &decoded.tbs_certificate().subject_public_key_info().subject_public_key;
         Some((certificate, key.raw_bytes().to_vec()))
     };
-    String::from_utf8_lossy(text)
-        .split("-----BEGIN CERTIFICATE-----")
-        .skip(1)
-        .filter_map(decode)
-        .collect()
+    text.split("-----BEGIN CERTIFICATE-----").skip(1).filter_map(decode).collect()
 }
 
 /// Formats a serial number in hex, without the leading zero byte that marks it as positive.
