@@ -1,6 +1,7 @@
 //! The files of etcd, each by itself: pages, log records and messages. Nothing here knows what a record of the db means.
 
 pub mod bolt;
+pub(crate) mod magic;
 pub mod pb;
 #[cfg_attr(not(feature = "kube"), expect(dead_code, reason = "only objects have such fields"))]
 pub(crate) mod protobuf;

@@ -6,7 +6,10 @@ use super::{
     bounds::Bounds,
     stream::{STEP, is_database, is_delta},
 };
-use crate::input::{container::zstd, datadir::is_tar};
+use crate::{
+    formats::magic::Magic,
+    input::{container::zstd, datadir::is_tar},
+};
 
 /// Reads the content of a stream that zstd, gzip, xz or bzip2 has compressed, as far as the
 /// features allow. Any other stream stays as it is.
@@ -62,15 +65,14 @@ impl Compression {
 
     /// Recognises a file by its first bytes.
     pub fn marked(head: &[u8]) -> Option<Self> {
-        match head {
-            // pzstd begins with a skippable frame.
-            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Some(Self::Zstd),
+        match Magic::of(head)? {
+            Magic::Zstd => Some(Self::Zstd),
             #[cfg(feature = "deflate")]
-            [0x1f, 0x8b, ..] => Some(Self::Gzip),
+            Magic::Gzip => Some(Self::Gzip),
             #[cfg(feature = "archives")]
-            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
+            Magic::Xz => Some(Self::Xz),
             #[cfg(feature = "archives")]
-            [b'B', b'Z', b'h', b'1'..=b'9', b'1' | 0x17, ..] => Some(Self::Bzip2),
+            Magic::Bzip2 => Some(Self::Bzip2),
             _ => None,
         }
     }

@@ -9,16 +9,16 @@ use std::io::{
 use super::{Error, Spool};
 use crate::{
     base::{edited, os, progress::Progress},
-    formats::bolt::meta,
+    formats::{bolt::meta, magic::Magic},
     input::{container::ReadAt, datadir::is_tar},
 };
 
 /// How many bytes are read and written at a time.
 pub(super) const STEP: usize = 1 << 20;
 
-/// Whether age encrypted the file. Source: <https://age-encryption.org/v1>.
+/// Whether age encrypted the file.
 pub(crate) fn is_encrypted(head: &[u8]) -> bool {
-    head.starts_with(b"age-encryption.org/") || is_armoured(head)
+    Magic::of(head) == Some(Magic::Age) || is_armoured(head)
 }
 
 /// The type of the stanza in an age header that holds a label.
@@ -38,7 +38,7 @@ pub(crate) fn is_armoured(head: &[u8]) -> bool {
 }
 
 pub(super) fn is_zip(head: &[u8]) -> bool {
-    head.starts_with(b"PK\x03\x04")
+    Magic::of(head) == Some(Magic::Zip)
 }
 
 /// Whether etcd-backup-restore wrote the file as a delta.

@@ -10,7 +10,7 @@ use crate::{
         shell,
         text::whole_words,
     },
-    formats::{snapfile, wal},
+    formats::{magic::Magic, snapfile, wal},
 };
 
 /// A file that is not a database.
@@ -137,38 +137,31 @@ const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.
 /// Compressed and encrypted files, archives, and other databases.
 fn packed(bytes: &[u8]) -> Option<Foreign> {
     use Advice::{Decrypt, Other, Unpack};
-    const MAGICS: [(&[u8], Class, &str, Advice); 11] = [
-        (b"\x1f\x8b", Class::Supported, "gzip-compressed", Unpack("gunzip < FILE > OUT")),
-        (b"PK\x03\x04", Class::Supported, "a zip file", Unpack("unzip FILE")),
-        (b"\x28\xb5\x2f\xfd", Class::Supported, "zstd-compressed", Unpack("zstd -d < FILE > OUT")),
-        (b"\xfd7zXZ\0", Class::Supported, "xz-compressed", Unpack("xz -d < FILE > OUT")),
-        (b"BZh", Class::Supported, "bzip2-compressed", Unpack("bzip2 -d < FILE > OUT")),
-        (b"\x04\x22\x4d\x18", Class::Other, "lz4-compressed", Unpack("lz4 -d < FILE > OUT")),
-        (b"7z\xbc\xaf\x27\x1c", Class::Other, "a 7z file", Unpack("7z x FILE")),
-        (
-            b"age-encryption.org/",
-            Class::Supported,
-            "age-encrypted",
-            Decrypt("age --decrypt -i KEY -o OUT FILE"),
-        ),
-        (
-            b"Salted__",
-            Class::Other,
-            "OpenSSL-encrypted",
-            Decrypt("openssl enc -d -CIPHER -pbkdf2 -in FILE -out OUT"),
-        ),
-        (b"SQLite format 3\0", Class::UnusableData, "an SQLite database", Other(SQLITE)),
-        (
-            b"LUKS\xba\xbe",
-            Class::Other,
-            "a LUKS-encrypted volume",
-            Other("unlock the volume with `cryptsetup open` and mount it"),
-        ),
-    ];
-    if let Some((_, class, name, advice)) =
-        MAGICS.iter().find(|(magic, ..)| bytes.starts_with(magic))
-    {
-        return Some(Foreign::of_class(*class, name, *advice));
+    if let Some(magic) = Magic::of(bytes) {
+        let (class, name, advice) = match magic {
+            Magic::Gzip => (Class::Supported, "gzip-compressed", Unpack("gunzip < FILE > OUT")),
+            Magic::Zip => (Class::Supported, "a zip file", Unpack("unzip FILE")),
+            Magic::Zstd => (Class::Supported, "zstd-compressed", Unpack("zstd -d < FILE > OUT")),
+            Magic::Xz => (Class::Supported, "xz-compressed", Unpack("xz -d < FILE > OUT")),
+            Magic::Bzip2 => (Class::Supported, "bzip2-compressed", Unpack("bzip2 -d < FILE > OUT")),
+            Magic::Lz4 => (Class::Other, "lz4-compressed", Unpack("lz4 -d < FILE > OUT")),
+            Magic::SevenZip => (Class::Other, "a 7z file", Unpack("7z x FILE")),
+            Magic::Age => {
+                (Class::Supported, "age-encrypted", Decrypt("age --decrypt -i KEY -o OUT FILE"))
+            }
+            Magic::OpenSsl => (
+                Class::Other,
+                "OpenSSL-encrypted",
+                Decrypt("openssl enc -d -CIPHER -pbkdf2 -in FILE -out OUT"),
+            ),
+            Magic::Sqlite => (Class::UnusableData, "an SQLite database", Other(SQLITE)),
+            Magic::Luks => (
+                Class::Other,
+                "a LUKS-encrypted volume",
+                Other("unlock the volume with `cryptsetup open` and mount it"),
+            ),
+        };
+        return Some(Foreign::of_class(class, name, advice));
     }
     if is_tar(bytes) {
         return Some(Foreign::of_class(Class::Supported, "a tar file", Unpack("tar -xf FILE")));

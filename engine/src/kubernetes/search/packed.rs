@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use flate2::bufread::GzDecoder;
 
-use crate::kubernetes::kube::certs::Certificate;
+use crate::{formats::magic::Magic, kubernetes::kube::certs::Certificate};
 
 /// How far gzip may expand what it has read so far, beyond [`STEP_BYTES`]. A bomb reaches 1,000.
 const RATIO: usize = 100;
@@ -23,14 +23,15 @@ pub(super) enum Packing {
 
 impl Packing {
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        Some(match bytes {
-            [0x1f, 0x8b, 8, 0..32, ..] => Self::Gzip,
-            [0x30, 0x82, _, _, 0x30 | 2, ..] => Self::Der,
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Other("zstd"),
-            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Self::Other("xz"),
-            [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => Self::Other("bzip2"),
-            [b'P', b'K', 3, 4, ..] => Self::Other("zip"),
-            [4, 0x22, 0x4d, 0x18, ..] => Self::Other("lz4"),
+        Some(match (Magic::of(bytes), bytes) {
+            // Two bytes also occur by chance, so the method and the flags must be valid too.
+            (Some(Magic::Gzip), [_, _, 8, 0..32, ..]) => Self::Gzip,
+            (Some(Magic::Zstd), _) => Self::Other("zstd"),
+            (Some(Magic::Xz), _) => Self::Other("xz"),
+            (Some(Magic::Bzip2), _) => Self::Other("bzip2"),
+            (Some(Magic::Zip), _) => Self::Other("zip"),
+            (Some(Magic::Lz4), _) => Self::Other("lz4"),
+            (_, [0x30, 0x82, _, _, 0x30 | 2, ..]) => Self::Der,
             _ => return None,
         })
     }
