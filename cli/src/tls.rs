@@ -20,7 +20,7 @@ pub fn random_word() -> Result<String> {
     let mut bytes = [0; 24];
     let filled = provider().secure_random.fill(&mut bytes);
     filled.map_err(|_| anyhow::anyhow!("cannot get random numbers from the operating system"))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 /// Reads the certificates in a file. There must be at least one.

@@ -7,6 +7,7 @@ use der::{
     asn1::{ObjectIdentifier, UintRef},
     oid::db::{rfc5280, rfc5912, rfc8410},
 };
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use x509_cert::{
@@ -95,7 +96,7 @@ impl Certificate {
             expires: after.to_unix_duration().as_secs(),
             state: Validity::Valid,
             is_ca: constraints.is_some_and(|(_, constraints)| constraints.ca),
-            fingerprint: hex(&Sha256::digest(der)),
+            fingerprint: hex::encode(Sha256::digest(der)),
             signed_by: None,
             unchecked_signer: None,
             places: Vec::new(),
@@ -105,28 +106,22 @@ impl Certificate {
     }
 }
 
-/// The certificates in a PEM file, each with its public key.
+/// The certificates in a PEM file, each with its public key. Damaged blocks are skipped.
 pub(crate) fn in_pem(text: &str) -> Vec<(Certificate, Vec<u8>)> {
-    let decode = |block: &str| {
-        let encoded = String::from_iter(block.split('-').next()?.split_whitespace());
-        let der = base64::Engine::decode(&super::find::BASE64, encoded).ok()?;
+    let decode = |der: CertificateDer<'_>| {
         let (certificate, decoded) = Certificate::parse(&der)?;
         let key = &decoded.tbs_certificate().subject_public_key_info().subject_public_key;
         Some((certificate, key.raw_bytes().to_vec()))
     };
-    text.split("-----BEGIN CERTIFICATE-----").skip(1).filter_map(decode).collect()
+    CertificateDer::pem_slice_iter(text.as_bytes()).flatten().filter_map(decode).collect()
 }
 
 /// Formats a serial number in hex, without the leading zero byte that marks it as positive.
 fn serial(bytes: &[u8]) -> String {
     match bytes {
-        [0, rest @ ..] if !rest.is_empty() => hex(rest),
-        _ => hex(bytes),
+        [0, rest @ ..] if !rest.is_empty() => hex::encode(rest),
+        _ => hex::encode(bytes),
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the subject alternative names of the types that TLS uses.
