@@ -104,7 +104,7 @@ fn used_below(prefix: &str) -> BTreeSet<String> {
 fn the_kubernetes_layer_knows_nothing_about_etcd() {
     let mut used = used_below("kubernetes");
     used.retain(|it| !it.starts_with("base::") && !it.starts_with("kubernetes::"));
-    assert_eq!(Vec::from_iter(used), ["formats::protobuf"]);
+    assert_eq!(Vec::from_iter(used), ["formats::magic", "formats::protobuf"]);
 }
 
 #[test]
