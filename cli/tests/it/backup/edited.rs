@@ -110,7 +110,7 @@ spec:
         ("client.crt", OLD_CERTIFICATE),
         ("client.key", KEY),
         ("aws.ini", "[profile backup]\ncredential_process = none\n"),
-        ("google.json", "{\"client_email\": \"\"}\n"),
+        ("google.json", "{\"client_email\": \"\", \"gcs_base_url\": \"http://127.0.0.1:1\"}\n"),
     ];
     let variables = [
         ("AWS_ACCESS_KEY_ID", ""),
@@ -119,6 +119,8 @@ spec:
         ("AWS_SHARED_CREDENTIALS_FILE", "none"),
         ("AWS_PROFILE", "backup"),
         ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
+        ("GOOGLE_PROXY_URL", "http://127.0.0.1:1"),
         ("GOOGLE_SERVICE_ACCOUNT", "google.json"),
         ("GOOGLE_SERVICE_ACCOUNT_KEY", ""),
     ];
@@ -169,7 +171,9 @@ spec:
 fn a_file_of_the_wrong_kind_is_refused_with_what_was_expected() {
     let (dir, (secret, _)) = (case("flag-before-command"), pair());
     let key = "-----BEGIN EC PRIVATE KEY-----\nc2VjcmV0\n-----END EC PRIVATE KEY-----\n";
-    let files: [(&str, Vec<u8>); 6] = [
+    let files: [(&str, Vec<u8>); 8] = [
+        ("the configuration of k3s", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
+        ("a Compose file", "name: etcd\nservices:\n  etcd: {}\n".into()),
         ("an age identity", secret.clone().into()),
         ("a kubeconfig", "apiVersion: v1\nkind: Config\nusers: [{token: c2VjcmV0}]\n".into()),
         ("a private key", key.into()),

@@ -52,17 +52,24 @@ impl Kind {
         let has = |keys: &[&str]| {
             document.as_ref().is_some_and(|it| keys.iter().any(|key| field(it, key).is_some()))
         };
+        // k3s and RKE2 also have a `data-dir`, and Compose has a `name`, but neither is etcd's.
+        const FOREIGN_KEYS: [&str; 7] = [
+            "cluster-init",
+            "secrets-encryption",
+            "server",
+            "services",
+            "tls-san",
+            "token",
+            "write-kubeconfig-mode",
+        ];
+
         if text.lines().any(|line| line.trim() == "[Service]") {
             Some(Self::Unit)
         } else if has(&["kind", "apiVersion"]) {
             None
-        } else if has(&[
-            "name",
-            "data-dir",
-            "initial-cluster",
-            "listen-client-urls",
-            "listen-peer-urls",
-        ]) {
+        } else if has(&["initial-cluster", "listen-client-urls", "listen-peer-urls"])
+            || has(&["name", "data-dir"]) && !has(&FOREIGN_KEYS)
+        {
             Some(Self::Config)
         } else {
             lines
