@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{input, output::escape};
 
-/// A file that has nothing that the db lacks.
+/// A file of an interrupted run, which can be removed without losing data.
 pub struct Leftover {
     path: PathBuf,
     /// The locked file, if it was the db before a swap.
@@ -33,7 +33,7 @@ pub struct Leftover {
 /// Removes the leftovers. No other run can be using them, because each run has the lock of the db.
 pub fn remove(context: &Context, db: &LockedDb) -> Result<()> {
     for Leftover { path, old_db } in find(context, db)? {
-        // The rename of the killed run must be on the disk before the old db goes.
+        // The rename of the killed run must be on the disk before the old db is removed.
         sync_directory(parent(&path))?;
         let removed = fs::remove_file(&path).and_then(|()| old_db.iter().try_for_each(invalidate));
         removed.with_context(|| format!("{}: remove", path.display()))?;
@@ -43,7 +43,8 @@ pub fn remove(context: &Context, db: &LockedDb) -> Result<()> {
     Ok(())
 }
 
-/// Lists the leftovers. Fails if etcd has gone on to use one of them.
+/// Lists the leftovers. Fails if the old db is in use, or if etcd has written to it since the
+/// interrupted run.
 pub fn find(context: &Context, db: &LockedDb) -> Result<Vec<Leftover>> {
     let (copy_path, old_path) = (db.copy_path(), db.old_path());
     let mut copies = remains(&copy_path);
@@ -52,14 +53,17 @@ pub fn find(context: &Context, db: &LockedDb) -> Result<Vec<Leftover>> {
     }
     let mut leftovers =
         Vec::from_iter(copies.into_iter().map(|path| Leftover { path, old_db: None }));
+
     if old_path.symlink_metadata().is_ok() {
+        // If the run was killed before its rename, this is only a second name of the current db.
         let old_db = if db.is_at(&old_path)? { None } else { Some(lock_old_db(context, db)?) };
         leftovers.push(Leftover { path: old_path, old_db });
     }
     Ok(leftovers)
 }
 
-/// Locks the db from before an interrupted swap, and checks that the present db has all its entries.
+/// Locks the db from before an interrupted swap, and checks that the present db has all its
+/// entries.
 fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     let path = db.old_path();
     let shown = path.display();
@@ -68,13 +72,14 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
         try_lock(&file)? && !Openers::for_file(&file).exist(&file)?,
         "{shown} was left over from an interrupted run and is in use by another process, such as etcd. Stop that process and rerun this command before starting etcd"
     );
-    let unknown = || {
+
+    let comparison_failed = || {
         format!(
             "failed to compare the db with {shown}, which was left over from an interrupted run"
         )
     };
-    let old_index = consistent_index(context, &path).with_context(unknown)?;
-    let db_index = consistent_index(context, db.path()).with_context(unknown)?;
+    let old_index = consistent_index(context, &path).with_context(comparison_failed)?;
+    let db_index = consistent_index(context, db.path()).with_context(comparison_failed)?;
     ensure!(
         old_index <= db_index,
         "etcd wrote to {shown} after an interrupted run, so the file has a higher consistent index ({old_index}) than the db ({db_index}). To keep those writes, replace the db with that file while etcd is stopped: mv {} {}",
@@ -84,7 +89,8 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     Ok(file)
 }
 
-/// The raft index of the last entry in the db file at `path`. As for etcd, it is 0 if the db records none.
+/// Returns the raft index of the last entry that was applied to the db file at `path`. As in etcd,
+/// it is 0 if the db records none.
 fn consistent_index(context: &Context, path: &Path) -> Result<u64> {
     let mut options = member::Options::new(input::access(context)?);
     options.no_wal = true;

@@ -13,15 +13,19 @@ use etcdsnap_engine::{Error, datadir::MemberFiles, internal::datadir, progress::
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
 const STOP_ETCD: &str = "Stop etcd first, or defragment the running member with `etcdctl defrag`";
+/// How long to wait between two attempts to take the lock.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A db that no etcd can use until this value is dropped. An etcd that starts meanwhile opens the file and waits.
+/// A db that no etcd can use until this value is dropped. An etcd that starts meanwhile opens the
+/// file and waits.
 pub struct LockedDb {
     file: File,
     path: PathBuf,
 }
 
 impl LockedDb {
-    /// Locks the db at `path`. Waits up to `timeout` for the lock, and without a limit if that is zero, as etcdutl does.
+    /// Locks the db at `path`, and fails if etcd holds the lock on the WAL. Without a `timeout`, it
+    /// tries only once. A `timeout` of zero waits without a limit, as in etcdutl.
     pub fn acquire(
         path: &Path,
         member_dir: &Path,
@@ -33,9 +37,11 @@ impl LockedDb {
         } else {
             path.to_path_buf()
         };
+
         let start = Instant::now();
         let file = loop {
-            // etcd replaces the file when it defragments it or receives a snapshot, so each attempt opens it again.
+            // etcd replaces the file when it defragments it or receives a snapshot, so each attempt
+            // opens it again.
             let file =
                 open(&path).with_context(|| format!("{}: open for writing", path.display()))?;
             if try_lock(&file).with_context(|| format!("{}: lock", path.display()))? {
@@ -48,9 +54,11 @@ impl LockedDb {
                 );
             }
             progress.go_on().map_err(Error::from)?;
-            std::thread::sleep(Duration::from_millis(50));
+            std::thread::sleep(RETRY_INTERVAL);
         };
-        // While etcd replaces its db, it only has the lock on its WAL.
+
+        // While etcd replaces its db, it only has the lock on its WAL. The db is left out of this
+        // check, because this process has locked it.
         let mut wal_files = MemberFiles::list(member_dir, None).map_err(Error::from)?;
         wal_files.db = PathBuf::new();
         ensure!(
@@ -65,34 +73,35 @@ impl LockedDb {
         &self.file
     }
 
-    /// The path of the db. If etcd's path is a symbolic link, this is its target.
+    /// Returns the path of the db. If etcd's path is a symbolic link, this is its target.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of the defragmented copy. etcd up to 3.6 deletes files with such a name when it starts.
+    /// Returns the path of the defragmented copy. etcd up to 3.6 deletes files with such a name
+    /// when it starts.
     pub fn copy_path(&self) -> PathBuf {
-        self.path_with(".tmp.etcdsnap")
+        self.path_with_suffix(".tmp.etcdsnap")
     }
 
-    /// A second name of the old db during the swap. etcd does not delete it.
+    /// Returns the second name that the old db has during the swap. etcd does not delete it.
     pub fn old_path(&self) -> PathBuf {
-        self.path_with(".before-defrag")
+        self.path_with_suffix(".before-defrag")
     }
 
-    fn path_with(&self, suffix: &str) -> PathBuf {
+    fn path_with_suffix(&self, suffix: &str) -> PathBuf {
         let mut path = self.path.clone().into_os_string();
         path.push(suffix);
         path.into()
     }
 
-    /// Whether `path` is a name of the locked file.
+    /// Returns whether `path` is a name of the locked file.
     pub fn is_at(&self, path: &Path) -> io::Result<bool> {
         Ok(is_same_file(&self.file.metadata()?, &fs::symlink_metadata(path)?))
     }
 }
 
-/// Opens a file for reading and writing, unless `path` is a symbolic link.
+/// Opens a file for reading and writing. Fails if `path` is a symbolic link.
 pub fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())

@@ -1,7 +1,7 @@
 //! `defrag`: replaces the db of a stopped member with a copy that has no free pages.
 //!
-//! The engine writes and checks the copy. `lock` keeps etcd from using the db meanwhile, and `swap` replaces it. Start reading
-//! at [`run`].
+//! The engine writes and checks the copy. `lock` keeps etcd from using the db meanwhile, and `swap`
+//! replaces it. Start reading at [`run`].
 
 mod attributes;
 mod leftovers;
@@ -44,6 +44,7 @@ pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
         "{} is missing or empty, so there is nothing to defragment; run `etcdsnap doctor` on the data dir to find out what to do next",
         located.db.display()
     );
+
     let db = LockedDb::acquire(&located.db, member_dir, args.timeout, &context.ui)?;
     let mut options = Options::default();
     options.access = input::access(context)?;
@@ -55,10 +56,12 @@ pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
         leftovers::remove(context, &db)?;
         replace_db(context, &db, &args.data_dir, &options)?
     };
+
     defragmented.findings.iter().for_each(|finding| context.warn(&output::finding(finding)));
     Ok(Answer::success(render(&defragmented, context.global.format)?))
 }
 
+/// Writes the defragmented copy and swaps it with the db. Removes the copy if either step fails.
 fn replace_db(
     context: &Context,
     db: &LockedDb,
@@ -69,6 +72,7 @@ fn replace_db(
         .map_err(explain_copy_error)
         .and_then(|defragmented| swap::swap(context, db).map(|()| defragmented));
     let Err(error) = replaced else { return replaced };
+
     // If this fails too, etcd or the next run removes the file.
     let _ = fs::remove_file(db.copy_path());
     // A starting etcd deletes the unfinished copy, which is then the cause of the error.
@@ -78,6 +82,7 @@ fn replace_db(
     Err(error)
 }
 
+/// Adds to an error from writing the copy that the db was not changed.
 fn explain_copy_error(error: Error) -> anyhow::Error {
     match error.kind() {
         // These errors are about the db, and already say what to do.

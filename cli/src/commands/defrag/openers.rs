@@ -7,14 +7,17 @@ use etcdsnap_engine::internal::{proc::Process, source::is_open_elsewhere};
 /// A way to find other processes that have a file open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Openers {
-    /// Asks the kernel for a lease, which knows every process of the machine.
+    /// Requests a file lease, which the kernel refuses if any other process of the machine has the
+    /// file open.
     Lease,
-    /// Reads `/proc`, which lacks the processes of other containers and, except for root, of other users.
+    /// Reads `/proc`, which lacks the processes of other containers and, except for root, of other
+    /// users.
     Proc,
 }
 
 impl Openers {
-    /// Chooses the way for `file`. A lease needs the file's owner or `CAP_LEASE`, and a file system that supports it.
+    /// Chooses a lease if it works for `file`. The process must own the file or have `CAP_LEASE`,
+    /// and the file system must support leases.
     pub fn for_file(file: &File) -> Self {
         // NFS refuses a lease with the same error as for a file that is open elsewhere.
         let is_nfs =
@@ -22,7 +25,7 @@ impl Openers {
         if !is_nfs && is_open_elsewhere(file).is_ok() { Self::Lease } else { Self::Proc }
     }
 
-    /// Whether another process has `file` open. This process must have opened it only once.
+    /// Returns whether another process has `file` open. This process must have opened it only once.
     pub fn exist(self, file: &File) -> io::Result<bool> {
         match self {
             Self::Lease => is_open_elsewhere(file),
@@ -32,9 +35,9 @@ impl Openers {
 }
 
 fn is_open_in_proc(file: &File) -> io::Result<bool> {
-    let wanted = file.metadata()?;
+    let metadata = file.metadata()?;
     let own_id = fs::read_link("/proc/self")?;
     let mut others = Process::all()?.filter(|process| Path::new(&process.id.to_string()) != own_id);
     // A process that shows no files has exited, or belongs to another user.
-    Ok(others.any(|process| process.has_open(&wanted) == Some(true)))
+    Ok(others.any(|process| process.has_open(&metadata) == Some(true)))
 }

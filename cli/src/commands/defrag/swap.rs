@@ -1,16 +1,18 @@
 //! Replaces the db with its copy, unless another process has the db open.
 //!
-//! An etcd that starts during the run opens the old file and waits for its lock. After a plain rename, it would serve a file
-//! without a name, and lose its writes at the next restart. A check before the rename cannot exclude that, so the swap has
-//! these steps, all under the locks of both files:
+//! An etcd that starts during the run opens the old file and waits for its lock. After a plain
+//! rename, it would serve a file without a name, and lose its writes at the next restart. A check
+//! before the rename cannot exclude that, so the swap has these steps, all under the locks of both
+//! files:
 //!
 //! 1. Give the old file a second name.
 //! 2. Rename the copy over the db. From now on, nobody can open the old file by the db's name.
 //! 3. If another process has the old file open, rename it back.
 //! 4. Remove the file that is not the db, and [`invalidate`] it.
 //!
-//! After a kill at any step, the db's name has a whole file with the same records. If etcd opens the old file just before step 2,
-//! and the kill comes before step 3, etcd writes to the old file. That keeps its second name, and `leftovers` reports it.
+//! After a kill at any step, the db's name refers to a complete file with the same records. If etcd
+//! opens the old file just before step 2, and the kill comes before step 3, etcd writes to the old
+//! file. That file keeps its second name, and `leftovers` reports it.
 
 use std::{
     fs::{self, File},
@@ -30,7 +32,7 @@ use super::{
     openers::Openers,
 };
 
-/// Begins an error that has left the old db in its place.
+/// The first words of an error after which the old db is still in place.
 pub const UNCHANGED: &str = "the db was not changed";
 
 /// Replaces `db` with the file at [`LockedDb::copy_path`].
@@ -42,10 +44,11 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
             "note: cannot acquire a file lease on the db, so defrag can detect that another process has the db open only if that process is visible in /proc",
         );
     }
+
     context.ui.go_on().map_err(etcdsnap_engine::Error::from).context(UNCHANGED)?;
     require_unused(db, openers)?;
     rename_copy(db).context(UNCHANGED)?;
-    if let Err(error) = confirm(db, openers) {
+    if let Err(error) = confirm_rename(db, openers) {
         rename_back(db, &copy).with_context(|| {
             format!(
                 "failed to replace the db with the new file, and could not safely roll back. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
@@ -55,6 +58,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
         })?;
         return Err(error);
     }
+
     let old_path = db.old_path();
     let removed = fs::remove_file(&old_path).and_then(|()| invalidate(db.file()));
     removed.with_context(|| {
@@ -66,7 +70,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     Ok(())
 }
 
-/// The error for a db that another process has opened.
+/// Returns the error for a db that another process has opened.
 pub fn in_use(db: &LockedDb) -> Error {
     anyhow!(
         "{UNCHANGED}: another process has {} open (etcd may have started in the meantime). Stop that process, prevent it from restarting, and run this command again",
@@ -74,8 +78,8 @@ pub fn in_use(db: &LockedDb) -> Error {
     )
 }
 
-/// Keeps bbolt from opening a file that has lost its last name. An etcd that has found it under the db's name, and has not got
-/// its lock yet, then exits instead of serving it.
+/// Truncates a file that has lost its last name, so that bbolt cannot open it. An etcd that opened
+/// it under the db's name, and is still waiting for its lock, then exits instead of serving it.
 pub fn invalidate(file: &File) -> io::Result<()> {
     if file.metadata()?.nlink() > 0 {
         return Ok(());
@@ -101,7 +105,8 @@ fn require_unused(db: &LockedDb, openers: Openers) -> Result<()> {
     if is_open { Err(in_use(db)) } else { Ok(()) }
 }
 
-/// Steps 1 and 2.
+/// Gives the old db its second name, and renames the copy over the db. These are steps 1 and 2 of
+/// the swap.
 fn rename_copy(db: &LockedDb) -> Result<()> {
     let (path, old_path) = (db.path(), db.old_path());
     ensure!(
@@ -109,6 +114,7 @@ fn rename_copy(db: &LockedDb) -> Result<()> {
         "another process replaced {} while this command was running. Stop that process and run this command again",
         path.display()
     );
+
     fs::hard_link(path, &old_path)
         .with_context(|| format!("{}: cannot create a hard link to the db", old_path.display()))?;
     if let Err(error) = fs::rename(db.copy_path(), path) {
@@ -120,14 +126,16 @@ fn rename_copy(db: &LockedDb) -> Result<()> {
 }
 
 /// Makes the rename durable, and fails if it has to be undone.
-fn confirm(db: &LockedDb, openers: Openers) -> Result<()> {
-    // This check keeps the time short in which a kill would leave etcd on the old file.
+fn confirm_rename(db: &LockedDb, openers: Openers) -> Result<()> {
+    // Checking before the sync shortens the time in which a kill would leave etcd on the old file.
     require_unused(db, openers)?;
     sync_directory(parent(db.path())).context(UNCHANGED)?;
-    // This one also finds a process whose `open` was under way during the rename.
+    // The second check also finds a process whose `open` was under way during the rename.
     require_unused(db, openers)
 }
 
+/// Puts the old db back in place, and invalidates the copy, which another process may have opened
+/// meanwhile.
 fn rename_back(db: &LockedDb, copy: &File) -> Result<()> {
     fs::rename(db.old_path(), db.path())?;
     sync_directory(parent(db.path()))?;
