@@ -1,4 +1,5 @@
-//! Recovers a damaged member with an old backup, and compares the result with the record of its clients.
+//! Recovers a damaged member with an old backup, and compares the result with the writes that its
+//! clients recorded.
 
 use std::{collections::BTreeMap, fs};
 
@@ -13,31 +14,34 @@ use crate::{
     output,
 };
 
-/// `damaged`, `old.db` and `clients.txt`, which `testdata/demo/make-accident` describes.
+/// An archive of `damaged`, `old.db` and `clients.txt`, which `testdata/demo/make-accident`
+/// describes.
 pub const FILES: &[u8] = include_bytes!("accident.tar.zst");
-const WIDEST: usize = 100;
+const MAX_COLUMNS: usize = 100;
 
 /// The value of each key, and the revision of its last write.
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
 
-/// Works on [`FILES`] in the current directory, and returns the story. Fails if the result differs from the record.
+/// Recovers the unpacked [`FILES`] in the current directory, and returns the transcript. Fails if
+/// the result differs from the clients' record.
 pub fn run(context: &Context) -> Result<String> {
     let record = fs::read_to_string("clients.txt").context("read clients.txt")?;
-    let (writes, expected) = (record.lines().count(), replay(&record)?);
+    let (writes, expected) = (record.lines().count(), expected_keys(&record)?);
     let mut text = wrapped(&format!(
         "A real etcd was killed after acknowledging {writes} writes. Its db is damaged and its backup is old."
     ));
-    text += &step(context, "doctor damaged old.db", &["cause"])?;
-    text += &step(
+    text += &run_command(context, "doctor damaged old.db", &["cause"])?;
+    text += &run_command(
         context,
         "recover damaged old.db --data-dir recovered",
         &["from", "WAL", "verified"],
     )?;
+
     text += &format!(
         "\nAccording to the clients' own record (clients.txt), there should be {} keys:\n",
         expected.len()
     );
-    let (backup, recovered) = (stored("old.db")?, stored("recovered")?);
+    let (backup, recovered) = (read_keys("old.db")?, read_keys("recovered")?);
     text += &format!("  old.db     {}\n", comparison(&expected, &backup));
     text += &format!("  recovered  {}\n", comparison(&expected, &recovered));
     ensure!(
@@ -48,8 +52,9 @@ pub fn run(context: &Context) -> Result<String> {
     Ok(text + "No acknowledged write is lost.\n")
 }
 
-/// Runs a command line. Returns it with its verdict, and the lines of its output that have these `labels`.
-fn step(context: &Context, line: &str, labels: &[&str]) -> Result<String> {
+/// Runs a command line, and returns it with its output. The simple format keeps only an [`excerpt`]
+/// with these `labels`.
+fn run_command(context: &Context, line: &str, labels: &[&str]) -> Result<String> {
     let line = format!("etcdsnap {line}");
     let answer = match Arguments::try_parse_from(line.split(' '))?.command {
         Command::Doctor(args) => doctor::run(context, &args)?,
@@ -73,23 +78,32 @@ fn excerpt(printed: &str, labels: &[&str]) -> String {
             _ => lines.push(line.to_owned()),
         }
     }
-    // A label may be coloured.
-    let has =
-        |line: &str, label: &str| line.split_once(": ").is_some_and(|(own, _)| own.contains(label));
-    let details = labels.iter().filter_map(|label| lines.iter().find(|line| has(line, label)));
+
+    // A label may be surrounded by colour codes, so it is not compared for equality.
+    let has_label = |line: &str, label: &str| {
+        line.split_once(": ").is_some_and(|(own_label, _)| own_label.contains(label))
+    };
+    let details =
+        labels.iter().filter_map(|label| lines.iter().find(|line| has_label(line, label)));
     String::from_iter(lines.first().into_iter().chain(details).map(|line| wrapped(line))) + "...\n"
 }
 
+/// Wraps a line at the width of the terminal, or at [`MAX_COLUMNS`] if that is less.
 fn wrapped(line: &str) -> String {
-    // The value of an indented fact continues in its own column.
-    let fact = line.split_once(": ").filter(|_| line.starts_with(' '));
-    let text = fact.map_or(line, |(_, value)| value).trim_start();
-    let first = line.strip_suffix(text).unwrap_or_default();
-    output::within(first, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
+    // In an indented `label: value` line, the continuation lines are aligned with the value.
+    let labelled = line.split_once(": ").filter(|_| line.starts_with(' '));
+    let text = labelled.map_or(line, |(_, value)| value).trim_start();
+    let prefix = line.strip_suffix(text).unwrap_or_default();
+    output::within(
+        prefix,
+        text,
+        Some(output::columns().map_or(MAX_COLUMNS, |columns| columns.min(MAX_COLUMNS))),
+    )
 }
 
-/// The keys that the writes of the record leave. It uses nothing of the engine.
-fn replay(record: &str) -> Result<Keys> {
+/// Applies the writes in the clients' `record` to an empty map. It does not use the engine, so the
+/// check is independent.
+fn expected_keys(record: &str) -> Result<Keys> {
     let mut keys = Keys::new();
     for line in record.lines() {
         match Vec::from_iter(line.splitn(4, ' '))[..] {
@@ -103,11 +117,13 @@ fn replay(record: &str) -> Result<Keys> {
     Ok(keys)
 }
 
-fn stored(path: &str) -> Result<Keys> {
+fn read_keys(path: &str) -> Result<Keys> {
     let keys = Reader::open(path)?.keys("")?.answer;
     Ok(keys.into_iter().map(|kv| (kv.key, (kv.value, kv.mod_revision))).collect())
 }
 
+/// Says how many of the `expected` keys are correct or missing in `found`, and how many keys there
+/// are outdated.
 fn comparison(expected: &Keys, found: &Keys) -> String {
     let equal = expected.iter().filter(|(key, write)| found.get(*key) == Some(write)).count();
     let missing = expected.keys().filter(|key| !found.contains_key(*key)).count();
