@@ -1,4 +1,4 @@
-//! Compares the alternatives if each of them loses something.
+//! Compares the possible recoveries when each of them loses data.
 
 use etcdsnap_engine::{
     finding::{Code, Finding, counted},
@@ -10,7 +10,7 @@ use crate::{
     output::{self, escape},
 };
 
-/// Whether the table says what this finding says.
+/// Returns whether the [`choice_table`] makes this finding redundant.
 pub fn is_in_choice(finding: &Finding) -> bool {
     matches!(finding.code, Code::HeldAlone | Code::NoIntactCopy)
 }
@@ -24,7 +24,7 @@ pub fn choice_table(recovery: &Recovery, salvage: &Recovery) -> String {
     output::side_by_side(&[
         ("", titles),
         ("keeps", [recovery.state_in_words(), salvage.state_in_words()]),
-        ("loses", [lost(recovery), lost(salvage)]),
+        ("loses", [describe_losses(recovery), describe_losses(salvage)]),
     ])
 }
 
@@ -46,7 +46,8 @@ pub fn describe_choice(choice: &Choice) -> String {
     }
 }
 
-fn lost(recovery: &Recovery) -> String {
+/// Describes the data that a recovery lacks, and says so if there may be further losses.
+fn describe_losses(recovery: &Recovery) -> String {
     let mut losses = Vec::from_iter(recovery.left_out.iter().map(LeftOut::in_words));
     losses.extend(recovery.holes.iter().map(output::plain_message));
 
@@ -78,16 +79,16 @@ mod tests {
     fn a_file_that_was_not_compared_makes_the_losses_unknown() {
         let mut recovery = Recovery::default();
         recovery.revision = 7;
-        assert_eq!(lost(&recovery), "any writes after revision 7");
+        assert_eq!(describe_losses(&recovery), "any writes after revision 7");
 
         let mut line = LedgerLine::default();
         line.status = LedgerStatus::Unknown;
         recovery.ledger.push(line);
-        assert_eq!(lost(&recovery), "unknown, but at least any writes after revision 7");
+        assert_eq!(describe_losses(&recovery), "unknown, but at least any writes after revision 7");
 
         let mut left_out = LeftOut::default();
         left_out.held_by = "n1".to_owned();
         recovery.left_out.push(left_out);
-        assert_eq!(lost(&recovery), "data of n1; other losses are unknown");
+        assert_eq!(describe_losses(&recovery), "data of n1; other losses are unknown");
     }
 }

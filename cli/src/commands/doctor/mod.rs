@@ -42,50 +42,66 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
                 engine_sentence(&error)
             )
         })?),
-        (named, _) => named,
+        (requested, _) => requested,
     };
     options.manifest.clone_from(&args.manifest);
-    let words = ForNode { told: Told(context), args, release: options.release };
-    let mut judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
 
-    let acts_on_node = judged.next_short.iter().any(|step| step.acts_on_node);
+    let words = NodeWords { general: Told(context), args, release: options.release };
+    let mut diagnosis = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
+
+    let acts_on_node = diagnosis.next_short.iter().any(|step| step.acts_on_node);
     if args.manifest.is_none() && !(acts_on_node && is_managed(args)) {
-        use_steps_for_copies(&mut judged, context);
+        use_steps_for_copies(&mut diagnosis, context);
     }
 
-    let exit = if judged.sound { Exit::Success } else { Exit::Damage };
-    let objects_check = objects_check(context, &judged, &options).filter(|_| judged.sound);
-    render(context.global.format, &judged, exit, objects_check)
+    let exit = if diagnosis.sound { Exit::Success } else { Exit::Damage };
+    let kube_check_hint =
+        kube_check_hint(context, &diagnosis, &options).filter(|_| diagnosis.sound);
+    render(context.global.format, &diagnosis, exit, kube_check_hint)
 }
 
-/// Prints the steps for data dirs whose nodes are unknown, in which no command guesses its etcd.
-/// The JSON has both other lists unchanged.
-pub fn use_steps_for_copies(judged: &mut doctor::Answer, context: &Context) {
+/// Replaces the short steps with those for copied data dirs. Their nodes are unknown, so no command
+/// may guess which etcd to act on. This only affects the simple format, so the JSON keeps all lists
+/// unchanged.
+pub fn use_steps_for_copies(diagnosis: &mut doctor::Answer, context: &Context) {
     if context.global.format == Format::Simple {
-        // An empty data dir lists no other members, from which `node rejoin` could learn the cluster.
-        let is_empty = judged.verdict == doctor::Verdict::Empty;
-        judged.next_short = if is_empty { &judged.next } else { &judged.next_for_copy }.clone();
+        // An empty data dir lists no other members, from which `node rejoin` could learn the
+        // cluster.
+        let is_empty = diagnosis.verdict == doctor::Verdict::Empty;
+        diagnosis.next_short =
+            if is_empty { &diagnosis.next } else { &diagnosis.next_for_copy }.clone();
     }
 }
 
-/// Whether something shows that the node commands manage this member. For the volume of a container, they would act on another etcd.
+/// Returns whether one of the paths belongs to the member that the `node` commands manage on this
+/// machine. For any other path, such as the volume of a container, they would act on a different
+/// etcd.
 fn is_managed(args: &args::Doctor) -> bool {
-    let may_be_own = |path: &&PathBuf| {
+    let is_in_standard_dir = |path: &&PathBuf| {
         path.canonicalize().is_ok_and(|it| it.to_string_lossy().starts_with("/var/lib/etcd"))
     };
     args.evidence
         .paths
         .iter()
-        .filter(may_be_own)
+        .filter(is_in_standard_dir)
         .any(|path| node::find(None, None).is_ok_and(|it| it.is_own(path)))
 }
 
-/// Sound files can hold an object that breaks the API server.
-fn objects_check(context: &Context, judged: &doctor::Answer, options: &Options) -> Option<String> {
-    let path = judged.recover_from.as_ref()?;
-    let place = judged.members.iter().position(|one| one.kubernetes && one.path == *path)?;
-    let wal_dir =
-        options.wal_dirs.get(place).filter(|_| options.wal_dirs.len() == judged.members.len());
+/// Suggests `kube check` if the recommended input has Kubernetes objects, because even intact files
+/// can contain an object that breaks the API server.
+fn kube_check_hint(
+    context: &Context,
+    diagnosis: &doctor::Answer,
+    options: &Options,
+) -> Option<String> {
+    let path = diagnosis.recover_from.as_ref()?;
+    let member_index =
+        diagnosis.members.iter().position(|member| member.kubernetes && member.path == *path)?;
+    let wal_dir = options
+        .wal_dirs
+        .get(member_index)
+        .filter(|_| options.wal_dirs.len() == diagnosis.members.len());
+
     let words = [shell::operand(Path::new(path)).into_owned()].into_iter();
     let words = shell::line(words.chain(opening(context, wal_dir.map(PathBuf::as_path))));
     let command = format!("etcdsnap kube check {}", visible(words.as_bytes()));
@@ -102,7 +118,7 @@ pub fn options(context: &Context, args: &args::Evidence) -> Result<Options> {
     Ok(options)
 }
 
-/// Puts errors and tasks into the words of this program.
+/// Formats the engine's errors and tasks with the flags and commands of this program.
 pub struct Told<'c>(pub &'c Context);
 
 impl Words for Told<'_> {
@@ -119,16 +135,16 @@ impl Words for Told<'_> {
     }
 }
 
-/// Passes the release and the manifest that the user named on to the next commands.
-struct ForNode<'c> {
-    told: Told<'c>,
+/// Like [`Told`], but adds the user's etcd release and manifest to the suggested commands.
+struct NodeWords<'c> {
+    general: Told<'c>,
     args: &'c args::Doctor,
     release: Option<Server>,
 }
 
-impl Words for ForNode<'_> {
+impl Words for NodeWords<'_> {
     fn sentence(&self, error: &Error) -> String {
-        self.told.sentence(error)
+        self.general.sentence(error)
     }
 
     fn command(&self, task: &Task) -> String {
@@ -139,19 +155,22 @@ impl Words for ForNode<'_> {
             }
             _ => None,
         };
-        let line = release.and_then(|it| it.version().rsplit_once('.')).map(|(line, _patch)| line);
-        // An earlier step may leave the current directory.
+        let minor_version =
+            release.and_then(|it| it.version().rsplit_once('.')).map(|(minor, _patch)| minor);
+
+        // The manifest gets an absolute path, because an earlier step may change the current
+        // directory.
         let manifest = self.args.manifest.as_ref().filter(|file| file.is_file());
-        let typed = Request::of_process()
+        let request = Request::of_process()
             .without(&["--for-etcd", "--manifest"])
-            .with_some("--for-etcd", line);
+            .with_some("--for-etcd", minor_version);
         task::command(
             task,
-            &typed.with_some("--manifest", manifest.and_then(|it| std::path::absolute(it).ok())),
+            &request.with_some("--manifest", manifest.and_then(|it| std::path::absolute(it).ok())),
         )
     }
 
     fn refused(&self, path: &Path, error: &Error) {
-        self.told.refused(path, error);
+        self.general.refused(path, error);
     }
 }

@@ -20,23 +20,24 @@ use crate::{
 };
 
 /// Maximum number of characters in a line of prose, also in a pipe.
-const WIDEST: usize = 200;
+const MAX_COLUMNS: usize = 200;
 
-/// Formats the answer in `format`. `objects_check` is the line about Kubernetes, if there is one.
+/// Formats the answer in `format`. `kube_check_hint` is the line that suggests `kube check`, if
+/// there is one.
 pub fn render(
     format: Format,
     answer: &Answer,
     exit: Exit,
-    objects_check: Option<String>,
+    kube_check_hint: Option<String>,
 ) -> Result<exit::Answer> {
     let text = match format {
         Format::Json => output::json(answer)?,
         Format::Table => table(answer),
         Format::Fields => fields(answer),
         Format::Simple => {
-            let is_brief = is_calm(answer) && !is_verbose();
-            let mut judgement = if is_brief { calm(answer) } else { judge(answer) };
-            judgement.details.extend(objects_check);
+            let is_brief = allows_brief_report(answer) && !is_verbose();
+            let mut judgement = if is_brief { brief_report(answer) } else { full_report(answer) };
+            judgement.details.extend(kube_check_hint);
             return Ok(exit::Answer::judging(judgement, exit));
         }
     };
@@ -60,52 +61,61 @@ fn fields(answer: &Answer) -> String {
 fn table(answer: &Answer) -> String {
     let headers = ["PATH", "VERDICT", "REVISION", "LAST INDEX", "ROLE", "BEHIND", "FINDINGS"];
     let mut table = Table::new(&headers).left_aligned();
-    let number = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     for member in &answer.members {
         table.row(vec![
             escape(&member.path),
             if is_intact_backup(member, answer) { "intact" } else { member.verdict_name() }
                 .to_owned(),
-            number(member.revision.map(|revision| revision.to_string())),
-            number(member.last_index.map(|last| last.to_string())),
+            or_dash(member.revision.map(|revision| revision.to_string())),
+            or_dash(member.last_index.map(|last| last.to_string())),
             member.role.as_str().to_owned(),
-            number(member.entries_behind.map(|behind| behind.to_string())),
+            or_dash(member.entries_behind.map(|behind| behind.to_string())),
             member.findings.len().to_string(),
         ]);
     }
     table.render()
 }
 
-/// Wraps prose. `first` precedes the first line.
-pub(super) fn wrapped(first: &str, text: &str) -> String {
-    output::within(first, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
+/// Wraps prose at the width of the terminal, or at [`MAX_COLUMNS`] if that is less. `prefix`
+/// precedes the first line.
+pub(super) fn wrapped(prefix: &str, text: &str) -> String {
+    output::within(
+        prefix,
+        text,
+        Some(output::columns().map_or(MAX_COLUMNS, |columns| columns.min(MAX_COLUMNS))),
+    )
 }
 
-/// Whether nothing needs more than one command: every member is healthy, and all of them can start or are running.
-fn is_calm(answer: &Answer) -> bool {
+/// Returns whether the [`brief_report`] is enough: no finding needs attention, the cluster needs no
+/// repair, and the next step is a single command.
+fn allows_brief_report(answer: &Answer) -> bool {
     let members = || answer.members.iter();
     let mut findings = answer.findings.iter().chain(members().flat_map(|member| &member.findings));
-    let is_quiet = findings.all(|it| {
+    let are_findings_harmless = findings.all(|it| {
         it.severity == Severity::Note || matches!(it.code, Code::Running | Code::NewlyFounded)
     });
     // A command must not be read without its condition, or without what comes before it.
     let stands_alone = |first: &Step| first.only_if.is_none() && first.actions().count() == 1;
-    is_quiet
+    are_findings_harmless
         && needs_no_repair(answer)
         && answer.is_next_step_one_command
         && answer.next_short.first().is_some_and(stands_alone)
 }
 
-/// Whether every voter is here and can start, or all members run.
+/// Returns whether the data is healthy, and either every voter is present and can start, or all
+/// members are running.
 pub(super) fn needs_no_repair(answer: &Answer) -> bool {
-    let all_start = answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
+    let can_all_start =
+        answer.quorum.as_ref().is_some_and(|it| it.majority && it.intact == it.voters);
     answer.verdict == Verdict::Healthy
         && answer.sound
-        && (all_start || answer.members.iter().all(|member| member.running))
+        && (can_all_start || answer.members.iter().all(|member| member.running))
 }
 
-/// The JSON's verdict is about the best input. The first line is about all of them, so it says
-/// HEALTHY only if every input is intact and the files show a quorum.
+/// Returns the verdict for the first line. The JSON's verdict is about the best input, but this one
+/// is about all of them, so it is HEALTHY only if every input is intact and the files show a
+/// quorum.
 fn verdict(answer: &Answer) -> output::Verdict {
     let summary = escape(&answer.summary);
     let lacks_quorum = answer.quorum.as_ref().is_some_and(|it| it.voters > 1 && !it.majority);
@@ -122,7 +132,9 @@ fn verdict(answer: &Answer) -> output::Verdict {
     }
 }
 
-/// A cluster that was wiped is healthy too, so this note does not wait for `--verbose`.
+/// Formats the note that the cluster was newly bootstrapped. A cluster that was wiped is healthy
+/// too, so this note is shown without `--verbose`. With that flag, it appears among the other notes
+/// instead.
 fn bootstrap_note(answer: &Answer) -> String {
     let is_shown = answer.verdict == Verdict::Healthy && !is_verbose();
     let mut notes = answer.findings.iter().filter(|it| is_shown && it.severity == Severity::Note);
@@ -131,47 +143,49 @@ fn bootstrap_note(answer: &Answer) -> String {
         .unwrap_or_default()
 }
 
-/// Points to the guide that comes before any step.
-fn guide(answer: &Answer) -> String {
+/// Points to the guide that the user must read before any step, if there is one.
+fn guide_line(answer: &Answer) -> String {
     let Some(title) = answer.guide_section else { return String::new() };
     let section = format!("the guide \"{title}\", cli/docs/containers.md");
     wrapped("read first: ", &section)
 }
 
-/// A line for each member, and the next command. Members that are equal share a line, so that the answer stays short.
-fn calm(answer: &Answer) -> Judgement {
+/// Formats a healthy cluster as a line for each member, and the next command. Consecutive members
+/// with the same facts share a line.
+fn brief_report(answer: &Answer) -> Judgement {
     let mut text = String::new();
     let founded = answer.findings.iter().find(|it| it.code == Code::NewlyFounded);
-    text.extend(founded.map(|finding| found("", finding)));
+    text.extend(founded.map(|finding| finding_line("", finding)));
     text += &bootstrap_note(answer);
-    let data = |member: &MemberAnswer| contents(member).join(", ");
-    for equal in answer.members.chunk_by(|one, other| data(one) == data(other)) {
-        let paths: Vec<String> = equal.iter().map(|member| escape(&member.path)).collect();
+
+    let facts_of = |member: &MemberAnswer| data_facts(member).join(", ");
+    for group in answer.members.chunk_by(|one, other| facts_of(one) == facts_of(other)) {
+        let paths: Vec<String> = group.iter().map(|member| escape(&member.path)).collect();
         text += &wrapped(
             "",
-            &format!("{}: {}", paths.join(", "), equal.first().map(data).unwrap_or_default()),
+            &format!("{}: {}", paths.join(", "), group.first().map(facts_of).unwrap_or_default()),
         );
     }
-    text += &refusals(answer);
-    text += &guide(answer);
+    text += &refusing_releases(answer);
+    text += &guide_line(answer);
     text += &wrapped("", "Add --verbose to see the notes and all steps.");
 
     let mut next = String::new();
-    if let Some((what, first)) = answer.next_step.as_ref().zip(answer.next_short.first()) {
-        next = wrapped("", &format!("{}.", capitalised(what))) + &next_line(&first.command);
+    if let Some((action, first)) = answer.next_step.as_ref().zip(answer.next_short.first()) {
+        next = wrapped("", &format!("{}.", capitalised(action))) + &next_line(&first.command);
     }
     Judgement { verdict: verdict(answer), causes: String::new(), details: text, next }
 }
 
-/// The verdict, its causes, the facts about each path, and the steps.
-fn judge(answer: &Answer) -> Judgement {
+/// Formats the verdict, its causes, the facts about each path, and the steps.
+fn full_report(answer: &Answer) -> Judgement {
     let plan = Plan::of(answer);
     let choice = answer.recovery.as_ref().zip(answer.salvage.as_ref());
     let choice = choice.filter(|_| plan.offers_salvage());
 
     // Each choice has a warning for each other input, so their number grows quadratically.
     let is_loss = |finding: &Finding| finding.code == Code::HeldAlone;
-    let has_many_losses = of_all_paths(answer).filter(|it| is_loss(it)).count() > LISTED;
+    let has_many_losses = general_findings(answer).filter(|it| is_loss(it)).count() > LISTED;
     let sums_up_choices = has_many_losses && !answer.choices.is_empty() && !is_verbose();
 
     let is_shown = |finding: &&Finding| {
@@ -179,19 +193,19 @@ fn judge(answer: &Answer) -> Judgement {
         let is_summed_up = sums_up_choices && is_loss(finding);
         finding.severity != Severity::Damage && !is_in_table && !is_summed_up
     };
-    let warnings = output::merged_findings(of_all_paths(answer).filter(is_shown));
-    let mut text = String::from_iter(warnings.iter().map(|finding| found("", finding)));
+    let warnings = output::merged_findings(general_findings(answer).filter(is_shown));
+    let mut text = String::from_iter(warnings.iter().map(|finding| finding_line("", finding)));
     for choice in answer.choices.iter().filter(|_| sums_up_choices) {
         let message = output::with_hints_and_code(&describe_choice(choice), Code::HeldAlone);
         text += &wrapped(&format!("{}: ", output::coloured("warning", Tone::Uneasy)), &message);
     }
     text += &bootstrap_note(answer);
     text += &paragraphs(answer);
-    text += &refusals(answer);
+    text += &refusing_releases(answer);
 
     let has_several_paths = answer.members.len() > 1;
     if let Some(quorum) = answer.quorum.as_ref().filter(|_| is_verbose()) {
-        text += &votes(quorum, has_several_paths);
+        text += &quorum_line(quorum, has_several_paths);
     }
     let is_source_shown =
         has_several_paths && plan.is_complete() && (choice.is_none() || is_verbose());
@@ -201,7 +215,7 @@ fn judge(answer: &Answer) -> Judgement {
     }
     text.extend(choice.map(|(recovery, salvage)| choice_table(recovery, salvage)));
     text += &settle(answer);
-    text += &guide(answer);
+    text += &guide_line(answer);
 
     Judgement {
         verdict: verdict(answer),
@@ -211,33 +225,34 @@ fn judge(answer: &Answer) -> Judgement {
     }
 }
 
-/// The main damage of each path. With several paths, a line begins with the damaged one.
+/// Formats the main damage of each path. If there are several paths, each line begins with the one
+/// that is damaged.
 fn causes(answer: &Answer) -> String {
-    let lines = |path: &str, mut findings: Vec<Finding>| {
+    let cause_lines = |path: &str, mut findings: Vec<Finding>| {
         findings.retain(|finding| finding.severity == Severity::Damage);
         let (main, others) = output::main_findings(&findings);
 
-        let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
+        let prefix = format!("{}: ", output::coloured("cause", Tone::Bad));
         let mut text = String::new();
         for finding in main {
             let message = format!("{path}{}", output::plain_message(finding));
-            text += &wrapped(&lead, &output::with_hints_and_code(&message, finding.code));
+            text += &wrapped(&prefix, &output::with_hints_and_code(&message, finding.code));
         }
         text.extend(others.map(|others| wrapped("       ", &others)));
         text
     };
 
-    let mut text = lines("", of_all_paths(answer).cloned().collect());
+    let mut text = cause_lines("", general_findings(answer).cloned().collect());
     for member in &answer.members {
         let path =
             if answer.members.len() > 1 { format!("{}: ", member.path) } else { String::new() };
-        text += &lines(&path, of_path(member, answer));
+        text += &cause_lines(&path, member_findings(member, answer));
     }
     text
 }
 
-/// The verdict on each path, its facts, and its findings other than damage. Paths that would get
-/// the same text share it.
+/// Formats the verdict on each path, its facts, and its findings other than damage. Paths that
+/// would get the same text share it.
 fn paragraphs(answer: &Answer) -> String {
     let mut groups: Vec<(Vec<String>, (String, String))> = Vec::new();
     for member in &answer.members {
@@ -247,13 +262,14 @@ fn paragraphs(answer: &Answer) -> String {
             None => groups.push((vec![path], text)),
         }
     }
-    let paragraph = |(paths, (line, findings)): (Vec<String>, (String, String))| {
+
+    let format_group = |(paths, (line, findings)): (Vec<String>, (String, String))| {
         hanging(&format!("{}: {line}", output::name_list(&paths))) + &findings
     };
-    groups.into_iter().map(paragraph).collect()
+    groups.into_iter().map(format_group).collect()
 }
 
-/// Returns the words that follow the path, and the lines below them.
+/// Returns the verdict and facts that follow a member's path, and the lines with its findings.
 fn paragraph(member: &MemberAnswer, answer: &Answer) -> (String, String) {
     let mut line = match is_intact_backup(member, answer) {
         true => output::coloured("intact", Tone::Good),
@@ -265,8 +281,10 @@ fn paragraph(member: &MemberAnswer, answer: &Answer) -> (String, String) {
     }
 
     let mut text = String::new();
-    for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
-        text += &found("  ", &without_alternative(finding, member));
+    for finding in
+        member_findings(member, answer).iter().filter(|it| it.severity != Severity::Damage)
+    {
+        text += &finding_line("  ", &shorten_snapshot_warning(finding, member));
     }
     if let Some(rebuilt) = &member.rebuilt {
         text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
@@ -274,48 +292,53 @@ fn paragraph(member: &MemberAnswer, answer: &Answer) -> (String, String) {
     (line, text)
 }
 
-/// Names the neighbouring releases for which the verdict does not hold.
-fn refusals(answer: &Answer) -> String {
+/// Names the older and newer etcd releases that would refuse to start on the stopped members. The
+/// line needs `--verbose` or `--for-etcd`.
+fn refusing_releases(answer: &Answer) -> String {
     let stopped = answer.members.iter().filter(|member| !member.running);
-    let mut all = Vec::from_iter(stopped.flat_map(|member| &member.refused_by));
-    all.sort_by_key(|one| &one.version);
-    all.dedup_by(|one, other| one.version == other.version);
-    if all.is_empty() || !(is_verbose() || Request::of_process().has("--for-etcd")) {
+    let mut refusals = Vec::from_iter(stopped.flat_map(|member| &member.refused_by));
+    refusals.sort_by_key(|refusal| &refusal.version);
+    refusals.dedup_by(|one, other| one.version == other.version);
+    if refusals.is_empty() || !(is_verbose() || Request::of_process().has("--for-etcd")) {
         return String::new();
     }
-    let all =
-        Vec::from_iter(all.iter().map(|one| format!("{} ({})", one.version, escape(&one.why))));
+
+    let refusals = Vec::from_iter(
+        refusals.iter().map(|refusal| format!("{} ({})", refusal.version, escape(&refusal.why))),
+    );
     wrapped(
         "refused by: ",
         &format!(
             "etcd {}. To convert the data for such a release, use `recover --for-etcd`",
-            all.join(" and ")
+            refusals.join(" and ")
         ),
     )
 }
 
-/// The findings that are not about a single path.
-fn of_all_paths(answer: &Answer) -> impl Iterator<Item = &Finding> {
-    let of_one =
+/// Returns the findings that are not about a single path.
+fn general_findings(answer: &Answer) -> impl Iterator<Item = &Finding> {
+    let belongs_to_member =
         |finding: &Finding| answer.members.iter().any(|member| member.findings.contains(finding));
-    answer.findings.iter().filter(move |finding| !of_one(finding))
+    answer.findings.iter().filter(move |finding| !belongs_to_member(finding))
 }
 
-/// The findings about a path, without what other lines of the answer say.
-fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
+/// Returns the findings about one path, without the statements on lost data that the description of
+/// the recovery replaces.
+fn member_findings(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
     let has_ledger = answer.recovery.is_some();
-    // The warnings name these files with their writes.
+    // If the recovery leaves out data, its warnings already name the stray files and their writes.
     let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
     let own = member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData));
     own.map(|finding| if has_ledger { finding.without_loss() } else { finding.clone() }).collect()
 }
 
-fn votes(quorum: &QuorumAnswer, with_entries: bool) -> String {
+/// Says whether the members form a quorum. `with_entries` adds up to which entry their WALs agree.
+fn quorum_line(quorum: &QuorumAnswer, with_entries: bool) -> String {
     let Some(mut line) = quorum.in_words() else { return String::new() };
     if with_entries && let Some(agreed) = quorum.agreed_index {
         line += &format!(". All WALs agree up to entry {agreed}");
-        if let Some(held) = quorum.majority_index {
-            line += &format!(", and a quorum of members has stored entry {held}");
+        if let Some(stored) = quorum.majority_index {
+            line += &format!(", and a quorum of members has stored entry {stored}");
         }
     }
     wrapped("quorum: ", &line)
@@ -329,7 +352,8 @@ fn tone(verdict: Option<Verdict>) -> Tone {
     }
 }
 
-/// Whether this is a backup against which nothing speaks. Its verdict is `recoverable` only because etcd cannot start on it.
+/// Returns whether this is a complete, undamaged backup that agrees with the other inputs. Its
+/// verdict is `recoverable` only because etcd cannot start on a backup.
 fn is_intact_backup(member: &MemberAnswer, answer: &Answer) -> bool {
     let differs =
         answer.differences.iter().any(|it| [&it.path, &it.compared_with].contains(&&member.path));
@@ -343,14 +367,16 @@ fn is_intact_backup(member: &MemberAnswer, answer: &Answer) -> bool {
         && !differs
 }
 
-/// The release, the revision and the number of keys, as far as they are known.
-fn contents(member: &MemberAnswer) -> Vec<String> {
+/// Returns the etcd version, the revision and the number of keys, as far as they are known.
+fn data_facts(member: &MemberAnswer) -> Vec<String> {
     let mut facts = Vec::from_iter(member.version.iter().map(|version| format!("etcd {version}")));
     facts.extend(member.revision.map(|revision| format!("revision {revision}")));
     facts.extend(member.keys.map(|keys| counted(keys, "key", "keys")));
     facts
 }
 
+/// Returns the facts that follow a member's verdict in parentheses. `--verbose` adds the last write
+/// and the last WAL entry.
 fn facts(member: &MemberAnswer) -> Vec<String> {
     let role = match member.role {
         MemberRole::Unknown => None,
@@ -359,7 +385,7 @@ fn facts(member: &MemberAnswer) -> Vec<String> {
     };
     let name = member.name.as_deref().filter(|name| *name != member.path || is_verbose());
     let mut facts = Vec::from_iter(name.into_iter().chain(role).map(escape));
-    facts.extend(contents(member));
+    facts.extend(data_facts(member));
     if let Some(written) = member.last_write.filter(|it| it.not_before.is_some() && is_verbose()) {
         facts.push(format!("last write {}", output::interval(&written)));
     }
@@ -372,9 +398,9 @@ fn facts(member: &MemberAnswer) -> Vec<String> {
     facts
 }
 
-/// Keeps the warning about a raft snapshot, but leaves its list of files and its remedy to `--verbose`. The steps have that remedy if it
-/// is the recommended one.
-fn without_alternative(finding: &Finding, member: &MemberAnswer) -> Finding {
+/// Removes the list of files and the remedy from the warning about a raft snapshot that is ahead of
+/// the db, unless `--verbose` is set. If that remedy is the recommended one, the steps contain it.
+fn shorten_snapshot_warning(finding: &Finding, member: &MemberAnswer) -> Finding {
     let mut finding = finding.clone();
     if finding.code != Code::SnapshotAhead || is_verbose() {
         return finding;
@@ -392,16 +418,17 @@ fn without_alternative(finding: &Finding, member: &MemberAnswer) -> Finding {
     finding
 }
 
-/// Formats a warning or a note.
-fn found(indent: &str, finding: &Finding) -> String {
+/// Formats a warning or a note. A note is empty without `--verbose`.
+fn finding_line(indent: &str, finding: &Finding) -> String {
     if finding.severity == Severity::Note && !is_verbose() {
         return String::new();
     }
-    let lead = output::coloured(&finding.severity.to_string(), finding.severity.into());
+    let label = output::coloured(&finding.severity.to_string(), finding.severity.into());
     let message = match finding.code {
-        // The message has the command that repairs the files. `--owner` is only for new files.
+        // This message already has the command that repairs the files. The usual hint, `--owner`,
+        // only applies to new files.
         Code::FileOwner => format!("{} [{}]", escape(&finding.message), finding.code),
         code => output::with_hints_and_code(&output::plain_message(finding), code),
     };
-    wrapped(&format!("{indent}{lead}: "), &message)
+    wrapped(&format!("{indent}{label}: "), &message)
 }

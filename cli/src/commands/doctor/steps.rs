@@ -15,23 +15,26 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// Selects the steps to print. Without `--verbose`, fallback steps are hidden unless there are
+    /// no others. A cluster that needs no repair hides its conditional steps instead.
     pub fn of(answer: &Answer) -> Self {
         if is_verbose() {
             return Self { shown: answer.next.clone(), hidden: Vec::new() };
         }
 
-        let all = &answer.next_short;
-        // The steps for emergencies move data.
+        let steps = &answer.next_short;
+        // The conditional steps are for emergencies, and move data.
         let is_brief =
-            needs_no_repair(answer) && all.first().is_some_and(|it| it.only_if.is_none());
-        let has_main_way = all.iter().any(|step| step.fallback_if.is_none());
-        let (shown, hidden) = all.iter().cloned().partition(|step| match is_brief {
+            needs_no_repair(answer) && steps.first().is_some_and(|it| it.only_if.is_none());
+        let has_regular_step = steps.iter().any(|step| step.fallback_if.is_none());
+        let (shown, hidden) = steps.iter().cloned().partition(|step| match is_brief {
             true => step.only_if.is_none(),
-            false => step.fallback_if.is_none() || !has_main_way,
+            false => step.fallback_if.is_none() || !has_regular_step,
         });
         Self { shown, hidden }
     }
 
+    /// Returns whether no step is hidden.
     pub fn is_complete(&self) -> bool {
         self.hidden.is_empty()
     }
@@ -45,12 +48,12 @@ impl Plan {
             return wrapped("", "etcdsnap cannot suggest a next step for these files.");
         }
         let mut text = steps(&self.shown);
-        text.extend(self.offer_of_other_steps().map(|offer| wrapped("", &offer)));
+        text.extend(self.verbose_hint().map(|hint| wrapped("", &hint)));
         text
     }
 
     /// Says in which situations the user needs the steps that `--verbose` adds.
-    fn offer_of_other_steps(&self) -> Option<String> {
+    fn verbose_hint(&self) -> Option<String> {
         let mut situations = Vec::from_iter(self.hidden.iter().filter_map(|step| step.fallback_if));
         situations.dedup();
         if self.shown.iter().any(|step| step.acts_on_node) && !is_verbose() {
@@ -65,7 +68,8 @@ impl Plan {
     }
 }
 
-/// Lists the steps. Those for a situation stand below its name.
+/// Formats a numbered list of steps. Steps that only apply in a certain situation follow a line
+/// that names it.
 pub fn steps(steps: &[Step]) -> String {
     if steps.is_empty() {
         return String::new();
@@ -79,13 +83,13 @@ pub fn steps(steps: &[Step]) -> String {
 
     let mut text = "steps:\n".to_owned();
     let mut number = 0;
-    for steps in steps.chunk_by(|one, other| one.only_if == other.only_if) {
-        match steps.first().and_then(|step| step.only_if.as_ref()) {
+    for group in steps.chunk_by(|one, other| one.only_if == other.only_if) {
+        match group.first().and_then(|step| step.only_if.as_ref()) {
             Some(only_if) => text += &wrapped("", &format!("{}:", capitalised(only_if))),
             None if number > 0 => text += "In any case:\n",
             None => {}
         }
-        for step in steps {
+        for step in group {
             if let Some(salvage) = salvage.filter(|_| step.writes_recovery) {
                 number += 1;
                 text += &choice_step(number, step, salvage);
@@ -96,7 +100,8 @@ pub fn steps(steps: &[Step]) -> String {
                 text += &wrapped(&format!("  {number}. "), &format!("{}.", capitalised(action)));
             }
             if !step.command.is_empty() {
-                // Users paste the command, so it is quoted instead of escaped, and never wrapped like prose.
+                // Users paste the command, so it is quoted instead of escaped, and never wrapped
+                // like prose.
                 text += &command_line(COMMAND_INDENT, &step.command);
             }
         }
@@ -104,7 +109,8 @@ pub fn steps(steps: &[Step]) -> String {
     text
 }
 
-/// The letters are those of the table that compares the alternatives.
+/// Formats one step that offers both a recovery (A) and a salvage (B). The letters are those of the
+/// table that compares them.
 fn choice_step(number: usize, recovery: &Step, salvage: &Step) -> String {
     let action = "Recover A for a new cluster, unless newer data matters more than consistency:";
     wrapped(&format!("  {number}. "), action)
@@ -115,14 +121,15 @@ fn choice_step(number: usize, recovery: &Step, salvage: &Step) -> String {
 
 /// Lists the commands that resolve a possible data loss.
 pub fn settle(answer: &Answer) -> String {
-    let way = |step: &Step| {
+    let format_step = |step: &Step| {
         hanging(&format!("to resolve this: {}", escape(&step.why)))
             + &command_line(COMMAND_INDENT, &step.command)
     };
-    answer.settle.iter().map(way).collect()
+    answer.settle.iter().map(format_step).collect()
 }
 
-/// Escapes a text of the engine that begins with a word of its own, and gives that a capital letter.
+/// Escapes a text from the engine, and capitalises its first letter. The text must begin with an
+/// ordinary word, not with a path or a name.
 pub(super) fn capitalised(text: &str) -> String {
     let text = escape(text);
     match text.split_at_checked(1) {
