@@ -18,9 +18,9 @@ use crate::{context::Context, hint, output, ui::Ui};
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// How long a signal may go unnoticed while no data arrives.
-const PATIENCE: Duration = Duration::from_millis(50);
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-const CUT: &str = "failed to read the input to the end. If the input is compressed, extract as much as possible, for example with `zcat`, and run explain on the result";
+const READ_FAILED: &str = "failed to read the input to the end. If the input is compressed, extract as much as possible, for example with `zcat`, and run explain on the result";
 
 /// The text of a log that may be compressed, as after a rotation. It ends early after a signal, at
 /// the limit for its length, or at an error; [`Feed::finish`] tells which.
@@ -38,12 +38,12 @@ impl<'u> Feed<'u> {
         open: impl FnOnce() -> io::Result<File> + Send + 'static,
     ) -> Self {
         let (sender, chunks) = mpsc::sync_channel(1);
-        let given_bytes = context.global.max_unpacked;
-        let reader = thread::spawn(move || send_chunks(open()?, given_bytes, &sender));
+        let requested_limit = context.global.max_unpacked;
+        let reader = thread::spawn(move || send_chunks(open()?, requested_limit, &sender));
         Self { chunks, unread: VecDeque::new(), reader, ui: &context.ui }
     }
 
-    /// Returns why the text has ended before the log, if it has. Call it after the last read.
+    /// Returns the reason if only a part of the log was read. Call it after the last read.
     ///
     /// # Errors
     /// If the log could not be opened or read.
@@ -53,10 +53,10 @@ impl<'u> Feed<'u> {
             return Ok(Some("interrupted before the end of the log".to_owned()));
         }
         let exceeded = self.reader.join().unwrap_or_else(|cause| panic::resume_unwind(cause))?;
-        Ok(exceeded.map(|most_bytes| {
+        Ok(exceeded.map(|limit_bytes| {
             format!(
                 "stopped at the limit of {}, because the log may be endless or a decompression bomb; {}",
-                output::size(most_bytes),
+                output::size(limit_bytes),
                 hint::said(Hint::MostBytes)
             )
         }))
@@ -66,7 +66,7 @@ impl<'u> Feed<'u> {
 impl Read for Feed<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.unread.is_empty() && !self.ui.interrupted() {
-            match self.chunks.recv_timeout(PATIENCE) {
+            match self.chunks.recv_timeout(SIGNAL_POLL_INTERVAL) {
                 Ok(chunk) => self.unread = chunk.into(),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -76,26 +76,29 @@ impl Read for Feed<'_> {
     }
 }
 
-/// Sends the text in `file`. Returns the limit for its length if the text exceeds it.
+/// Decompresses `file` and sends its text. If the text is longer than the limit, stops there and
+/// returns the limit.
 fn send_chunks(
     file: File,
-    given_bytes: Option<u64>,
+    requested_limit: Option<u64>,
     sender: &SyncSender<Vec<u8>>,
 ) -> Result<Option<u64>> {
     let file_bytes = file.metadata()?.len();
-    let (text, most_bytes) = decompressing(BufReader::new(file), file_bytes, given_bytes)?;
-    let mut text = BufReader::with_capacity(CHUNK_BYTES, text.take(most_bytes.saturating_add(1)));
+    let (text, limit_bytes) = decompressing(BufReader::new(file), file_bytes, requested_limit)?;
+    // Reading one byte more than the limit shows whether the text exceeds it.
+    let mut text = BufReader::with_capacity(CHUNK_BYTES, text.take(limit_bytes.saturating_add(1)));
     loop {
-        let chunk = text.fill_buf().map_err(unreadable)?.to_vec();
+        let chunk = text.fill_buf().map_err(explain_read_error)?.to_vec();
         text.consume(chunk.len());
         if chunk.is_empty() || sender.send(chunk).is_err() {
-            return Ok((text.get_ref().limit() == 0).then_some(most_bytes));
+            return Ok((text.get_ref().limit() == 0).then_some(limit_bytes));
         }
     }
 }
 
 /// Explains why a log cannot be read.
-fn unreadable(error: io::Error) -> anyhow::Error {
-    let why = if error.kind() == io::ErrorKind::OutOfMemory { "out of memory" } else { CUT };
+fn explain_read_error(error: io::Error) -> anyhow::Error {
+    let why =
+        if error.kind() == io::ErrorKind::OutOfMemory { "out of memory" } else { READ_FAILED };
     anyhow::Error::new(error).context(why)
 }

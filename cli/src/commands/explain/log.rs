@@ -1,5 +1,5 @@
-//! Finds the known messages in a log. JSON, plain lines and the prefixes of journald or a container runtime all keep
-//! the words of a message, so no format is parsed.
+//! Finds the known messages in a log. JSON, plain lines and the prefixes of journald or a container
+//! runtime all keep the words of a message, so no format is parsed.
 
 use std::{
     cmp::Reverse,
@@ -29,11 +29,13 @@ use crate::{
     output::{self, Table, Tone, verdict_line, wrapped},
 };
 
-/// etcd can quote a request of 1.5 MiB in a line, with four bytes for each.
-const LINE_BYTES: usize = 8 << 20;
+/// The longest line that is accepted. etcd can quote a request of 1.5 MiB in a line, and escape
+/// each of its bytes as four.
+const MAX_LINE_BYTES: usize = 8 << 20;
 /// How much of a file is looked at to tell whether it is text.
 const HEAD_BYTES: u64 = 64;
-/// A line without a mark of its program takes that of a line at most this far away.
+/// A line that does not identify its program is attributed to the program of another line at most
+/// this far away.
 const NEAR_LINES: u64 = 100;
 
 const UNKNOWN: &str = "the text is not a finding code and contains no recognised messages. This does not mean that \
@@ -42,16 +44,16 @@ const EMPTY: &str =
     "the input is empty. etcd writes its log to standard error, so a pipe may need 2>&1";
 const NO_CAUSE: &str = "These messages do not necessarily mean that etcd has stopped, because they can also be logged while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
-/// A message that the log has.
+/// A known message that occurs in the log.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Seen {
+struct SeenMessage {
     #[serde(flatten)]
     message: &'static Message,
-    /// How many lines have it.
+    /// The number of lines that contain it.
     lines: u64,
     last_line: u64,
-    /// The words of that line that matched, with `…` for what lies between them.
+    /// The words of the last line that matched, with `…` for what lies between them.
     quote: String,
 }
 
@@ -64,13 +66,13 @@ struct MatchedLine {
 
 #[derive(Serialize)]
 struct Json<'j> {
-    messages: &'j [Seen],
-    /// Those of the first message.
+    messages: &'j [SeenMessage],
+    /// The commands of the first message.
     commands: &'j [&'j str],
 }
 
 /// Explains text from the command line.
-pub fn of_text(format: Format, text: &str) -> Result<Answer> {
+pub fn explain_text(format: Format, text: &str) -> Result<Answer> {
     let mut seen = search(text.as_bytes())?;
     if seen.is_empty() {
         // A terminal or a chat may have wrapped the line.
@@ -80,48 +82,51 @@ pub fn of_text(format: Format, text: &str) -> Result<Answer> {
 }
 
 /// Explains the log on standard input.
-pub fn of_input(context: &Context) -> Result<Answer> {
+pub fn explain_stdin(context: &Context) -> Result<Answer> {
     let open = || io::stdin().as_fd().try_clone_to_owned().map(File::from);
-    of_feed(context.global.format, Feed::start(context, open), "read standard input")
+    explain_feed(context.global.format, Feed::start(context, open), "read standard input")
 }
 
 /// Explains the log in a file.
-pub fn of_file(context: &Context, path: &Path) -> Result<Answer> {
+pub fn explain_file(context: &Context, path: &Path) -> Result<Answer> {
     let name = path.display().to_string();
     ensure!(
         !path.is_dir(),
         "{name}: this is a directory, not a log file. To check a data dir, use `etcdsnap doctor`"
     );
     let path = path.to_owned();
-    of_feed(context.global.format, Feed::start(context, move || File::open(path)), &name)
+    explain_feed(context.global.format, Feed::start(context, move || File::open(path)), &name)
 }
 
 /// Explains a log, or the part of it that was read. `name` comes before each error.
-fn of_feed(format: Format, mut feed: Feed<'_>, name: &str) -> Result<Answer> {
+fn explain_feed(format: Format, mut feed: Feed<'_>, name: &str) -> Result<Answer> {
     let seen = search_stream(&mut feed).with_context(|| name.to_owned())?;
-    let Some(why) = feed.finish().with_context(|| name.to_owned())? else {
+    let Some(reason) = feed.finish().with_context(|| name.to_owned())? else {
         return answer_unless_empty(format, seen);
     };
 
     let seen = seen.unwrap_or_default();
-    ensure!(!seen.is_empty(), "{name}: {why}");
-    say(&output::escape(&format!("error: {name}: {why}")));
+    ensure!(!seen.is_empty(), "{name}: {reason}");
+    say(&output::escape(&format!("error: {name}: {reason}")));
     say("warning: only the part that was read is explained, so later messages may be missing");
-    let mut partial = answer(format, &seen)?;
-    partial.exit = Exit::Failure;
-    Ok(partial)
+    let mut partial_answer = answer(format, &seen)?;
+    partial_answer.exit = Exit::Failure;
+    Ok(partial_answer)
 }
 
-/// Searches a log. Returns `None` if it is empty.
-fn search_stream(log: &mut Feed<'_>) -> Result<Option<Vec<Seen>>> {
+/// Checks that a log is text, and searches it. Returns `None` if it is empty.
+fn search_stream(log: &mut Feed<'_>) -> Result<Option<Vec<SeenMessage>>> {
     let mut head = Vec::new();
     log.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
     if head.len() < HEAD_BYTES as usize && head.trim_ascii().is_empty() {
         return Ok(None);
     }
-    // Docker's API puts a binary header before each line.
+
+    // Docker's API puts a binary header before each line, which begins with the number of the
+    // stream.
     let is_framed = matches!(*head, [1 | 2, 0, 0, 0, ..]);
-    // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
+    // Reject binary files, because the values in a db may quote any error. The control characters 1
+    // to 8 identify them. Zeros do not, because a truncated log or one in UTF-16 has them too.
     ensure!(
         is_framed || !head.iter().any(|byte| (1..=8).contains(byte)),
         "the input is neither plain text nor text compressed with gzip, zstd, xz or bzip2. If the file is compressed in another format, unpack it \
@@ -130,11 +135,11 @@ fn search_stream(log: &mut Feed<'_>) -> Result<Option<Vec<Seen>>> {
     search(BufReader::new(head.as_slice().chain(log))).map(Some)
 }
 
-/// Lists all messages.
-pub fn all(format: Format) -> Result<String> {
+/// Lists all known messages.
+pub fn list_messages(format: Format) -> Result<String> {
     match format {
         Format::Json => output::json(&Vec::from_iter(messages::all())),
-        _ => Ok(list(
+        _ => Ok(render_messages(
             format,
             messages::all().map(|message| Listed {
                 message,
@@ -145,25 +150,32 @@ pub fn all(format: Format) -> Result<String> {
     }
 }
 
-/// Returns the messages, the latest first: a long log also has troubles that are over. Symptoms follow all others.
-fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
-    let signs = Vec::from_iter(messages::all().flat_map(|message| {
-        let all = message.variants.iter().chain([&message.text]);
-        all.map(move |sign| (message, Vec::from_iter(sign.split('…').map(str::to_ascii_lowercase))))
+/// Returns the known messages in `log`. The latest comes first, because a long log also contains
+/// problems that are over. Symptoms follow all other messages.
+fn search(mut log: impl BufRead) -> Result<Vec<SeenMessage>> {
+    // Each pattern is a list of parts in lower case, which a line must contain in this order.
+    let patterns = Vec::from_iter(messages::all().flat_map(|message| {
+        let wordings = message.variants.iter().chain([&message.text]);
+        wordings.map(move |wording| {
+            (message, Vec::from_iter(wording.split('…').map(str::to_ascii_lowercase)))
+        })
     }));
-    let (mut tally, mut bytes, mut number, mut last_end) = (Tally::default(), Vec::new(), 0, 0);
-    while let Some(end) = next_line(&mut log, &mut bytes)? {
-        if std::mem::replace(&mut last_end, end) == b'\r' && bytes.is_empty() {
+
+    let (mut tally, mut bytes, mut number, mut previous_terminator) =
+        (Tally::default(), Vec::new(), 0, 0);
+    while let Some(terminator) = next_line(&mut log, &mut bytes)? {
+        // CR LF ends only one line.
+        if std::mem::replace(&mut previous_terminator, terminator) == b'\r' && bytes.is_empty() {
             continue;
         }
         number += 1;
         ensure!(
-            bytes.len() <= LINE_BYTES,
+            bytes.len() <= MAX_LINE_BYTES,
             "line {number} is longer than {} MiB. If this is a log file, shorten its lines with `cut -b -100000`",
-            LINE_BYTES >> 20
+            MAX_LINE_BYTES >> 20
         );
         let line = Line::new(&bytes);
-        let found = signs.iter().find(|(_, parts)| line.has(parts));
+        let found = patterns.iter().find(|(_, parts)| line.has(parts));
         let matched = found.map(|(message, parts)| MatchedLine {
             message,
             number,
@@ -172,26 +184,29 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         tally.read(&line, number, matched);
     }
     tally.finish();
-    let mut seen = Vec::from_iter(messages::all().filter_map(|one| tally.seen.remove(one.id)));
+
+    let mut seen =
+        Vec::from_iter(messages::all().filter_map(|message| tally.seen.remove(message.id)));
     seen.sort_by_key(|seen| Reverse((!seen.message.is_symptom()).then_some(seen.last_line)));
     Ok(seen)
 }
 
-/// Reads up to a CR or LF, and returns that byte. Stops early in a line that is too long.
+/// Reads into `line` up to a CR or LF, and returns that byte, or `None` at the end of the log. A
+/// line that is too long or has no terminator is returned as if it ended with LF.
 fn next_line(log: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<Option<u8>> {
     line.clear();
     loop {
         let bytes = log.fill_buf()?;
-        if bytes.is_empty() || line.len() > LINE_BYTES {
+        if bytes.is_empty() || line.len() > MAX_LINE_BYTES {
             return Ok((!line.is_empty()).then_some(b'\n'));
         }
         let text = bytes.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
         // Zeros come from UTF-16, and from the hole in a log that was truncated while it was open.
         line.extend(text.iter().filter(|byte| **byte != 0));
-        let (len, end) = (text.len(), bytes.get(text.len()).copied());
-        log.consume(len + usize::from(end.is_some()));
-        if end.is_some() {
-            return Ok(end);
+        let (len, terminator) = (text.len(), bytes.get(text.len()).copied());
+        log.consume(len + usize::from(terminator.is_some()));
+        if terminator.is_some() {
+            return Ok(terminator);
         }
     }
 }
@@ -199,49 +214,65 @@ fn next_line(log: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<Option<u8
 /// Counts messages, each in the meaning that it has for the program that printed it.
 #[derive(Default)]
 struct Tally {
-    seen: BTreeMap<&'static str, Seen>,
+    seen: BTreeMap<&'static str, SeenMessage>,
+    /// Whether a message other than a symptom has occurred.
     has_cause: bool,
-    /// The last server or tool that a line gave away, and that line.
-    running: Option<(Speaker, u64)>,
-    /// The last line of the errors that a tool has announced. The list can be longer than [`NEAR_LINES`].
-    list_end: u64,
-    /// Messages that a stack trace may still follow, each with its likely speaker.
-    open: Vec<(MatchedLine, Option<Speaker>)>,
+    /// The server or tool that was identified last, and the number of its latest line.
+    last_speaker: Option<(Speaker, u64)>,
+    /// The last line of the errors that a tool has announced. The list can be longer than
+    /// [`NEAR_LINES`].
+    error_list_end: u64,
+    /// Messages that are not counted yet, because a stack trace may still show who printed them.
+    /// Each has its likely speaker.
+    pending: Vec<(MatchedLine, Option<Speaker>)>,
+    /// A panic whose stack trace has not yet shown whether it came from bbolt.
     panic: Option<(Panic, MatchedLine)>,
 }
 
 impl Tally {
+    /// Processes line `number` of the log. `matched` is the known message that it contains, if any.
     fn read(&mut self, line: &Line, number: u64, matched: Option<MatchedLine>) {
         let is_near = |earlier: u64| number - earlier <= NEAR_LINES;
-        let own = Speaker::of(line);
-        if self.open.first().is_some_and(|(first, _)| own.is_some() || !is_near(first.number)) {
-            self.settle(Speaker::of_frame(line));
+        let line_speaker = Speaker::of(line);
+        if self
+            .pending
+            .first()
+            .is_some_and(|(first, _)| line_speaker.is_some() || !is_near(first.number))
+        {
+            self.count_pending(Speaker::from_stack_frame(line));
         }
-        if let Some(speaker @ (Speaker::Server | Speaker::Tool)) = own {
-            self.running = Some((speaker, number));
-            self.list_end = number.saturating_add(announced_errors(line).unwrap_or(0));
-        } else if let Some((_, at)) = self.running.as_mut().filter(|_| number <= self.list_end) {
-            *at = number;
+        if let Some(speaker @ (Speaker::Server | Speaker::Tool)) = line_speaker {
+            self.last_speaker = Some((speaker, number));
+            self.error_list_end = number.saturating_add(announced_errors(line).unwrap_or(0));
+        } else if let Some((_, last_line)) =
+            self.last_speaker.as_mut().filter(|_| number <= self.error_list_end)
+        {
+            *last_line = number;
         }
-        // Every healthy member starts an election too.
+
+        // Every healthy member starts an election too, so elections only count until a leader is
+        // elected.
         if line.has(&["raft.node: ", " elected leader "]) {
-            self.open.retain(|(matched, _)| matched.message.id != ELECTIONS.id);
+            self.pending.retain(|(matched, _)| matched.message.id != ELECTIONS.id);
             self.seen.remove(ELECTIONS.id);
         }
-        let Some(matched) = self.unless_foreign_panic(line, number, matched) else { return };
-        if self.has_cause && matched.message.is_last_words() {
+
+        let Some(matched) = self.filter_panic(line, number, matched) else { return };
+        if self.has_cause && matched.message.is_end_of_crash() {
             return;
         }
         self.has_cause |= !matched.message.is_symptom();
-        let likely = self.running_at(matched.number).or_else(|| Speaker::of_field(line));
-        self.open.push((matched, likely));
-        if own.is_some() {
-            self.settle(own);
+        let likely_speaker =
+            self.speaker_near(matched.number).or_else(|| Speaker::from_protobuf_error(line));
+        self.pending.push((matched, likely_speaker));
+        if line_speaker.is_some() {
+            self.count_pending(line_speaker);
         }
     }
 
-    /// Holds a panic back until the stack shows bbolt.
-    fn unless_foreign_panic(
+    /// Returns the message to count at this line. An [`INDEX_PANIC`] is held back until its stack
+    /// trace shows bbolt, and is dropped if the panic turns out to come from other code.
+    fn filter_panic(
         &mut self,
         line: &Line,
         number: u64,
@@ -250,48 +281,57 @@ impl Tally {
         if let Some(first_line) = matched.take_if(|it| it.message.id == INDEX_PANIC.id) {
             self.panic = Some((Panic::new(number), first_line));
         }
-        if let Some(is_of_db) = self.panic.as_mut().and_then(|(panic, _)| panic.read(line, number))
-            && let Some((_, first_line)) = self.panic.take().filter(|_| is_of_db)
+        if let Some(is_in_bbolt) =
+            self.panic.as_mut().and_then(|(panic, _)| panic.read(line, number))
+            && let Some((_, first_line)) = self.panic.take().filter(|_| is_in_bbolt)
         {
             return Some(first_line);
         }
         matched
     }
 
-    fn running_at(&self, number: u64) -> Option<Speaker> {
-        self.running
-            .filter(|(_, at)| number.abs_diff(*at) <= NEAR_LINES)
+    /// Returns the last server or tool, if its latest line is within [`NEAR_LINES`] of line
+    /// `number`.
+    fn speaker_near(&self, number: u64) -> Option<Speaker> {
+        self.last_speaker
+            .filter(|(_, last_line)| number.abs_diff(*last_line) <= NEAR_LINES)
             .map(|(speaker, _)| speaker)
     }
 
+    /// Counts what is still undecided at the end of the log. A panic without a stack trace counts,
+    /// because it may have come from bbolt.
     fn finish(&mut self) {
         if let Some((panic, first_line)) = self.panic.take().filter(|(it, _)| !it.has_stack()) {
-            self.open.push((first_line, self.running_at(panic.at)));
+            self.pending.push((first_line, self.speaker_near(panic.line_number)));
         }
-        self.settle(None);
+        self.count_pending(None);
     }
 
-    fn settle(&mut self, certain: Option<Speaker>) {
-        for (MatchedLine { message, number, quote }, likely) in self.open.drain(..) {
-            let Some(message) = message.said_by(certain.or(likely)) else { continue };
+    /// Counts the pending messages as printed by the `certain` speaker, or else by their likely
+    /// ones.
+    fn count_pending(&mut self, certain: Option<Speaker>) {
+        for (MatchedLine { message, number, quote }, likely) in self.pending.drain(..) {
+            let Some(message) = message.meaning_for(certain.or(likely)) else { continue };
             let lines = self.seen.get(message.id).map_or(0, |seen| seen.lines) + 1;
-            self.seen.insert(message.id, Seen { message, lines, last_line: number, quote });
+            self.seen.insert(message.id, SeenMessage { message, lines, last_line: number, quote });
         }
     }
 }
 
-fn answer_unless_empty(format: Format, seen: Option<Vec<Seen>>) -> Result<Answer> {
+/// Formats the messages. `seen` is `None` if the input was empty, which is an error.
+fn answer_unless_empty(format: Format, seen: Option<Vec<SeenMessage>>) -> Result<Answer> {
     if seen.is_none() {
-        // Scripts still get their empty list.
+        // JSON output still gets an empty list, for scripts.
         ensure!(format == Format::Json, EMPTY);
         say(&format!("error: {EMPTY}"));
     }
     answer(format, &seen.unwrap_or_default())
 }
 
-fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
+/// Formats the messages that were found. The command fails if there are none.
+fn answer(format: Format, seen: &[SeenMessage]) -> Result<Answer> {
     let commands = seen.first().map_or(&[DOCTOR][..], |latest| latest.message.commands);
-    let place = |one: &Seen| match (one.lines, one.last_line) {
+    let place = |found: &SeenMessage| match (found.lines, found.last_line) {
         (_, 1) if seen.len() == 1 => String::new(),
         (1, line) => format!(" (line {line})"),
         (lines, last) => format!(" ({lines} times, last on line {last})"),
@@ -301,17 +341,19 @@ fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
         _ if seen.is_empty() => {
             verdict_line("UNKNOWN", Tone::Uneasy, UNKNOWN) + &output::next_line(DOCTOR)
         }
-        _ => list(
+        _ => render_messages(
             format,
-            seen.iter().map(|one| Listed {
-                message: one.message,
-                words: output::escape(&one.quote),
-                place: place(one),
+            seen.iter().map(|found| Listed {
+                message: found.message,
+                words: output::escape(&found.quote),
+                place: place(found),
             }),
         ),
     };
-    let has_only_symptoms = seen.iter().all(|one| one.message.is_symptom());
-    if format == Format::Simple && has_only_symptoms && seen.iter().any(|one| one.last_line > 1) {
+
+    let has_only_symptoms = seen.iter().all(|found| found.message.is_symptom());
+    if format == Format::Simple && has_only_symptoms && seen.iter().any(|found| found.last_line > 1)
+    {
         text += &format!("\n{}{}", wrapped("", NO_CAUSE), output::next_line(DOCTOR));
     }
     Ok(Answer::new(text, if seen.is_empty() { Exit::Failure } else { Exit::Success }))
@@ -324,31 +366,33 @@ struct Listed {
     place: String,
 }
 
-fn list(format: Format, messages: impl Iterator<Item = Listed>) -> String {
+/// Formats each message with its cause, and what to do about it.
+fn render_messages(format: Format, messages: impl Iterator<Item = Listed>) -> String {
     if format == Format::Table {
         let mut table = Table::new(&["MESSAGE", "CAUSE", "COMMANDS"])
             .left_aligned()
             .with_essential_columns(&["CAUSE"]);
-        for Listed { message: one, words, place } in messages {
+        for Listed { message, words, place } in messages {
             table.row(vec![
                 format!("{words}{place}"),
-                one.cause.to_owned(),
-                one.commands.join("; "),
+                message.cause.to_owned(),
+                message.commands.join("; "),
             ]);
         }
         return table.render();
     }
-    let each = messages.map(|Listed { message: one, words, place }| match format {
+
+    let paragraphs = messages.map(|Listed { message, words, place }| match format {
         Format::Fields => output::fields(&[
             ("Text", words),
-            ("Cause", one.cause.to_owned()),
-            ("Advice", one.advice.to_owned()),
-            ("Commands", one.commands.join("; ")),
+            ("Cause", message.cause.to_owned()),
+            ("Advice", message.advice.to_owned()),
+            ("Commands", message.commands.join("; ")),
         ]),
         _ => {
             wrapped("message: ", &format!("{words}{place}"))
-                + &cause_and_advice(one.cause, one.advice, one.commands)
+                + &cause_and_advice(message.cause, message.advice, message.commands)
         }
     });
-    Vec::from_iter(each).join("\n")
+    Vec::from_iter(paragraphs).join("\n")
 }

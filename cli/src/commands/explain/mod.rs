@@ -20,9 +20,9 @@ use crate::{
     output::{self, Table, Tone, command_line, verdict_line, wrapped},
 };
 
-/// The JSON form of an explanation.
+/// The explanation of a finding code, which is also its JSON form.
 #[derive(Serialize)]
-struct Json {
+struct Explanation {
     code: Code,
     severities: Vec<String>,
     about: &'static str,
@@ -32,7 +32,7 @@ struct Json {
     commands: Vec<&'static str>,
 }
 
-impl Json {
+impl Explanation {
     fn of(code: Code) -> Self {
         let entry = code.entry();
         Self {
@@ -47,59 +47,68 @@ impl Json {
     }
 }
 
-/// Explains a code or a log, or lists what it knows.
+/// Explains a finding code or a log. Without a question, lists all codes or all known messages.
 pub fn run(context: &Context, args: &Explain) -> Result<Answer> {
     let format = context.global.format;
     Ok(Answer::success(match &args.question {
-        Some(Question::Code(code)) => one(format, &Json::of(*code))?,
-        Some(Question::Text(text)) => return log::of_text(format, text),
-        Some(Question::File(path)) => return log::of_file(context, path),
-        Some(Question::Log) => return log::of_input(context),
-        None if args.messages => log::all(format)?,
-        None => all(format)?,
+        Some(Question::Code(code)) => explain_code(format, &Explanation::of(*code))?,
+        Some(Question::Text(text)) => return log::explain_text(format, text),
+        Some(Question::File(path)) => return log::explain_file(context, path),
+        Some(Question::Log) => return log::explain_stdin(context),
+        None if args.messages => log::list_messages(format)?,
+        None => list_codes(format)?,
     }))
 }
 
-fn all(format: Format) -> Result<String> {
-    let codes = Code::ALL.iter().map(|code| Json::of(*code));
+fn list_codes(format: Format) -> Result<String> {
+    let codes = Code::ALL.iter().map(|code| Explanation::of(*code));
     Ok(match format {
         Format::Json => output::json(&codes.collect::<Vec<_>>())?,
         Format::Table => table(codes),
         Format::Fields => output::fields(
-            &codes.map(|one| (one.code.as_str(), one.summary.to_owned())).collect::<Vec<_>>(),
+            &codes
+                .map(|explanation| (explanation.code.as_str(), explanation.summary.to_owned()))
+                .collect::<Vec<_>>(),
         ),
         Format::Simple => {
             let width = Code::ALL.iter().map(|code| code.as_str().len()).max().unwrap_or_default();
-            codes.map(|one| wrapped(&format!("{:<width$}  ", one.code), one.summary)).collect()
+            codes
+                .map(|explanation| {
+                    wrapped(&format!("{:<width$}  ", explanation.code), explanation.summary)
+                })
+                .collect()
         }
     })
 }
 
-fn one(format: Format, one: &Json) -> Result<String> {
-    let severities = one.severities.join(" or ");
+fn explain_code(format: Format, explanation: &Explanation) -> Result<String> {
+    let severities = explanation.severities.join(" or ");
     Ok(match format {
-        Format::Json => output::json(one)?,
-        Format::Table => table([one].into_iter()),
+        Format::Json => output::json(explanation)?,
+        Format::Table => table([explanation].into_iter()),
         Format::Fields => output::fields(&[
-            ("Code", one.code.to_string()),
+            ("Code", explanation.code.to_string()),
             ("Severity", severities),
-            ("About", one.about.to_owned()),
-            ("Summary", one.summary.to_owned()),
-            ("Meaning", one.meaning.to_owned()),
-            ("Advice", one.advice.to_owned()),
-            ("Commands", one.commands.join("; ")),
+            ("About", explanation.about.to_owned()),
+            ("Summary", explanation.summary.to_owned()),
+            ("Meaning", explanation.meaning.to_owned()),
+            ("Advice", explanation.advice.to_owned()),
+            ("Commands", explanation.commands.join("; ")),
         ]),
         Format::Simple => {
-            let worst = one.code.entry().severities.first().copied();
-            verdict_line(one.code.as_str(), worst.map_or(Tone::Plain, Tone::from), one.summary)
-                + &wrapped("severity: ", &severities)
-                + &cause_and_advice(one.meaning, one.advice, &one.commands)
+            let worst = explanation.code.entry().severities.first().copied();
+            verdict_line(
+                explanation.code.as_str(),
+                worst.map_or(Tone::Plain, Tone::from),
+                explanation.summary,
+            ) + &wrapped("severity: ", &severities)
+                + &cause_and_advice(explanation.meaning, explanation.advice, &explanation.commands)
         }
     })
 }
 
-/// Formats what follows the first line of an explanation. No command is marked with `next:`, because the advice says which of them
-/// apply, and when.
+/// Formats what follows the first line of an explanation. No command is marked with `next:`,
+/// because the advice says which of them apply, and when.
 fn cause_and_advice(cause: &str, advice: &str, commands: &[&str]) -> String {
     let mut text = wrapped("cause: ", cause) + &wrapped("what to do: ", advice);
     if !commands.is_empty() {
@@ -109,13 +118,17 @@ fn cause_and_advice(cause: &str, advice: &str, commands: &[&str]) -> String {
     text
 }
 
-fn table(codes: impl Iterator<Item = impl std::borrow::Borrow<Json>>) -> String {
+fn table(codes: impl Iterator<Item = impl std::borrow::Borrow<Explanation>>) -> String {
     let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"])
         .left_aligned()
         .with_essential_columns(&["SUMMARY"]);
-    for one in codes {
-        let one = one.borrow();
-        table.row(vec![one.code.to_string(), one.severities.join(" or "), one.summary.to_owned()]);
+    for explanation in codes {
+        let explanation = explanation.borrow();
+        table.row(vec![
+            explanation.code.to_string(),
+            explanation.severities.join(" or "),
+            explanation.summary.to_owned(),
+        ]);
     }
     table.render()
 }

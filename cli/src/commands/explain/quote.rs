@@ -8,9 +8,9 @@ pub fn quote(line: &[u8], parts: &[String]) -> String {
     let mut rest = &*line;
     let mut quoted = Vec::new();
     for part in parts {
-        if let Some(place) = find_literally(rest, part).or_else(|| find_escaped(rest, part)) {
-            quoted.push(&rest[place.clone()]);
-            rest = &rest[place.end..];
+        if let Some(range) = find_literally(rest, part).or_else(|| find_escaped(rest, part)) {
+            quoted.push(&rest[range.clone()]);
+            rest = &rest[range.end..];
         }
     }
     quoted.join("…")
@@ -21,11 +21,13 @@ fn find_literally(text: &str, part: &str) -> Option<Range<usize>> {
     Some(start..start + part.len())
 }
 
-/// Ignores the quotes, backslashes and spaces, which JSON and pasting change.
+/// Finds `part` in `text`, ignoring the quotes, backslashes and spaces that JSON and pasting
+/// change.
 fn find_escaped(text: &str, part: &str) -> Option<Range<usize>> {
     let is_stable =
         |letter: &char| letter.is_ascii_graphic() && !matches!(letter, '\\' | '"' | '\'');
 
+    // Blank out JSON's escape for an apostrophe, so that the offsets stay those of `text`.
     let same_length = text.replace("\\u0027", "      ").to_ascii_lowercase();
     let stable = same_length.char_indices().filter(|(_, letter)| is_stable(letter));
     let (offsets, letters): (Vec<usize>, String) = stable.unzip();

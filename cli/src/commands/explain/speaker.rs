@@ -1,13 +1,14 @@
-//! Tells which program printed a line. bbolt and protobuf use the same words for a member's db, a backup and an object of
-//! Kubernetes, and only the first is a reason to touch a member.
+//! Tells which program printed a line. bbolt and protobuf use the same words for a member's db, a
+//! backup and an object of Kubernetes, and only the first is a reason to touch a member.
 
 use super::line::Line;
 
-/// The origin of a line.
+/// The program that printed a line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Speaker {
+    /// An etcd server.
     Server,
-    /// etcdctl or etcdutl, at work on a snapshot.
+    /// etcdctl or etcdutl, while it processes a snapshot.
     Tool,
     /// An API server, or a client that repeats its answer.
     ApiServer,
@@ -15,15 +16,18 @@ pub enum Speaker {
     Validation,
 }
 
-/// Functions in a stack trace. `snapshot status` panics in a goroutine that shows only bbolt's check, which no server runs.
+/// Functions in a stack trace. `snapshot status` panics in a goroutine that shows only bbolt's
+/// check, which no server runs.
 const FRAMES: &[(Speaker, &[&str])] = &[
     (Speaker::Tool, &["snapshot.(*v3manager)", "bolt.(*tx).check(", "ctlv3/command.snapshot"]),
     (Speaker::Server, &["etcdserver.", "etcdmain.", "embed.startetcd"]),
 ];
 
-/// The beginning of the line after which `snapshot status` lists the errors of bbolt. One of them may be a panic.
+/// The beginning of the line after which `snapshot status` lists the errors of bbolt. One of them
+/// may be a panic.
 const CHECK_FAILED: &str = "snapshot file integrity check failed";
 
+/// Words that identify the program outside a stack trace. The first program with a match wins.
 const MARKS: &[(Speaker, &[&str])] = &[
     (
         Speaker::Server,
@@ -53,39 +57,41 @@ const MARKS: &[(Speaker, &[&str])] = &[
 ];
 
 /// The types and fields of the records that etcd decodes when it starts.
-const OWN_NAMES: &str = "record type crc data entry term index hardstate vote commit snapshot metadata nodeid clusterid keyvalue key \
+const ETCD_PROTO_NAMES: &str = "record type crc data entry term index hardstate vote commit snapshot metadata nodeid clusterid keyvalue key \
                          createrevision modrevision version value lease id ttl remainingttl";
 
 impl Speaker {
-    /// The program that has a function in this line of a stack trace.
-    pub fn of_frame(line: &Line) -> Option<Self> {
-        first(FRAMES, line)
+    /// Returns the program whose function appears in this line of a stack trace.
+    pub fn from_stack_frame(line: &Line) -> Option<Self> {
+        first_match(FRAMES, line)
     }
 
-    /// The program that the line itself gives away.
+    /// Returns the program that the line identifies without the help of other lines.
     pub fn of(line: &Line) -> Option<Self> {
-        Self::of_frame(line).or_else(|| first(MARKS, line))
+        Self::from_stack_frame(line).or_else(|| first_match(MARKS, line))
     }
 
-    /// A guess from the type or field that an error of protobuf names.
-    pub fn of_field(line: &Line) -> Option<Self> {
+    /// Guesses the program from a protobuf error. A type or field that is not one of etcd's
+    /// suggests an API server.
+    pub fn from_protobuf_error(line: &Line) -> Option<Self> {
         let error = line.text.split_once("proto: ")?.1;
         let rest = match error.split_once("for field ") {
             Some((_, field)) => field,
             None => error.split_once(": ").filter(|(name, _)| !name.contains(' '))?.0,
         };
         let name = rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next()?;
-        OWN_NAMES.split(' ').all(|own| own != name).then_some(Self::ApiServer)
+        ETCD_PROTO_NAMES.split(' ').all(|etcd_name| etcd_name != name).then_some(Self::ApiServer)
     }
 }
 
-/// Returns the number of errors that `snapshot status` announces in `line`. Each follows on a line of its own.
+/// Returns the number of errors that `snapshot status` announces in `line`. Each follows on a line
+/// of its own.
 pub fn announced_errors(line: &Line) -> Option<u64> {
     let rest = line.text.split_once(CHECK_FAILED)?.1.strip_prefix(". ")?;
     rest.split_once(" errors found")?.0.parse().ok()
 }
 
-fn first(table: &[(Speaker, &[&str])], line: &Line) -> Option<Speaker> {
+fn first_match(table: &[(Speaker, &[&str])], line: &Line) -> Option<Speaker> {
     let found = table.iter().find(|(_, marks)| marks.iter().any(|mark| line.has(&[mark])));
     found.map(|(speaker, _)| *speaker)
 }

@@ -1,11 +1,12 @@
-//! What etcdctl and etcdutl say when a backup or a restore fails. None of it is a reason to stop a server.
+//! What etcdctl and etcdutl say when a backup or a restore fails. None of it is a reason to stop a
+//! server.
 
 use super::{Message, SAVE, VERIFY, WITH_BACKUP};
 
 const RESTORE: &str = "etcdsnap restore BACKUP --data-dir NEW-DIR";
 const BAD_FILE: &str = "If etcd is running, leave it running. Run `etcdsnap verify` to identify the file type and check whether etcdsnap can restore the file. If the file is damaged, copy it again or take a new backup, because --skip-hash-check does not repair anything. If the file is a member's db, run `etcdsnap doctor` on the data dir.";
 
-/// Also stands for each message about a damaged db, if a tool printed it.
+/// A damaged backup. It also replaces each message about a damaged db that a tool printed.
 pub const DAMAGED: Message = Message {
     id: "backup-damaged",
     text: "Error: invalid database",

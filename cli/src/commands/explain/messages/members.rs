@@ -174,7 +174,7 @@ pub const MEMBERS: &[Message] = &[
     },
 ];
 
-/// A running cluster refuses a request.
+/// Messages with which a running cluster refuses a request.
 pub const REFUSALS: &[Message] = &[
     Message {
         id: "peer-url-taken",

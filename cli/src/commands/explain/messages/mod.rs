@@ -1,5 +1,6 @@
-//! The messages of etcd, its tools and the API server. `docs/reference/etcd-messages.md` is generated from these tables. The tests
-//! `troubles::` and `complaints::` make a real program print each message, and run its commands.
+//! The messages of etcd, its tools and the API server. `docs/reference/etcd-messages.md` is
+//! generated from these tables. The tests `troubles::` and `complaints::` make a real program print
+//! each message, and run its commands.
 
 mod backups;
 mod machine;
@@ -20,11 +21,11 @@ pub struct Message {
     pub id: &'static str,
     /// What the program prints; `…` stands for any text.
     pub text: &'static str,
-    /// Other words for the same trouble.
+    /// Other wordings that indicate the same problem.
     pub variants: &'static [&'static str],
     pub cause: &'static str,
     pub advice: &'static str,
-    /// The user fills in the words in capitals.
+    /// The suggested commands, in which the user fills in the words in capitals.
     pub commands: &'static [&'static str],
 }
 
@@ -35,7 +36,8 @@ const VERIFY: &str = "etcdsnap verify BACKUP";
 const SAVE: &str = "etcdsnap save --endpoints CLIENT-URL NEW-FILE";
 const LIST: &str = "etcdctl member list";
 
-/// A line counts for the first message that it has, so causes come before what they lead to.
+/// Returns all known messages. A line counts only for the first message that it matches, so causes
+/// come before their consequences.
 pub fn all() -> impl Iterator<Item = &'static Message> {
     let tables = [
         backups::FILES,
@@ -48,28 +50,33 @@ pub fn all() -> impl Iterator<Item = &'static Message> {
         backups::USAGE,
         objects::OBJECTS,
         storage::RECORDS,
-        storage::LAST_WORDS,
+        storage::END_OF_CRASH,
         symptoms::SYMPTOMS,
     ];
     tables.into_iter().flatten()
 }
 
 impl Message {
-    /// Whether a healthy member may log this too, so that it does not say why a member is down.
+    /// Returns whether a healthy member may log this too, so that it does not say why a member is
+    /// down.
     pub fn is_symptom(&self) -> bool {
         self.is_in(symptoms::SYMPTOMS) || self.is_in(members::REFUSALS)
     }
 
-    /// Whether this only counts if no cause came before it.
-    pub(super) fn is_last_words(&self) -> bool {
-        self.is_in(storage::LAST_WORDS)
+    /// Returns whether this is the last message of a crash, which only counts if no cause came
+    /// before it.
+    pub(super) fn is_end_of_crash(&self) -> bool {
+        self.is_in(storage::END_OF_CRASH)
     }
 
-    /// What these words mean if `speaker` said them; `None` if they are not about stored data.
-    pub(super) fn said_by(&'static self, speaker: Option<Speaker>) -> Option<&'static Self> {
+    /// Returns the message that applies if `speaker` printed these words, or `None` if they are
+    /// then not about stored data.
+    pub(super) fn meaning_for(&'static self, speaker: Option<Speaker>) -> Option<&'static Self> {
         let is_record = self.is_in(storage::RECORDS);
         match speaker {
-            Some(Speaker::Tool) if is_record || self.is_in(storage::DB) || self.is_last_words() => {
+            Some(Speaker::Tool)
+                if is_record || self.is_in(storage::DB) || self.is_end_of_crash() =>
+            {
                 Some(&backups::DAMAGED)
             }
             Some(Speaker::ApiServer) if is_record => Some(&objects::UNDECODABLE),
@@ -79,6 +86,6 @@ impl Message {
     }
 
     fn is_in(&self, table: &[Self]) -> bool {
-        table.iter().any(|one| one.id == self.id)
+        table.iter().any(|message| message.id == self.id)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Message;
 
-/// Also stands for an error of protobuf, if an API server printed it.
+/// An object that cannot be decoded. It also replaces a protobuf error that an API server printed.
 pub const UNDECODABLE: Message = Message {
     id: "object-undecodable",
     text: "no kind \"…\" is registered for version",

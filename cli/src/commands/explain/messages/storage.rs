@@ -5,7 +5,7 @@ use super::{DOCTOR, Message, VERIFY, WITH_BACKUP};
 const DAMAGED: &str = "Prevent this etcd from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, together with your newest backup if you have one. If the other members are still running, doctor prints instructions for replacing this member. Otherwise, it prints recovery instructions.";
 const DAMAGED_DB: &str = "If etcd exited with this message, prevent it from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, together with your newest backup if you have one. The command prints instructions for replacing or recovering the member. If a tool printed this message about a backup, leave etcd as it is and just run `etcdsnap verify`.";
 
-/// It does not count if its stack trace lacks bbolt.
+/// A panic of Go's runtime, which does not count if its stack trace lacks bbolt.
 pub const INDEX_PANIC: Message = Message {
     id: "page-index",
     text: "runtime error: index out of range",
@@ -15,7 +15,7 @@ pub const INDEX_PANIC: Message = Message {
     commands: &[WITH_BACKUP, VERIFY],
 };
 
-/// A tool prints the same words about a backup.
+/// Messages about a damaged db. A tool prints the same words about a backup.
 pub const DB: &[Message] = &[
     Message {
         id: "page-tree",
@@ -191,7 +191,8 @@ pub const LOG: &[Message] = &[
     },
 ];
 
-/// A tool prints the same words about a backup, and an API server about an object.
+/// Messages about a record that cannot be decoded. A tool prints the same words about a backup, and
+/// an API server about an object.
 pub const RECORDS: &[Message] = &[Message {
     id: "wal-record",
     text: "proto: wrong wireType",
@@ -215,7 +216,7 @@ pub const RECORDS: &[Message] = &[Message {
 }];
 
 /// The end of a crash, which usually follows a line with the reason.
-pub const LAST_WORDS: &[Message] = &[Message {
+pub const END_OF_CRASH: &[Message] = &[Message {
     id: "db-crash",
     text: "failed to open database",
     variants: &[

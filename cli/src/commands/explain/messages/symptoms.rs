@@ -203,7 +203,7 @@ pub const SYMPTOMS: &[Message] = &[
     },
 ];
 
-/// It counts only since the last line that names an elected leader.
+/// Repeated elections, which only count after the last line that names an elected leader.
 pub const ELECTIONS: Message = Message {
     id: "elections",
     text: "is starting a new election",
