@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use etcdsnap_engine::{
-    jobs::kube_access::{Access, Allowed, can_i as ask, rules, who_can as ask_who},
+    jobs::kube_access::{self, Access, Allowed, rules},
     kube::rbac::{Grant, Rule},
 };
 
@@ -19,9 +19,11 @@ use crate::{
 /// Lists the subjects that may perform an action.
 pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
-    let access = access(context, &args.verb, &args.resource, &args.scope);
-    let answered =
-        objects::told(context, ask_who(&args.input.path, &options, &access, &context.ui)?);
+    let access = requested_access(context, &args.verb, &args.resource, &args.scope);
+    let answered = objects::with_notes_printed(
+        context,
+        kube_access::who_can(&args.input.path, &options, &access, &context.ui)?,
+    );
     let exit = say_doubts(context, &args.input, &answered.answer);
     let subjects = &answered.answer.answer.subjects;
     Ok(Answer::new(
@@ -47,7 +49,8 @@ pub fn who_can(context: &Context, args: &WhoCan) -> Result<Answer> {
 /// Answers yes or no, or lists everything that a user may do.
 pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     let options = objects::options(context, &args.input)?;
-    // With --as, each word stands one place earlier.
+    // With --as, there is no SUBJECT, so clap assigns each positional argument to the field before
+    // its own.
     let words = [&args.user, &args.subject, &args.verb, &args.resource];
     let (subject, action) = match (
         Vec::from_iter(words.into_iter().flatten()).as_slice(),
@@ -59,10 +62,11 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
             "specify exactly one user (as SUBJECT or with --as) and either VERB RESOURCE or --list"
         ),
     };
+
     let (path, user) = (&args.input.path, (subject.as_str(), args.groups.as_slice()));
     let Some((verb, resource)) = action else {
         let answered = rules(path, &options, user, &args.scope.namespace, &context.ui)?;
-        let answered = objects::told(context, answered);
+        let answered = objects::with_notes_printed(context, answered);
         let exit = say_doubts(context, &args.input, &answered.answer);
         return Ok(Answer::new(
             match objects::format(context, args.form) {
@@ -72,8 +76,12 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
             exit,
         ));
     };
-    let access = access(context, verb, resource, &args.scope);
-    let answered = objects::told(context, ask(path, &options, user, &access, &context.ui)?);
+
+    let access = requested_access(context, verb, resource, &args.scope);
+    let answered = objects::with_notes_printed(
+        context,
+        kube_access::can_i(path, &options, user, &access, &context.ui)?,
+    );
     let exit = say_doubts(context, &args.input, &answered.answer);
     let answer = if answered.answer.answer.allowed { "yes\n" } else { "no\n" };
     Ok(Answer::new(
@@ -85,17 +93,21 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
     ))
 }
 
-/// Roles write these after a slash, as in `pods/exec`. In a question, that is the name of an object, as for kubectl.
+/// Roles write these subresources after a slash, as in `pods/exec`. On the command line, as for
+/// kubectl, the word after the slash is the name of an object instead.
 const SUBRESOURCES: [&str; 9] =
     ["attach", "eviction", "exec", "log", "portforward", "proxy", "scale", "status", "token"];
 
-fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Access {
+/// Converts the arguments to the action to check. Warns if the name of the object looks like a
+/// subresource.
+fn requested_access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Access {
     if let Some((kind, name)) = resource.split_once('/')
         && !kind.is_empty()
         && SUBRESOURCES.contains(&name)
     {
         context.warn(&format!("warning: {name} is treated as an object name. To check the subresource, use --subresource {name}"));
     }
+
     let mut access = Access::default();
     (access.verb, access.resource) = (verb.to_owned(), resource.to_owned());
     access.subresource = scope.subresource.clone();
@@ -105,7 +117,7 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
 
 /// Warns about everything that could make the answer wrong, and returns the exit code.
 fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) -> Exit {
-    objects::say_closed(context, args, &allowed.closed);
+    objects::warn_unreadable(context, args, &allowed.closed);
     if let Some(resource) = &allowed.unknown_resource {
         context
             .warn(&format!("warning: the input contains no resource named {}", escape(resource)));
@@ -130,10 +142,11 @@ fn names(names: &[String]) -> String {
     names.iter().map(|name| escape(name)).collect::<Vec<_>>().join(", ")
 }
 
+/// Formats who is granted the action, and by which binding and role.
 fn line(grant: &Grant) -> String {
     let only = match grant.resource_names.as_slice() {
         [] => String::new(),
-        some => format!(", only {}", names(some)),
+        restricted_to => format!(", only {}", names(restricted_to)),
     };
     let by = match (&grant.binding, &grant.role) {
         (Some(binding), Some(role)) => format!("by {} to {}", escape(binding), escape(role)),
@@ -160,9 +173,9 @@ fn permissions(rules: &[Rule]) -> String {
     for rule in rules {
         let resources = match (rule.resources.as_slice(), rule.api_groups.as_slice()) {
             ([resource], [group]) if !group.is_empty() => {
-                let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
-                let slash = if part.is_empty() { "" } else { "/" };
-                escape(&format!("{resource}.{group}{slash}{part}"))
+                let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
+                let slash = if subresource.is_empty() { "" } else { "/" };
+                escape(&format!("{resource}.{group}{slash}{subresource}"))
             }
             (resources, [_]) => names(resources),
             ([], _) => String::new(),

@@ -21,14 +21,16 @@ use crate::{
 pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     let mut options = Options::default();
     (options.objects, options.since) =
-        objects::during_past(context, &args.survey.input, args.period, args.past)?;
+        objects::past_period_options(context, &args.survey.input, args.period, args.past)?;
     options.past = args.past;
     options.objects.within.clone_from(&args.survey.within.namespace);
     options.secrets = args.show_secrets;
+
     let render = |event: Event| Piece::json(&event);
     let found =
         audit(&args.survey.input.path, &options, &context.ui, render, |_| LongText::lines())?;
-    let Answered { answer: found, state, .. } = objects::told(context, found);
+    let Answered { answer: found, state, .. } = objects::with_notes_printed(context, found);
+
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = visible(reason.as_bytes());
@@ -36,8 +38,8 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
             "warning: cannot determine the client or the object uid for {events}: {reason}"
         ));
     }
-    objects::offer_key(context, &args.survey.input, found.unreadable.len());
-    objects::say_compared(context, found.events.head.compared_with_wal);
+    objects::suggest_encryption_config(context, &args.survey.input, found.unreadable.len());
+    objects::say_wal_comparison(context, found.events.head.compared_with_wal);
     context.warn("note: times are estimates. Each event's annotations give the earliest and latest possible time");
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
@@ -57,6 +59,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     if options.since.is_none() {
         past::say_compaction(context, &state, found.events.head.compact_revision, args.past);
     }
+
     let exit = if found.unreadable.is_empty() { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(found.events.sink.finish("", false)?, exit))
 }

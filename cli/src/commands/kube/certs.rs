@@ -17,30 +17,39 @@ use crate::{
 };
 
 /// Maximum number of names, places and users in text output. JSON has all of them.
-const SHOWN: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// Lists certificates in the order in which they expire.
 pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
-    let options = objects::surveyed(context, &args.survey)?;
-    let moment = (SystemTime::now(), args.warn_before);
-    let answered =
-        objects::told(context, certs(&args.survey.input.path, &options, moment, &context.ui)?);
+    let options = objects::survey_options(context, &args.survey)?;
+    let expiry_window = (SystemTime::now(), args.warn_before);
+    let answered = objects::with_notes_printed(
+        context,
+        certs(&args.survey.input.path, &options, expiry_window, &context.ui)?,
+    );
+
     let found = &answered.answer;
-    objects::say_closed(context, &args.survey.input, &found.closed);
+    objects::warn_unreadable(context, &args.survey.input, &found.closed);
     if options.within.is_some() {
         context.warn("note: objects outside this namespace are not shown, even if they use these certificates or contain the signing certificates");
     }
     for place in &found.unreadable {
         context.warn(&format!("warning: {}: no readable certificate", escape(place)));
     }
+
     let text = match objects::format(context, args.survey.form) {
-        Format::Simple => found.certificates.iter().map(|one| simple(one, found)).collect(),
+        Format::Simple => {
+            found.certificates.iter().map(|certificate| simple(certificate, found)).collect()
+        }
         Format::Table => table(found),
-        Format::Fields => found.certificates.iter().map(|one| fields(one, found) + "\n").collect(),
+        Format::Fields => {
+            found.certificates.iter().map(|certificate| fields(certificate, found) + "\n").collect()
+        }
         Format::Json => output::json(&answered)?,
     };
-    let closed: usize = found.closed.iter().map(|closed| closed.objects).sum();
-    let unread = (closed + found.unreadable.len()) as u64 + answered.state.kube.strays;
+
+    let unread_objects: usize = found.closed.iter().map(|group| group.objects).sum();
+    let unread = (unread_objects + found.unreadable.len()) as u64 + answered.state.kube.strays;
     let fails = !found.is_complete() || (args.strict && unread > 0);
     if unread > 0 {
         let unread = counted(unread, "object or certificate", "objects or certificates");
@@ -63,8 +72,8 @@ fn state(certificate: &Certificate) -> &'static str {
 
 /// Describes who signed a certificate.
 fn signer(certificate: &Certificate, found: &Certs) -> String {
-    let doubt = certificate.unchecked_signer.as_ref();
-    let signer = match certificate.signed_by.as_ref().or(doubt) {
+    let unchecked = certificate.unchecked_signer.as_ref();
+    let signer = match certificate.signed_by.as_ref().or(unchecked) {
         Some(signer) if *signer == certificate.fingerprint => "itself".to_owned(),
         Some(signer) => {
             let signer = found.certificates.iter().find(|known| known.fingerprint == *signer);
@@ -72,12 +81,13 @@ fn signer(certificate: &Certificate, found: &Certs) -> String {
         }
         None => format!("{} (issuer certificate not found)", escape(&certificate.issuer)),
     };
-    signer + doubt.map_or("", |_| " (matched by name only; this signature type is not verified)")
+    signer
+        + unchecked.map_or("", |_| " (matched by name only; this signature type is not verified)")
 }
 
 /// Returns the names and values of all facts that are known about a certificate.
 fn facts(certificate: &Certificate, found: &Certs) -> Vec<(&'static str, String)> {
-    let list = |words: &[String]| objects::some(words, SHOWN);
+    let list = |words: &[String]| objects::short_list(words, MAX_LISTED);
     let facts = [
         ("names", list(&certificate.names)),
         ("key", certificate.key.clone()),
@@ -117,17 +127,17 @@ fn table(found: &Certs) -> String {
         .left_aligned()
         .with_essential_columns(&["STATE", "SUBJECT"]);
     for certificate in &found.certificates {
-        let first = |words: &[String]| match words {
+        let first_and_count = |words: &[String]| match words {
             [] => String::new(),
-            [one] => escape(one),
-            [one, more @ ..] => format!("{} and {} more", escape(one), more.len()),
+            [first] => escape(first),
+            [first, more @ ..] => format!("{} and {} more", escape(first), more.len()),
         };
         table.row(vec![
             certificate.not_after.clone(),
             state(certificate).to_owned(),
             escape(&certificate.subject),
-            first(&certificate.places),
-            first(&certificate.used_by),
+            first_and_count(&certificate.places),
+            first_and_count(&certificate.used_by),
         ]);
     }
     table.render()

@@ -28,11 +28,12 @@ use crate::{
 /// Lists deleted objects.
 pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     let mut options = Options::default();
-    (options.objects, options.since) = objects::during(context, &args.input, args.period)?;
+    (options.objects, options.since) = objects::period_options(context, &args.input, args.period)?;
     options.arguments.clone_from(&args.asked);
     options.namespace.clone_from(&args.namespace);
     (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
     options.past = args.past;
+
     let form = args.output.unwrap_or(if args.clean { Form::Yaml } else { Form::Table });
     let is_json = context.global.format == Format::Json;
     let render = |deleted: Deleted| match form {
@@ -46,19 +47,20 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
         }
     };
     let begin = |head: &Head| match form {
-        Form::Table if is_json => Text::Long(LongText::list(&Begin::of(head), "deleted")),
+        Form::Table if is_json => Text::Long(LongText::list(&JsonHead::of(head), "deleted")),
         Form::Table => Text::table(),
         Form::Yaml | Form::Jsonl | Form::Name => Text::Long(LongText::lines()),
         Form::Json => Text::Long(LongText::list(&List::default(), "items")),
     };
     let answered = deleted(&args.input.path, &options, &context.ui, render, begin)?;
-    let answered = objects::told(context, answered);
+    let answered = objects::with_notes_printed(context, answered);
+
     let (summary, text) = (answered.answer.head, answered.answer.sink);
     if matches!(form, Form::Yaml | Form::Json | Form::Jsonl) {
         objects::say_hidden(context, &summary.secrets_left_out);
     }
-    let exit = say(context, args, &summary);
-    let tail = End { summary, committed: answered.committed };
+    let exit = report_omissions(context, args, &summary);
+    let tail = JsonTail { summary, committed: answered.committed };
     let tail = if form == Form::Table && is_json {
         output::json_about(&tail, [&answered.state])?
     } else {
@@ -69,12 +71,12 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
 
 /// The first fields of the answer in JSON.
 #[derive(Serialize)]
-struct Begin {
+struct JsonHead {
     /// Unknown if only the WAL could be read.
     revision: Option<i64>,
 }
 
-impl Begin {
+impl JsonHead {
     fn of(head: &Head) -> Self {
         Self { revision: (head.revision > 0).then_some(head.revision) }
     }
@@ -82,7 +84,7 @@ impl Begin {
 
 /// The last fields of the answer in JSON.
 #[derive(Serialize)]
-struct End {
+struct JsonTail {
     #[serde(flatten)]
     summary: Summary,
     #[serde(flatten)]
@@ -103,7 +105,7 @@ impl Default for List {
     }
 }
 
-/// Describes where an object was found, for a table column.
+/// Describes where an object was found, and any doubts about it.
 fn place(deleted: &Deleted) -> String {
     let place = match deleted.found_in {
         Some(FoundIn::History) => "history",
@@ -112,10 +114,11 @@ fn place(deleted: &Deleted) -> String {
         _ => "nowhere (only the name remains)",
     };
     let outdated = deleted.outdated.then_some("an older version");
-    let again = deleted.exists_again.then_some("exists again");
+    let exists_again = deleted.exists_again.then_some("exists again");
     let unverified = deleted.unverified.then_some("deletion unverified");
-    let more = [deleted.reason.as_deref(), outdated, unverified, again].into_iter().flatten();
-    [place].into_iter().chain(more).collect::<Vec<_>>().join(", ")
+    let remarks =
+        [deleted.reason.as_deref(), outdated, unverified, exists_again].into_iter().flatten();
+    [place].into_iter().chain(remarks).collect::<Vec<_>>().join(", ")
 }
 
 fn row(deleted: &Deleted) -> Vec<String> {
@@ -123,8 +126,8 @@ fn row(deleted: &Deleted) -> Vec<String> {
     vec![deleted.namespace.clone(), name, short_interval(&deleted.deleted), place(deleted)]
 }
 
-/// Formats a YAML document that begins with a comment, which has the content of a table row. For an object that cannot
-/// be read, returns only the comment.
+/// Formats a YAML document that begins with a comment on when the object was deleted and where it
+/// was found. For an object that cannot be read, returns only the comment.
 fn document(deleted: &Deleted) -> String {
     let Deleted { kind, name, namespace, .. } = deleted;
     let namespace = match namespace.as_str() {
@@ -140,11 +143,11 @@ fn document(deleted: &Deleted) -> String {
 }
 
 /// Reports what is missing from the answer, and returns the exit code.
-fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
+fn report_omissions(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let since = args.period.since.map(|it| format!(" since {}", it.time)).unwrap_or_default();
     let since = since + context.in_covered_history();
     for missing in &summary.missing {
-        if let Some(warning) = nothing_in_namespace(args, missing, &since) {
+        if let Some(warning) = empty_namespace_warning(args, missing, &since) {
             context.warn(&warning);
             continue;
         }
@@ -162,7 +165,8 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
             (counted(*objects, "object", "objects"), visible(reason.as_bytes()));
         context.warn(&format!("warning: {objects} cannot be read: {reason}"));
     }
-    objects::offer_key(context, &args.input, summary.unreadable.len());
+    objects::suggest_encryption_config(context, &args.input, summary.unreadable.len());
+
     let mut notes = Vec::new();
     let left_out = summary.existing_left_out
         + summary.remade_left_out
@@ -195,24 +199,28 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
         ));
     }
     notes.iter().for_each(|note| context.warn(&format!("note: {note}")));
+
     if args.clean || args.namespace.is_some() {
         summary
             .terminations
             .iter()
-            .for_each(|one| restoring::say_termination(context, one, args.clean));
+            .for_each(|termination| restoring::say_termination(context, termination, args.clean));
     }
     restoring::say_caveats(context, summary.remade_left_out, &summary.caveats);
     restoring::say_claims(context, &summary.claims);
+
     let lacks_objects = summary.lost > 0
         || summary.left_out_to.is_some()
         || summary.terminations.iter().any(restoring::may_lack_objects);
     let is_partial = args.clean && lacks_objects;
-    let is_whole = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
-    if is_whole { Exit::Success } else { Exit::Damage }
+    let is_complete = !is_partial && summary.missing.is_empty() && summary.unreadable.is_empty();
+    if is_complete { Exit::Success } else { Exit::Damage }
 }
 
-/// Says that a namespace has no deleted objects. If the user named no object, the engine reports this as a `missing` namespace.
-fn nothing_in_namespace(args: &kube::Deleted, missing: &Missing, since: &str) -> Option<String> {
+/// Returns the warning that a namespace has no deleted objects. If the user named no object, the
+/// engine reports this as a `missing` namespace. Returns `None` if the user named objects, or no
+/// namespace.
+fn empty_namespace_warning(args: &kube::Deleted, missing: &Missing, since: &str) -> Option<String> {
     let types = match args.asked.as_slice() {
         [] => "objects",
         [all] if all == "all" => "objects",
@@ -228,10 +236,11 @@ fn nothing_in_namespace(args: &kube::Deleted, missing: &Missing, since: &str) ->
     Some(format!("warning: no deleted {types} were found in namespace {namespace}{since}{empty}"))
 }
 
-/// The text output.
+/// The sink that collects the output.
 enum Text {
     /// Columns as kubectl prints them.
     Table(Layout),
+    /// Any other format.
     Long(LongText),
 }
 

@@ -19,7 +19,7 @@ use crate::{
 
 const HEADERS: [&str; 5] = ["CHANGE", "OBJECT", "REVISION", "CLIENTS", "FIELDS"];
 /// Maximum number of clients and field names in text output. JSON has all of them.
-const SHOWN: usize = 3;
+const MAX_LISTED: usize = 3;
 
 /// Compares objects and prints the differences.
 pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
@@ -28,14 +28,15 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     options.prefix.clone_from(&args.etcd_prefix);
     options.namespace.clone_from(&args.within.namespace);
     options.encryption_config.clone_from(&args.encryption_config);
-    options.shown = fields::shown(args.shown);
+    options.shown = fields::display_options(args.shown);
+
     let format = args.output.unwrap_or(context.global.format);
     let signs = Signs::of(format);
-    let render = |of: Difference| match format {
-        Format::Json => Piece::json(&of),
-        Format::Simple => Piece::text(simple(&of, &signs)),
-        Format::Table => Piece::Row(cells(&of)),
-        Format::Fields => Piece::text(pairs(&of)),
+    let render = |difference: Difference| match format {
+        Format::Json => Piece::json(&difference),
+        Format::Simple => Piece::text(simple(&difference, &signs)),
+        Format::Table => Piece::Row(cells(&difference)),
+        Format::Fields => Piece::text(pairs(&difference)),
     };
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "objects"),
@@ -52,13 +53,15 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
         render,
         begin,
     )?;
+
     context.say_states(&found.states);
     found.states.iter().for_each(|state| objects::say_coverage(context, state));
     let counts = &found.counts;
     say_left_out(context, args, counts);
     if !counts.is_empty() {
-        objects::say_compared(context, Compared::Nothing);
+        objects::say_wal_comparison(context, Compared::Nothing);
     }
+
     let tail = match format {
         Format::Json => output::json_about(counts, &found.states)?,
         Format::Simple => format!(
@@ -71,6 +74,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     Ok(Answer::long(found.objects.sink.finish(&tail, true)?, exit))
 }
 
+/// Reports the objects and fields that were not compared or are not shown.
 fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
     if counts.unreadable > 0 {
         let objects = counted(counts.unreadable, "object", "objects");
@@ -90,11 +94,11 @@ fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
             "note: {objects} only in hidden fields; use --all-fields to show these fields"
         ));
     }
-    fields::say_left_out(context, args.shown);
+    fields::say_hidden_fields(context, args.shown);
 }
 
-fn change(of: &Difference) -> &'static str {
-    match of.change {
+fn change(difference: &Difference) -> &'static str {
+    match difference.change {
         Became::Created => "created",
         Became::Changed => "changed",
         Became::Deleted => "deleted",
@@ -102,65 +106,74 @@ fn change(of: &Difference) -> &'static str {
 }
 
 /// Formats both revisions as `5 → 9`, or the only one.
-fn revisions(of: &Difference) -> String {
-    match (of.revision_before, of.revision_after) {
+fn revisions(difference: &Difference) -> String {
+    match (difference.revision_before, difference.revision_after) {
         (Some(before), Some(after)) => format!("{before} → {after}"),
-        (one, other) => one.or(other).map(|one| one.to_string()).unwrap_or_default(),
+        (before, after) => {
+            before.or(after).map(|revision| revision.to_string()).unwrap_or_default()
+        }
     }
 }
 
-fn clients(of: &Difference) -> String {
+fn clients(difference: &Difference) -> String {
     let client = |author: &Author| match author.time.as_str() {
         "" => fields::client(author),
         time => format!("{} at {}", fields::client(author), visible(time.as_bytes())),
     };
-    let clients: Vec<String> = of.authors.iter().rev().map(client).collect();
-    objects::some(&clients, SHOWN)
+    let clients: Vec<String> = difference.authors.iter().rev().map(client).collect();
+    objects::short_list(&clients, MAX_LISTED)
 }
 
-fn simple(of: &Difference, signs: &Signs) -> String {
-    let sign = match of.change {
+/// Formats a difference as a heading, followed by its changed fields.
+fn simple(difference: &Difference, signs: &Signs) -> String {
+    let sign = match difference.change {
         Became::Created => &signs.added,
         Became::Changed => &signs.changed,
         Became::Deleted => &signs.removed,
     };
-    let clients = clients(of);
+    let clients = clients(difference);
     let mut text = format!(
         "{sign} {}  revision {}{}{}\n",
-        visible(of.object.to_string().as_bytes()),
-        revisions(of),
+        visible(difference.object.to_string().as_bytes()),
+        revisions(difference),
         if clients.is_empty() { clients } else { format!(", by {clients}") },
-        if of.uncommitted { " (possibly uncommitted)" } else { "" }
+        if difference.uncommitted { " (possibly uncommitted)" } else { "" }
     );
     let indent = "    ";
-    text += &fields::lines(of.fields.as_deref().unwrap_or_default(), of.more_fields, indent, signs);
-    if let Some(reason) = &of.unreadable {
+    text += &fields::lines(
+        difference.fields.as_deref().unwrap_or_default(),
+        difference.more_fields,
+        indent,
+        signs,
+    );
+    if let Some(reason) = &difference.unreadable {
         text += &format!("{indent}cannot be read: {}\n", visible(reason.as_bytes()));
     }
     text
 }
 
-fn cells(of: &Difference) -> Vec<String> {
-    let paths = of.fields.iter().flatten().map(|field| field.path.clone());
-    let mark = if of.uncommitted { " ?" } else { "" };
+fn cells(difference: &Difference) -> Vec<String> {
+    let paths = difference.fields.iter().flatten().map(|field| field.path.clone());
+    let mark = if difference.uncommitted { " ?" } else { "" };
     vec![
-        change(of).to_owned() + mark,
-        of.object.to_string(),
-        revisions(of),
-        clients(of),
-        objects::some(&paths.collect::<Vec<_>>(), SHOWN),
+        change(difference).to_owned() + mark,
+        difference.object.to_string(),
+        revisions(difference),
+        clients(difference),
+        objects::short_list(&paths.collect::<Vec<_>>(), MAX_LISTED),
     ]
 }
 
-fn pairs(of: &Difference) -> String {
+/// Formats a difference for `-w fields`.
+fn pairs(difference: &Difference) -> String {
     let mut pairs = vec![
-        ("Change", change(of).to_owned()),
-        ("Object", visible(of.object.to_string().as_bytes())),
-        ("Revision", revisions(of)),
-        ("Clients", clients(of)),
+        ("Change", change(difference).to_owned()),
+        ("Object", visible(difference.object.to_string().as_bytes())),
+        ("Revision", revisions(difference)),
+        ("Clients", clients(difference)),
     ];
-    if of.uncommitted {
+    if difference.uncommitted {
         pairs.push(("Uncommitted", "true".to_owned()));
     }
-    output::fields(&pairs) + &fields::pairs(of.fields.as_deref().unwrap_or_default()) + "\n"
+    output::fields(&pairs) + &fields::pairs(difference.fields.as_deref().unwrap_or_default()) + "\n"
 }

@@ -14,26 +14,27 @@ use crate::{
 };
 
 /// Maximum number of object names in text output. JSON has all of them.
-const SHOWN: usize = 5;
+const MAX_NAMES: usize = 5;
 
 /// Lists how the objects of each resource are stored.
 pub fn run(context: &Context, args: &kube::Survey) -> Result<Answer> {
-    let options = objects::surveyed(context, args)?;
-    let answered = objects::told(context, encryption(&args.input.path, &options, &context.ui)?);
+    let options = objects::survey_options(context, args)?;
+    let answered =
+        objects::with_notes_printed(context, encryption(&args.input.path, &options, &context.ui)?);
     let storage = &answered.answer.storage;
     let text = match objects::format(context, args.form) {
         Format::Simple => storage.iter().map(line).collect(),
         Format::Table => table(storage),
-        Format::Fields => storage.iter().map(|alike| fields(alike) + "\n").collect(),
+        Format::Fields => storage.iter().map(|group| fields(group) + "\n").collect(),
         Format::Json => output::json(&answered)?,
     };
     let exit = if answered.answer.is_current() { Exit::Success } else { Exit::Damage };
     Ok(Answer::new(text, exit))
 }
 
-/// Describes the provider and the key.
-fn stored(alike: &StoredAlike) -> String {
-    let storage = &alike.storage;
+/// Describes the provider and the key with which a group of objects is encrypted.
+fn provider_and_key(group: &StoredAlike) -> String {
+    let storage = &group.storage;
     let key = storage.key.as_deref().map(escape).unwrap_or_default();
     match (storage.provider.as_str(), &storage.key_id) {
         ("identity", _) => "plain".to_owned(),
@@ -43,10 +44,10 @@ fn stored(alike: &StoredAlike) -> String {
     }
 }
 
-/// Describes how the objects deviate from the configuration. Returns an empty text if they do not, or if this is
-/// unknown.
-fn state(alike: &StoredAlike) -> String {
-    match (alike.storage.state, &alike.storage.reason) {
+/// Describes how the objects deviate from the configuration. Returns an empty text if they do not,
+/// or if this is unknown.
+fn state(group: &StoredAlike) -> String {
+    match (group.storage.state, &group.storage.reason) {
         (Some(State::Outdated), _) => "these objects are not stored with the key or provider that the API server now uses for writes".to_owned(),
         (Some(State::Closed), Some(reason)) => {
             format!("the API server cannot read them: {}", escape(reason))
@@ -59,24 +60,25 @@ fn state(alike: &StoredAlike) -> String {
     }
 }
 
-fn line(alike: &StoredAlike) -> String {
-    let mut line = format!("{}: {}, {}", escape(&alike.resource), alike.objects, stored(alike));
-    let state = state(alike);
+fn line(group: &StoredAlike) -> String {
+    let mut line =
+        format!("{}: {}, {}", escape(&group.resource), group.objects, provider_and_key(group));
+    let state = state(group);
     if !state.is_empty() {
         line += &format!("; {state}");
     }
-    if !alike.names.is_empty() {
-        line += &format!(" ({})", objects::some(&alike.names, SHOWN));
+    if !group.names.is_empty() {
+        line += &format!(" ({})", objects::short_list(&group.names, MAX_NAMES));
     }
     line + "\n"
 }
 
-fn fields(alike: &StoredAlike) -> String {
+fn fields(group: &StoredAlike) -> String {
     output::fields(&[
-        ("resource", escape(&alike.resource)),
-        ("objects", alike.objects.to_string()),
-        ("stored", stored(alike)),
-        ("state", state(alike)),
+        ("resource", escape(&group.resource)),
+        ("objects", group.objects.to_string()),
+        ("stored", provider_and_key(group)),
+        ("state", state(group)),
     ])
 }
 
@@ -84,9 +86,9 @@ fn table(storage: &[StoredAlike]) -> String {
     let mut table = Table::new(&["RESOURCE", "OBJECTS", "STORED", "STATE"])
         .left_aligned()
         .with_essential_columns(&["STATE"]);
-    for alike in storage {
-        let objects = alike.objects.to_string();
-        table.row(vec![escape(&alike.resource), objects, stored(alike), state(alike)]);
+    for group in storage {
+        let objects = group.objects.to_string();
+        table.row(vec![escape(&group.resource), objects, provider_and_key(group), state(group)]);
     }
     table.render()
 }

@@ -14,7 +14,7 @@ use crate::{
     output::{self, escape},
 };
 
-/// Writes the files.
+/// Writes the files. The exit code says whether any object may be missing from them.
 pub fn run(context: &Context, args: &Export) -> Result<Answer> {
     let mut options = objects::options(context, &args.input)?;
     options.managed_fields = args.show_managed_fields;
@@ -24,23 +24,25 @@ pub fn run(context: &Context, args: &Export) -> Result<Answer> {
         Some(name) => export_namespace(path, dir, &options, name, clean, dry_run, &context.ui)?,
         None => export(path, dir, &options, clean, dry_run, &context.ui)?,
     };
-    exported.answer.restoring.iter().for_each(|notes| restoring::say(context, notes));
-    let answered = objects::told(context, exported);
+    exported.answer.restoring.iter().for_each(|notes| restoring::say_notes(context, notes));
+    let answered = objects::with_notes_printed(context, exported);
     let unreadable = &answered.answer.unreadable;
-    // A stray object may belong to any namespace.
+
     let is_terminating =
         answered.answer.restoring.iter().any(|notes| notes.terminating_since.is_some());
-    let is_whole = !is_terminating && unreadable.is_empty() && answered.state.kube.strays == 0;
-    let exit = if is_whole { Exit::Success } else { Exit::Damage };
+    // A stray object, whose key is not in the API server's format, may belong to any namespace.
+    let is_complete = !is_terminating && unreadable.is_empty() && answered.state.kube.strays == 0;
+    let exit = if is_complete { Exit::Success } else { Exit::Damage };
     if objects::format(context, args.form) == Format::Json {
         return Ok(Answer::new(output::json(&answered)?, exit));
     }
-    for left in unreadable {
-        let (file, reason) = (escape(&left.file.display().to_string()), escape(&left.reason));
+
+    for skipped in unreadable {
+        let (file, reason) = (escape(&skipped.file.display().to_string()), escape(&skipped.reason));
         let verb = if args.dry_run { "cannot be" } else { "not" };
         context.warn(&format!("warning: {file} {verb} written: {reason}"));
     }
-    objects::offer_key(context, &args.input, unreadable.len());
+    objects::suggest_encryption_config(context, &args.input, unreadable.len());
     let objects = counted(answered.answer.objects, "object", "objects");
     let dir = escape(&args.dir.display().to_string());
     let text = match args.dry_run {

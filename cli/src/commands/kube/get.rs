@@ -22,7 +22,8 @@ use crate::{
     output::{Spool, visible},
 };
 
-/// Prints objects.
+/// Prints objects. The exit code says whether any requested object is missing, unreadable or
+/// broken, or whether the namespace was terminating.
 pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     let mut options = GetOptions::new(Time::from(SystemTime::now()));
     options.objects = objects::options_at(context, &args.input, args.input.objects.at, args.past)?;
@@ -39,36 +40,45 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     };
     (options.show_labels, options.no_headers) = (args.show_labels, args.no_headers);
     (options.clean, options.objects.show_secrets) = (args.clean, args.show_secrets);
+
     let escapes = io::stdout().is_terminal();
     let begin = || Text { spool: Spool::default(), escapes };
-    let answered = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?);
-    let got = answered.answer;
-    for name in &got.missing {
-        let (name, part) = (visible(name.as_bytes()), context.in_readable_part());
-        context.warn(&format!("warning: {name} not found{part}"));
+    let answered =
+        objects::with_notes_printed(context, get(&args.input.path, &options, &context.ui, begin)?);
+    let result = answered.answer;
+
+    for name in &result.missing {
+        let (name, scope) = (visible(name.as_bytes()), context.in_readable_part());
+        context.warn(&format!("warning: {name} not found{scope}"));
     }
-    objects::offer_deleted(context, &args.input, &got.missing, options.namespace.as_deref());
-    for (reason, objects) in &got.unreadable {
+    objects::suggest_kube_deleted(
+        context,
+        &args.input,
+        &result.missing,
+        options.namespace.as_deref(),
+    );
+    for (reason, objects) in &result.unreadable {
         let objects = counted(*objects, "object", "objects");
         let reason = visible(reason.as_bytes());
         context.warn(&format!("warning: {objects} not shown in full: {reason}"));
     }
-    objects::offer_key(context, &args.input, got.encrypted);
-    got.restoring.iter().for_each(|notes| restoring::say(context, notes));
-    objects::say_hidden(context, &got.secrets_left_out);
-    check::say_flaws(context, &args.input, &got.flaws);
-    if got.skimmed {
+    objects::suggest_encryption_config(context, &args.input, result.encrypted);
+    result.restoring.iter().for_each(|notes| restoring::say_notes(context, notes));
+    objects::say_hidden(context, &result.secrets_left_out);
+    check::say_flaws(context, &args.input, &result.flaws);
+    if result.skimmed {
         context.warn("note: because of the large number of Pods, only the fields shown in the table were read. Run `kube check` to detect damage in other fields");
     }
-    let is_terminating = got.restoring.iter().any(|notes| notes.terminating_since.is_some());
-    let is_whole = !is_terminating
-        && got.flaws.broken.is_empty()
-        && got.missing.is_empty()
-        && got.unreadable.is_empty();
-    let omits_objects = !got.secrets_left_out.is_empty()
-        || got.restoring.as_ref().is_some_and(|it| !it.caveats.finished_left_out.is_empty());
-    let found_nothing = got.shown == 0 && !omits_objects;
-    if found_nothing && is_whole {
+
+    let is_terminating = result.restoring.iter().any(|notes| notes.terminating_since.is_some());
+    let is_complete = !is_terminating
+        && result.flaws.broken.is_empty()
+        && result.missing.is_empty()
+        && result.unreadable.is_empty();
+    let omits_objects = !result.secrets_left_out.is_empty()
+        || result.restoring.as_ref().is_some_and(|it| !it.caveats.finished_left_out.is_empty());
+    let found_nothing = result.shown == 0 && !omits_objects;
+    if found_nothing && is_complete {
         context.warn(&match &options.namespace {
             Some(namespace) => {
                 let namespace = visible(namespace.as_bytes());
@@ -83,7 +93,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         objects::no_match(context, &args.input, &options.objects, &answered.state)
             .suggest_objects(&args.asked, options.namespace.as_deref());
     }
-    Ok(Answer::long(got.text.spool, if is_whole { Exit::Success } else { Exit::Damage }))
+    Ok(Answer::long(result.text.spool, if is_complete { Exit::Success } else { Exit::Damage }))
 }
 
 /// The text output. Control characters are escaped if it goes to a terminal.

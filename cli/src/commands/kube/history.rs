@@ -26,7 +26,7 @@ use crate::{
 
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
 /// Maximum number of field names in a table row.
-const SHOWN: usize = 3;
+const MAX_FIELD_NAMES: usize = 3;
 const NOT_COMPARED: &str = "not compared: the previous version is unreadable";
 
 /// Prints the versions of objects.
@@ -34,15 +34,16 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let mut options = Options::default();
     options.arguments.clone_from(&args.asked);
     options.namespace = (!args.all_namespaces).then(|| args.namespace.clone());
-    options.shown = fields::shown(args.shown);
+    options.shown = fields::display_options(args.shown);
     let format = args.output.unwrap_or(context.global.format);
-    let Input { path, objects: how, .. } = &args.input;
-    let moments = (When { rev: how.rev, at: how.at }, args.period);
-    if let Some(shelf) = traced::shelf(context, path, &how.reading, moments, args.past)? {
-        return on_shelf(context, args, format, &shelf, options);
+    let Input { path, objects: object_args, .. } = &args.input;
+    let moments = (When { rev: object_args.rev, at: object_args.at }, args.period);
+    if let Some(shelf) = traced::shelf(context, path, &object_args.reading, moments, args.past)? {
+        return history_in_backups(context, args, format, &shelf, options);
     }
+
     (options.objects, options.since) =
-        objects::during_past(context, &args.input, args.period, args.past)?;
+        objects::past_period_options(context, &args.input, args.period, args.past)?;
     options.past = args.past;
     options.omit_created_fields = format == Format::Simple;
     let signs = Signs::of(format);
@@ -66,30 +67,36 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         Format::Json => output::json_about(&serde_json::Map::new(), [&found.state])?,
         _ => String::new(),
     };
-    let Answered { answer: found, state, .. } = objects::told(context, found);
+    let Answered { answer: found, state, .. } = objects::with_notes_printed(context, found);
+
     past::say_conflicts(context, found.versions.head.wal);
     if options.since.is_none() {
         past::say_compaction(context, &state, found.versions.head.compact_revision, args.past);
     }
-    let part = context.in_covered_history();
+    let scope = context.in_covered_history();
     for name in &found.missing {
-        let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
+        let hint = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
         let name = visible(name.as_bytes());
-        context.warn(&format!("warning: no version of {name} found{part}{place}"));
+        context.warn(&format!("warning: no version of {name} found{scope}{hint}"));
     }
-    objects::offer_deleted(context, &args.input, &found.missing, options.namespace.as_deref());
+    objects::suggest_kube_deleted(
+        context,
+        &args.input,
+        &found.missing,
+        options.namespace.as_deref(),
+    );
     for (reason, versions) in &found.unreadable {
         let versions = counted(*versions, "version", "versions");
         let reason = visible(reason.as_bytes());
         context.warn(&format!("warning: {versions} cannot be read: {reason}"));
     }
-    objects::offer_key(context, &args.input, found.unreadable.len());
+    objects::suggest_encryption_config(context, &args.input, found.unreadable.len());
     if found.found == 0 && found.missing.is_empty() {
         let namespace = visible(args.namespace.as_bytes());
         context.warn(&match args.all_namespaces {
-            true => format!("note: no changes found{part}"),
+            true => format!("note: no changes found{scope}"),
             false => {
-                format!("note: no changes found in namespace {namespace}{part}; use -A to search all namespaces")
+                format!("note: no changes found in namespace {namespace}{scope}; use -A to search all namespaces")
             }
         });
     }
@@ -97,7 +104,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         objects::no_match(context, &args.input, &options.objects, &state)
             .suggest_objects(&args.asked, options.namespace.as_deref());
     } else {
-        objects::say_compared(context, found.versions.head.compared_with_wal);
+        objects::say_wal_comparison(context, found.versions.head.compared_with_wal);
         if format != Format::Json && output::is_verbose() {
             context.warn("note: times are estimates. FROM..TO is the range of possible times, and ? means unknown");
         }
@@ -106,53 +113,58 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         let updates = counted(found.left_out, "update is", "updates are");
         context.warn(&format!("note: {updates} omitted because only hidden fields changed; use --all-fields to show these fields"));
     }
-    fields::say_left_out(context, args.shown);
-    let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
-    let exit = if is_whole { Exit::Success } else { Exit::Damage };
+    fields::say_hidden_fields(context, args.shown);
+
+    let is_complete = found.missing.is_empty() && found.unreadable.is_empty();
+    let exit = if is_complete { Exit::Success } else { Exit::Damage };
     Ok(Answer::long(found.versions.sink.finish(tail)?, exit))
 }
 
-fn on_shelf(
+/// Prints how the objects changed between the backups in a directory.
+fn history_in_backups(
     context: &Context,
     args: &History,
     format: Format,
     shelf: &Shelf,
     mut options: Options,
 ) -> Result<Answer> {
-    let how = &args.input.objects;
-    options.objects.encryption_config.clone_from(&how.encryption_config);
-    options.objects.prefix.clone_from(&how.etcd_prefix);
+    let object_args = &args.input.objects;
+    options.objects.encryption_config.clone_from(&object_args.encryption_config);
+    options.objects.prefix.clone_from(&object_args.etcd_prefix);
     let (found, missing) = trace::objects(shelf, &options, &context.ui)?;
+
     let signs = Signs::of(format);
     let details = |change: &ObjectChange| details(change, &signs);
     let words = traced::Words {
-        encryption_config: how.encryption_config.as_deref(),
-        etcd_prefix: how.etcd_prefix.as_deref(),
+        encryption_config: object_args.encryption_config.as_deref(),
+        etcd_prefix: object_args.etcd_prefix.as_deref(),
         ..traced::Words::of(&details)
     };
     let text = traced::render(context, format, &found, &words)?;
+
     let has_gap = traced::say_backups(context, &found);
-    let elsewhere = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
+    let hint = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
     for name in &missing {
         let name = visible(name.as_bytes());
-        context.warn(&format!(
-            "warning: none of the backups that were read contains {name}{elsewhere}"
-        ));
+        context.warn(&format!("warning: none of the backups that were read contains {name}{hint}"));
     }
     if found.traces.is_empty() && missing.is_empty() {
-        context.warn(&format!("note: no changes found{elsewhere}"));
+        context.warn(&format!("note: no changes found{hint}"));
     }
     if !found.traces.is_empty() {
-        objects::say_compared(context, Compared::Nothing);
+        objects::say_wal_comparison(context, Compared::Nothing);
     }
     let versions = found.traces.iter().flat_map(|trace| &trace.versions);
     let unreadable = versions.filter(|it| it.content.unreadable.is_some()).count();
-    objects::offer_key(context, &args.input, unreadable);
-    fields::say_left_out(context, args.shown);
-    let is_whole = !has_gap && missing.is_empty() && unreadable == 0;
-    Ok(Answer::new(text, if is_whole { Exit::Success } else { Exit::Damage }))
+    objects::suggest_encryption_config(context, &args.input, unreadable);
+    fields::say_hidden_fields(context, args.shown);
+
+    let is_complete = !has_gap && missing.is_empty() && unreadable == 0;
+    Ok(Answer::new(text, if is_complete { Exit::Success } else { Exit::Damage }))
 }
 
+/// Returns the lines that describe one change between backups: its revision, its clients and its
+/// fields.
 fn details(change: &ObjectChange, signs: &Signs) -> Vec<String> {
     let clients = Vec::from_iter(change.authors.iter().map(fields::client)).join(", ");
     let by = if clients.is_empty() { "" } else { ", by " };
@@ -161,7 +173,10 @@ fn details(change: &ObjectChange, signs: &Signs) -> Vec<String> {
         fields::lines(change.fields.as_deref().unwrap_or_default(), change.more_fields, "", signs);
     lines.extend(changed.lines().map(str::to_owned));
     lines.extend(
-        change.unreadable.iter().map(|why| format!("cannot be read: {}", visible(why.as_bytes()))),
+        change
+            .unreadable
+            .iter()
+            .map(|reason| format!("cannot be read: {}", visible(reason.as_bytes()))),
     );
     lines.extend(change.previous_unreadable.as_ref().map(|_| NOT_COMPARED.to_owned()));
     lines
@@ -182,28 +197,32 @@ fn object(version: &Version) -> String {
 }
 
 /// Names the WAL entry of a version that has no revision.
-fn entry(version: &Version) -> Option<String> {
+fn wal_entry(version: &Version) -> Option<String> {
     version.raft_index.filter(|_| !version.has_revision()).map(|index| format!("entry {index}"))
 }
 
+/// Returns the remarks that say how certain a version is, each in parentheses.
 fn marks(version: &Version) -> String {
     let guessed = if version.version_guessed { " (version guessed)" } else { "" };
     let assumed = if version.assumed { " (assumed)" } else { "" };
     past::marks(version.from_wal.as_ref()) + guessed + assumed
 }
 
+/// Formats a version as a heading, followed by its changed fields. If the previous version is
+/// unknown, it shows the content of the request or the fields that each client owns instead.
 fn simple(version: &Version, signs: &Signs) -> String {
     let by = version.author.as_ref().map(|author| format!(" by {}", fields::client(author)));
     let mut text = format!(
         "{} {}: {} {}{}{}{}\n",
         short_interval(&version.written),
-        entry(version).unwrap_or_else(|| format!("revision {}", version.revision)),
+        wal_entry(version).unwrap_or_else(|| format!("revision {}", version.revision)),
         object(version),
         verb(version),
         by.unwrap_or_default(),
         if version.uncommitted { " (possibly uncommitted)" } else { "" },
         marks(version)
     );
+
     let indent = "    ";
     if let Some(missing) = missing_versions(version.missing_versions) {
         text += &format!("{indent}{missing}\n");
@@ -212,7 +231,9 @@ fn simple(version: &Version, signs: &Signs) -> String {
         text += &format!("{indent}The previous version is not known. The request contained:\n");
         return text + &fields::lines(&version.requested, version.more_fields, indent, signs);
     }
-    // The fields of new objects are shown only if the user named the objects. Otherwise there would be too many.
+
+    // The fields of new objects are shown only if the user named the objects. Otherwise there would
+    // be too many.
     if version.is_named || version.verb != Verb::Create {
         let changed = version.fields.as_deref().unwrap_or_default();
         text += &fields::lines(changed, version.more_fields, indent, signs);
@@ -226,6 +247,7 @@ fn simple(version: &Version, signs: &Signs) -> String {
     if version.previous_unreadable.is_some() {
         text += &format!("{indent}{NOT_COMPARED}\n");
     }
+
     let is_explained = version.unreadable.is_some() || version.previous_unreadable.is_some();
     if version.fields.is_none() && version.owned.is_empty() && !is_explained {
         text += &format!(
@@ -240,13 +262,14 @@ fn simple(version: &Version, signs: &Signs) -> String {
         };
         text += &format!("{indent}{why}What each client last wrote:\n");
     }
-    version.owned.iter().for_each(|owned| text += &fields::owned(owned, indent));
+    version.owned.iter().for_each(|owned| text += &fields::owned_fields(owned, indent));
     if !version.unowned.is_empty() {
-        text += &fields::listed("owned by no client", &version.unowned, indent);
+        text += &fields::current_values("owned by no client", &version.unowned, indent);
     }
     text
 }
 
+/// Formats a version for `-w fields`.
 fn pairs(version: &Version) -> String {
     let author = version.author.as_ref().map(fields::client).unwrap_or_default();
     let mut pairs = vec![
@@ -273,13 +296,13 @@ fn cells(version: &Version) -> Vec<String> {
     let paths = version.fields.iter().flatten().map(|field| field.path.clone());
     let mark = if version.uncommitted { " ?" } else { "" };
     vec![
-        entry(version).unwrap_or_else(|| version.revision.to_string()),
+        wal_entry(version).unwrap_or_else(|| version.revision.to_string()),
         short_interval(&version.written),
         verb(version).to_owned() + mark + &marks(version),
         object(version),
         version.author.as_ref().map(fields::client).unwrap_or_default(),
         missing_versions(version.missing_versions).unwrap_or_else(|| match version.fields {
-            Some(_) => objects::some(&paths.collect::<Vec<_>>(), SHOWN),
+            Some(_) => objects::short_list(&paths.collect::<Vec<_>>(), MAX_FIELD_NAMES),
             None => "(unknown)".to_owned(),
         }),
     ]

@@ -23,8 +23,8 @@ use super::Context;
 use crate::{args::kube::Kube, exit::Answer};
 
 /// Runs a command about Kubernetes objects.
-pub fn run(context: &Context, question: &Kube) -> Result<Answer> {
-    match question {
+pub fn run(context: &Context, command: &Kube) -> Result<Answer> {
+    match command {
         Kube::Get(args) => get::run(context, args),
         Kube::Deleted(args) => deleted::run(context, args),
         Kube::Check(args) => check::run(context, args),
