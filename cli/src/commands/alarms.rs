@@ -23,9 +23,9 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
         Format::Fields => alarms.iter().map(fields).collect(),
         Format::Table => {
             let mut table = Table::new(&["MEMBER ID", "ALARM"]).left_aligned();
-            alarms
-                .iter()
-                .for_each(|one| table.row(vec![one.member_id.to_string(), one.alarm.clone()]));
+            alarms.iter().for_each(|alarm| {
+                table.row(vec![alarm.member_id.to_string(), alarm.alarm.clone()])
+            });
             table.render()
         }
         Format::Json => output::json(&answered)?,

@@ -1,4 +1,4 @@
-//! `archive`: keeps a continuous archive until a signal ends it.
+//! `archive`: writes a continuous archive until a signal stops the command.
 
 use std::{
     sync::mpsc::{RecvTimeoutError, channel},
@@ -21,10 +21,13 @@ use crate::{
     output::escape,
 };
 
-/// How long requests to a store go on after the signal. Kubernetes kills a container after 30 seconds.
-const GRACE: Duration = Duration::from_secs(15);
+/// How long requests to an object store may continue after the signal. Kubernetes kills a container
+/// after 30 seconds.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(15);
+/// How often to check whether a signal has arrived.
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Archives, and reports on standard error. `--quiet` leaves only the warnings.
+/// Runs the archiver, and reports its events on standard error. `--quiet` leaves only the warnings.
 pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> Result<Answer> {
     let mut options = Options::default();
     options.reading =
@@ -36,11 +39,13 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     (options.metrics, options.labels) = (args.metrics.clone(), args.metrics_label.clone());
     (options.standby, options.accepted_cluster) = (args.standby, args.accept_cluster);
     options.released_histories.clone_from(&args.release_history);
+
     let member = Session::new(context, connection)?;
     ensure!(
         member.has_one_endpoint(),
         "multiple endpoints were specified: pass only the endpoint of the member that uses this data dir"
     );
+
     let listening = args.listen_metrics.map(|address| {
         listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
             format!(
@@ -51,7 +56,8 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     let _listening = listening.transpose()?.inspect(|listening| {
         context.warn(&format!("serving /metrics and /health at http://{}", listening.address));
     });
-    let tell = |event: Event<'_>| match event {
+
+    let print_event = |event: Event<'_>| match event {
         Event::Note(text) => context.warn(text),
         Event::Alert(text) => say(&escape(&format!("warning: {text}"))),
         Event::Trouble(work, error) => say(&escape(&format!(
@@ -66,19 +72,22 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
         )),
         _ => {}
     };
+
     std::thread::scope(|scope| {
+        // This thread ends the transfers when the grace period is over. It exits when `archive`
+        // returns, because that drops the sender.
         let (_running, ended) = channel::<()>();
         scope.spawn(move || {
-            let mut stopped = None;
-            while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+            let mut interrupted_at = None;
+            while ended.recv_timeout(SIGNAL_POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if context.ui.interrupted() {
                     context.ui.allow_transfers(
-                        stopped.get_or_insert_with(Instant::now).elapsed() < GRACE,
+                        interrupted_at.get_or_insert_with(Instant::now).elapsed() < SHUTDOWN_GRACE,
                     );
                 }
             }
         });
-        archive(&args.path, &args.dest, &member, &options, &context.ui, &tell)
+        archive(&args.path, &args.dest, &member, &options, &context.ui, &print_event)
     })?;
     context.warn("stopped");
     Ok(Answer::success(""))

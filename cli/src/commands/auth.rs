@@ -32,12 +32,12 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
 }
 
 fn simple(auth: &Auth) -> String {
-    let switch = if auth.enabled { "enabled" } else { "disabled" };
-    let mut text = format!("auth {switch}, revision {}\n", auth.revision);
+    let state = if auth.enabled { "enabled" } else { "disabled" };
+    let mut text = format!("auth {state}, revision {}\n", auth.revision);
     for user in &auth.users {
         let roles = match user.roles.as_slice() {
             [] => "no roles".to_owned(),
-            _ => format!("roles {}", roles(user)),
+            _ => format!("roles {}", role_names(user)),
         };
         let password = if user.password { "" } else { ", no password" };
         text += &format!("user {}: {roles}{password}\n", escape(&user.name));
@@ -54,7 +54,7 @@ fn table(auth: &Auth) -> String {
         .left_aligned()
         .with_essential_columns(&["NAME", "ROLES OR PERMISSIONS"]);
     for user in &auth.users {
-        table.row(vec!["user".to_owned(), escape(&user.name), roles(user)]);
+        table.row(vec!["user".to_owned(), escape(&user.name), role_names(user)]);
     }
     for role in &auth.roles {
         table.row(vec!["role".to_owned(), escape(&role.name), permissions(role).join("; ")]);
@@ -62,19 +62,20 @@ fn table(auth: &Auth) -> String {
     table.render()
 }
 
-fn roles(user: &User) -> String {
+fn role_names(user: &User) -> String {
     user.roles.iter().map(|role| escape(role)).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats permissions like `etcdctl role get`.
 fn permissions(role: &Role) -> Vec<String> {
-    let shown = |bytes: &[u8]| escape(&String::from_utf8_lossy(bytes));
+    let printable = |bytes: &[u8]| escape(&String::from_utf8_lossy(bytes));
     let line = |permission: &Permission| {
-        let key = shown(&permission.key);
+        let key = printable(&permission.key);
+        // In etcd, an empty range end selects a single key, and a zero byte all keys from there on.
         let range = match permission.range_end.as_slice() {
             [] => key,
             [0] => format!("[{key}, <open ended>"),
-            end => format!("[{key}, {})", shown(end)),
+            end => format!("[{key}, {})", printable(end)),
         };
         format!("{} {range}", permission.r#type)
     };

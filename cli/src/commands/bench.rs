@@ -1,4 +1,5 @@
-//! `bench`: measures how long each job takes, and compares it with etcd's own tools if they are installed.
+//! `bench`: measures how long each job takes, and compares it with etcd's own tools if they are
+//! installed.
 
 use std::path::Path;
 
@@ -25,6 +26,7 @@ const DEFAULT_SIZE: u64 = 2 << 30;
 /// Without --verbose, the output fits this width even in a pipe, so that it can be pasted.
 const BRIEF_COLUMNS: usize = 80;
 
+/// The columns that a table keeps on a narrow terminal.
 const ESSENTIAL_COLUMNS: [&str; 6] =
     ["OUR SECONDS", "PEER", "PEER SECONDS", "RATIO", "CHANGE", "VERDICT"];
 
@@ -41,6 +43,7 @@ pub fn run(context: &Context, args: &Bench, connection: &Connection) -> Result<e
         };
         return Ok(exit::Answer::new(render(context, &changes, changes.blocks())?, exit));
     }
+
     let synthetic = |size_bytes| Synthetic {
         size_bytes,
         keys: args.keys,
@@ -50,7 +53,7 @@ pub fn run(context: &Context, args: &Bench, connection: &Connection) -> Result<e
     let sizes = if args.size.is_empty() { &[DEFAULT_SIZE] } else { args.size.as_slice() };
     if let Some(target) = &args.make {
         let size = sizes.first().copied().unwrap_or(DEFAULT_SIZE);
-        return make(context, &synthetic(size), target, args.dry_run);
+        return write_synthetic(context, &synthetic(size), target, args.dry_run);
     }
 
     let options = benchmark_options(context, args)?;
@@ -92,14 +95,14 @@ fn benchmark_options(context: &Context, args: &Bench) -> Result<Options> {
         dir: args.dir.clone().unwrap_or_else(std::env::temp_dir),
         reading: options(context, &reading)?,
         decrypting_flags: Vec::from_iter(global.plaintext_flag().map(Into::into)),
-        saving: saving(context, args)?,
+        saving: save_options(context, args)?,
         allows_plaintext: (args.dir.is_some() || global.allow_plaintext_temp)
             && !global.no_plaintext_temp,
     })
 }
 
-/// Passes the options of `save` on to the commands that are measured.
-fn saving(context: &Context, args: &Bench) -> Result<Saving> {
+/// Collects the flags and environment variables for the `save` commands that are measured.
+fn save_options(context: &Context, args: &Bench) -> Result<Saving> {
     let packing = &args.packing;
     let mut flags = Vec::from_iter(packing.compress.map(|level| match level {
         Some(level) => format!("--compress={level}"),
@@ -133,19 +136,23 @@ fn saving(context: &Context, args: &Bench) -> Result<Saving> {
     }
     #[cfg(feature = "stores")]
     {
-        // No signal stops these requests, because they remove the objects after Ctrl-C too.
+        // These requests ignore signals, because they must remove the uploaded objects even after
+        // Ctrl-C.
         saving.stores = Some(crate::input::stores(&context.global, Default::default()));
     }
     Ok(saving)
 }
 
-/// The content of an encrypted input may only reach a directory that the user has allowed, and never the destination.
+/// Fails if the benchmark would write the content of an encrypted input in plaintext, either to the
+/// destination or to a directory that the user has not allowed.
 fn refuse_plaintext_copies(context: &Context, path: &Path, options: &Options) -> Result<()> {
     let has_plain_destination =
         options.saving.destination.is_some() && !options.saving.is_encrypted;
     if options.allows_plaintext && !has_plain_destination {
         return Ok(());
     }
+
+    // Opening the input records in the options whether anything had to be decrypted.
     Input::open(path, &options.reading, &context.ui)?;
     if !options.reading.unpacking.has_plaintext() {
         return Ok(());
@@ -166,6 +173,8 @@ fn refuse_plaintext_copies(context: &Context, path: &Path, options: &Options) ->
     Ok(())
 }
 
+/// Runs the benchmark and formats its report. If an error ends the run early, the results so far
+/// are still printed.
 fn measure(context: &Context, subject: &Subject<'_>, options: &Options) -> Result<exit::Answer> {
     // The snapshot at the destination must also be removed if the terminal is closed.
     #[cfg(feature = "serve")]
@@ -175,6 +184,7 @@ fn measure(context: &Context, subject: &Subject<'_>, options: &Options) -> Resul
             "warning: this build is not optimised, so it is much slower than a release build. For realistic timings, build etcdsnap with `cargo install --locked --path cli`",
         );
     }
+
     let report = Report::measure(subject, options, &context.ui, &|note| context.warn(note))?;
     report.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
     report.answer.ended.iter().for_each(say_error);
@@ -184,19 +194,20 @@ fn measure(context: &Context, subject: &Subject<'_>, options: &Options) -> Resul
 }
 
 /// Writes a synthetic snapshot to `target`. A dry run only checks the target and its space.
-fn make(
+fn write_synthetic(
     context: &Context,
     synthetic: &Synthetic,
     target: &Path,
     dry_run: bool,
 ) -> Result<exit::Answer> {
-    let to = file_target(context, &[], target, OutputKind::Synthetic)?;
+    let checked_target = file_target(context, &[], target, OutputKind::Synthetic)?;
     let bytes = match dry_run {
-        true => synthetic.check_space(to.require_file()?)?,
+        true => synthetic.check_space(checked_target.require_file()?)?,
         false => synthetic.write(target, &context.ui)?,
     };
-    name_replaced(context, &to, dry_run);
-    let (path, replaced) = (target.display().to_string(), to.replaces());
+    name_replaced(context, &checked_target, dry_run);
+
+    let (path, replaced) = (target.display().to_string(), checked_target.replaces());
     Ok(exit::Answer::success(match context.global.format {
         Format::Json => output::json(
             &serde_json::json!({ "dryRun": dry_run, "path": path, "replaced": replaced, "bytes": bytes }),
@@ -209,8 +220,9 @@ fn make(
     }))
 }
 
+/// Formats `json` for `-w json`, and `blocks` for every other format.
 fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -> Result<String> {
-    let render = |block| match block {
+    let render_block = |block| match block {
         Block::Line(line) if line.is_empty() || output::is_verbose() => {
             output::visible(line.as_bytes()) + "\n"
         }
@@ -226,6 +238,6 @@ fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -
     };
     match context.global.format {
         Format::Json => output::json(json),
-        _ => Ok(blocks.into_iter().map(render).collect()),
+        _ => Ok(blocks.into_iter().map(render_block).collect()),
     }
 }

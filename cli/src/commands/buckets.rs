@@ -19,29 +19,30 @@ const HEADERS: [&str; 10] = [
     "DAMAGED",
 ];
 
-/// Lists the buckets.
+/// Lists the buckets. The simple format has only the names of the top-level buckets.
 pub fn run(context: &Context, args: &File) -> Result<Answer> {
     let reading = input::options(context, &Reading::default())?;
     let answer =
         context.with_input_notes_printed(buckets(&args.path, &reading, &context.ui)?).answer;
     say_damage(context, &answer.file);
-    let all = answer.buckets.iter();
+    let listed = answer.buckets.iter();
     let text = match context.global.format {
         Format::Json => output::json(&answer)?,
-        Format::Simple => all
+        Format::Simple => listed
             .filter(|bucket| bucket.level == 1)
             .map(|bucket| shown_key(&bucket.name.0, false) + "\n")
             .collect(),
         Format::Table => {
             let mut table = Table::new(&HEADERS);
-            all.for_each(|bucket| table.row(cells(bucket)));
+            listed.for_each(|bucket| table.row(cells(bucket)));
             table.render()
         }
-        Format::Fields => all.map(fields).collect(),
+        Format::Fields => listed.map(fields).collect(),
     };
     Ok(Answer::new(text, exit_of(&answer.file)))
 }
 
+/// Returns the table row of a bucket, in the order of [`HEADERS`].
 fn cells(bucket: &Bucket) -> Vec<String> {
     let root = bucket.root.map_or_else(|| "inline".to_owned(), |root| root.to_string());
     let numbers = [

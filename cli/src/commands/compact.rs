@@ -15,7 +15,7 @@ use crate::{
     output::{self, Table, escape},
 };
 
-/// Writes the copy.
+/// Writes the copy, and prints how much smaller it is.
 pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
@@ -28,6 +28,7 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     options.revision = args.compaction;
     options.read_back = args.read_back;
     options.dry_run = args.dry_run;
+
     let compacted = compact(&args.path, &args.out, &options, &context.ui)?;
     context.print_input_warnings(&compacted.findings, &compacted.state);
     context.warn_if_file_replaced(&compacted.output);
@@ -45,11 +46,12 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
     if compacted.kind == Kind::Db {
         warn_against_replacing(context, &compacted);
     }
+
     let path = escape(&args.out.display().to_string());
     let Compacted {
         kind, bytes, digest, source_bytes, revision, compact_revision, removed, ..
     } = &compacted;
-    let shown = || {
+    let fields = || {
         [
             ("Path", path.clone()),
             ("Kind", kind.as_str().to_owned()),
@@ -73,13 +75,14 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
             let planned = || output::render_planned_files(&compacted.planned) + DRY_RUN;
             if args.dry_run { text + &planned() } else { text }
         }
-        Format::Table => Table::of_fields(shown()).render(),
-        Format::Fields => output::fields(&shown()),
+        Format::Table => Table::of_fields(fields()).render(),
+        Format::Fields => output::fields(&fields()),
         Format::Json => output::json(&compacted)?,
     }))
 }
 
-/// The copy of a member looks like its db, but can have entries that the cluster has overruled, or another history.
+/// Warns that the copy must not replace a member's db. It looks like one, but may contain entries
+/// that the cluster has since overwritten, or a different history.
 fn warn_against_replacing(context: &Context, compacted: &Compacted) {
     let warning = "warning: do not replace a member's db with this copy, because the member could then diverge from its cluster. \
                    To shrink the db of a stopped member, run `etcdsnap defrag --data-dir DIR`";

@@ -22,7 +22,8 @@ use crate::{
 
 const HEADERS: [&str; 5] = ["CHANGE", "KEY", "MOD REVISION", "VERSION", "VALUE BYTES"];
 
-/// The `+`, `~` and `-` of a diff. They are formatted once, because each test for a terminal is a system call.
+/// The `+`, `~` and `-` of a diff. They are formatted once, because each test for a terminal is a
+/// system call.
 pub struct Signs {
     pub added: String,
     pub changed: String,
@@ -30,7 +31,8 @@ pub struct Signs {
 }
 
 impl Signs {
-    /// Returns the signs for `format`. They have colours on a terminal, except in tables and fields.
+    /// Returns the signs for `format`. They have colours on a terminal, except in tables and
+    /// fields.
     pub fn of(format: Format) -> Self {
         let sign =
             |text, tone| coloured(text, if format == Format::Simple { tone } else { Tone::Plain });
@@ -42,18 +44,20 @@ impl Signs {
     }
 }
 
-/// Compares the inputs and prints the differences.
+/// Compares the inputs and prints the differences. As with `diff`, the exit code is 1 if there are
+/// any.
 pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
     let mut options = input::sides(context, &args.sides)?;
     options.values = args.values;
     options.prefix = args.prefix.as_bytes().to_vec();
+
     let format = context.global.format;
     let signs = Signs::of(format);
-    let render = |of: Difference| match format {
-        Format::Json => Piece::json(&of),
-        Format::Simple => Piece::text(line(&of, args, &signs)),
-        Format::Table => Piece::Row(cells(&of, args)),
-        Format::Fields => Piece::text(fields(&of, args)),
+    let render = |difference: Difference| match format {
+        Format::Json => Piece::json(&difference),
+        Format::Simple => Piece::text(line(&difference, args, &signs)),
+        Format::Table => Piece::Row(cells(&difference, args)),
+        Format::Fields => Piece::text(fields(&difference, args)),
     };
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "differences"),
@@ -71,6 +75,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         render,
         begin,
     )?;
+
     context.say_states(&compared.states);
     let head = &compared.answer.head;
     if head.is_empty()
@@ -85,6 +90,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         NoMatch { context, path, reading: &options.reading, revision, state }
             .suggest_keys(&Which::Prefix(options.prefix.clone()));
     }
+
     let tail = match format {
         Format::Simple => format!(
             "{} added, {} changed, {} removed, {} equal\n",
@@ -106,43 +112,47 @@ fn counts(head: &Head) -> String {
     ])
 }
 
-/// Formats the numbers of both sides, such as `5 → 9`, or a single one if the key exists on one side only.
-fn arrow(of: &Difference, number: impl Fn(&Record) -> String) -> String {
-    match (of.before.as_ref().map(&number), of.after.as_ref().map(&number)) {
+/// Formats a number of both sides, such as `5 → 9`. Shows it once if it is unchanged, or if the key
+/// exists on one side only.
+fn both_sides(difference: &Difference, number: impl Fn(&Record) -> String) -> String {
+    match (difference.before.as_ref().map(&number), difference.after.as_ref().map(&number)) {
         (Some(before), Some(after)) if before == after => before,
         (Some(before), Some(after)) => format!("{before} → {after}"),
-        (Some(one), None) | (None, Some(one)) => one,
+        (Some(only), None) | (None, Some(only)) => only,
         (None, None) => String::new(),
     }
 }
 
-fn cells(of: &Difference, args: &args::Diff) -> Vec<String> {
+fn cells(difference: &Difference, args: &args::Diff) -> Vec<String> {
     vec![
-        of.change.as_str().to_owned(),
-        shown_key(&of.key.0, args.hex),
-        arrow(of, |record| record.mod_revision.to_string()),
-        arrow(of, |record| record.version.to_string()),
-        arrow(of, |record| record.value_bytes.to_string()),
+        difference.change.as_str().to_owned(),
+        shown_key(&difference.key.0, args.hex),
+        both_sides(difference, |record| record.mod_revision.to_string()),
+        both_sides(difference, |record| record.version.to_string()),
+        both_sides(difference, |record| record.value_bytes.to_string()),
     ]
 }
 
-fn line(of: &Difference, args: &args::Diff, signs: &Signs) -> String {
-    let sign = match of.change {
+/// Formats a difference as one line, followed by the old and new values if they were requested.
+fn line(difference: &Difference, args: &args::Diff, signs: &Signs) -> String {
+    let sign = match difference.change {
         Change::Added => &signs.added,
         Change::Changed => &signs.changed,
         Change::Removed => &signs.removed,
     };
-    let same = of.change == Change::Changed && !of.value_changed;
+    let has_same_value = difference.change == Change::Changed && !difference.value_changed;
     let mut text = format!(
         "{sign} {}  revision {}, version {}, {} bytes{}{}\n",
-        shown_key(&of.key.0, args.hex),
-        arrow(of, |record| record.mod_revision.to_string()),
-        arrow(of, |record| record.version.to_string()),
-        arrow(of, |record| record.value_bytes.to_string()),
-        if same { ", same value" } else { "" },
-        if of.uncommitted { " (possibly uncommitted)" } else { "" }
+        shown_key(&difference.key.0, args.hex),
+        both_sides(difference, |record| record.mod_revision.to_string()),
+        both_sides(difference, |record| record.version.to_string()),
+        both_sides(difference, |record| record.value_bytes.to_string()),
+        if has_same_value { ", same value" } else { "" },
+        if difference.uncommitted { " (possibly uncommitted)" } else { "" }
     );
-    for (sign, record) in [(&signs.removed, &of.before), (&signs.added, &of.after)] {
+
+    for (sign, record) in [(&signs.removed, &difference.before), (&signs.added, &difference.after)]
+    {
         if let Some(value) = record.as_ref().and_then(|record| record.value.as_ref()) {
             text += &format!("    {sign} {}\n", shown_key(value, args.hex));
         }
@@ -150,14 +160,17 @@ fn line(of: &Difference, args: &args::Diff, signs: &Signs) -> String {
     text
 }
 
-fn fields(of: &Difference, args: &args::Diff) -> String {
+fn fields(difference: &Difference, args: &args::Diff) -> String {
     let quoted = |bytes: &[u8]| format!("\"{}\"", shown_key(bytes, args.hex));
-    let change = of.change.as_str().to_owned();
+    let change = difference.change.as_str().to_owned();
     let mut text = "\n".to_owned();
-    text += &output::fields(&[("Change", change), ("Key", quoted(&of.key.0))]);
+    text += &output::fields(&[("Change", change), ("Key", quoted(&difference.key.0))]);
     for (record, names) in [
-        (&of.before, ["BeforeModRevision", "BeforeVersion", "BeforeValueBytes", "BeforeValue"]),
-        (&of.after, ["AfterModRevision", "AfterVersion", "AfterValueBytes", "AfterValue"]),
+        (
+            &difference.before,
+            ["BeforeModRevision", "BeforeVersion", "BeforeValueBytes", "BeforeValue"],
+        ),
+        (&difference.after, ["AfterModRevision", "AfterVersion", "AfterValueBytes", "AfterValue"]),
     ] {
         let Some(record) = record else { continue };
         let [revision, version, bytes, value] = names;

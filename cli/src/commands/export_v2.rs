@@ -28,6 +28,7 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
         render,
         begin,
     )?);
+
     let head = &answered.answer.head;
     if head.auth > 0 {
         let (path, auth) =
@@ -35,16 +36,17 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
         context.warn(&format!("note: the export omits {auth} found in the v2 store of {path}"));
     }
     let exit = match &head.end {
-        Some(LogEnd::Damaged(at, damage)) => {
+        Some(LogEnd::Damaged(position, damage)) => {
             // If a WAL was applied, its state was already reported.
             if answered.state.report.is_none() {
-                let line = format!("damage: {at}: {damage}; later changes are missing");
+                let line = format!("damage: {position}: {damage}; later changes are missing");
                 say(&visible(line.as_bytes()));
             }
             Exit::Damage
         }
         Some(LogEnd::Clean(_) | LogEnd::Torn(_)) | None => Exit::Success,
     };
+
     let committed = output::json(&answered.committed)?;
     Ok(Answer::long(answered.answer.sink.finish(&committed, true)?, exit))
 }

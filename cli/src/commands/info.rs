@@ -21,22 +21,26 @@ use crate::{
 };
 
 /// The rows that need `--verbose` if they are zero or do not apply.
-const OPTIONAL: [&str; 6] =
+const OPTIONAL_ROWS: [&str; 6] =
     ["Downgrade to", "Entries replayed", "Not known to be committed", "Leases", "Alarms", "Users"];
 
 /// Prints the description, and any damage that was found.
 pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let reading = input::at_moment(context, args)?;
     let path = &args.input.path;
-    let names_state = reading.to.is_some() || reading.moment.is_some() || reading.wal_dir.is_some();
-    let all_moments = || of_archive(context, &moments(path, &reading, &context.ui)?);
-    if !names_state && is_continuous(path, &reading.unpacking) {
-        return all_moments();
+    let selects_state =
+        reading.to.is_some() || reading.moment.is_some() || reading.wal_dir.is_some();
+    let describe_whole_archive =
+        || describe_archive(context, &moments(path, &reading, &context.ui)?);
+    if !selects_state && is_continuous(path, &reading.unpacking) {
+        return describe_whole_archive();
     }
     let answered = readable_info(path, &reading, &context.ui)?;
-    if !names_state && answered.state.is_continuous() {
-        return all_moments();
+    // A continuous archive inside a tar or zip file is only recognised once it is opened.
+    if !selects_state && answered.state.is_continuous() {
+        return describe_whole_archive();
     }
+
     let Answered { answer: readable, state, .. } = context.with_input_notes_printed(answered);
     output::findings(&readable.info.findings).iter().for_each(|line| say(line));
     let exit = if readable.is_sound() { Exit::Success } else { Exit::Damage };
@@ -47,11 +51,11 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     Ok(Answer::new(text, exit))
 }
 
-/// Lists the server versions that start, and then the others, grouped by what happens instead: "3.5.35, 3.6.16; not 3.4.23 (the
-/// cluster version is 3.5.0)".
-fn started_by(servers: &[Server]) -> String {
+/// Lists the etcd versions that can start on the data, and then the others, grouped by what happens
+/// instead: "3.5.35, 3.6.16; not 3.4.23 (the cluster version is 3.5.0)".
+fn version_compatibility(servers: &[Server]) -> String {
     let mut parts = Vec::new();
-    for (outcome, lead) in [
+    for (outcome, prefix) in [
         (StartOutcome::Starts, ""),
         (StartOutcome::Fails, "not "),
         (StartOutcome::WrongData, "wrong data would be served by "),
@@ -62,14 +66,15 @@ fn started_by(servers: &[Server]) -> String {
         for group in servers.chunk_by(|one, other| one.why == other.why) {
             let versions = Vec::from_iter(group.iter().map(|server| server.version)).join(", ");
             parts.push(match group.first().and_then(|server| server.why.as_ref()) {
-                Some(why) => format!("{lead}{versions} ({})", escape(why)),
-                None => format!("{lead}{versions}"),
+                Some(why) => format!("{prefix}{versions} ({})", escape(why)),
+                None => format!("{prefix}{versions}"),
             });
         }
     }
     parts.join("; ")
 }
 
+/// Describes the range of entries in the WAL, its gaps and the commit index.
 fn wal_entries(info: &Info) -> String {
     let gaps = info.wal_gaps.iter().map(|gap| format!(", except {} to {}", gap.start(), gap.end()));
     let gaps = String::from_iter(gaps);
@@ -81,16 +86,17 @@ fn wal_entries(info: &Info) -> String {
     }
 }
 
-/// Lists when the members' servers last started, such as "2026-11-23T21:24:54.229Z (ca17fdb0abfca854)".
-fn started(info: &Info) -> String {
+/// Lists when the members' servers last started, such as "2026-11-23T21:24:54.229Z
+/// (ca17fdb0abfca854)".
+fn start_times(info: &Info) -> String {
     /// Maximum number of starts to print.
-    const MOST: usize = 4;
-    let one = |start: &Start| {
+    const MAX_STARTS: usize = 4;
+    let format_start = |start: &Start| {
         let by = if start.exact { "" } else { "by " };
         format!("{by}{} ({})", start.time, or_dash(start.member_id))
     };
-    let earlier = info.starts.len().saturating_sub(MOST);
-    let last: Vec<String> = info.starts.iter().skip(earlier).map(one).collect();
+    let earlier = info.starts.len().saturating_sub(MAX_STARTS);
+    let last: Vec<String> = info.starts.iter().skip(earlier).map(format_start).collect();
     match earlier {
         _ if last.is_empty() => "-".to_owned(),
         0 => last.join(", "),
@@ -98,6 +104,8 @@ fn started(info: &Info) -> String {
     }
 }
 
+/// Formats the description of a file or data dir. If `is_rebuilt`, the data did not come from the
+/// db file, so that file's size and txid are not shown.
 fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<String> {
     let info = &readable.info;
     let if_known = |json_name: &str, value: String| {
@@ -119,6 +127,7 @@ fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<S
         (..0, Format::Simple | Format::Table) => "never compacted".to_owned(),
         (revision, _) => revision.to_string(),
     };
+
     let rows = [
         ("Kind", info.kind.as_str().to_owned()),
         ("Path", escape(&info.path.display().to_string())),
@@ -135,11 +144,11 @@ fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<S
         ("Storage version", if_known("storageVersion", or_dash(info.storage_version.as_ref()))),
         ("Cluster version", if_known("clusterVersion", or_dash(info.cluster_version.as_ref()))),
         ("Downgrade to", if_known("downgrade", or_dash(info.downgrade.as_ref()))),
-        ("Started by", started_by(&info.servers)),
+        ("Started by", version_compatibility(&info.servers)),
         ("WAL entries", wal_entries(info)),
         ("Entries replayed", info.entries_replayed.to_string()),
         ("Not known to be committed", info.entries_uncommitted.to_string()),
-        ("Servers started", started(info)),
+        ("Servers started", start_times(info)),
         ("Cluster id", or_dash(info.cluster_id.as_ref())),
         ("Member id", or_dash(info.member_id.as_ref())),
         ("Members", if_known("members", info.members.to_string())),
@@ -149,12 +158,14 @@ fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<S
         ("Users", if_known("users", info.users.to_string())),
         ("Buckets", if_known("buckets", escape(&info.buckets.join(" ")))),
     ];
-    described(format, info, rows.into())
+    format_rows(format, info, rows.into())
 }
 
-/// Lists the moments of a continuous archive, and its gaps.
-fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
+/// Describes a continuous archive, with the periods that it covers and the number of gaps between
+/// them.
+fn describe_archive(context: &Context, found: &Moments) -> Result<Answer> {
     found.findings.iter().for_each(|finding| say(&output::finding(finding)));
+
     let kind =
         if context.global.format == Format::Fields { "archive" } else { "continuous archive" };
     let mut rows = vec![
@@ -173,15 +184,17 @@ fn of_archive(context: &Context, found: &Moments) -> Result<Answer> {
         ]);
     }
     let exit = if found.is_sound() { Exit::Success } else { Exit::Damage };
-    Ok(Answer::new(described(context.global.format, found, rows)?, exit))
+    Ok(Answer::new(format_rows(context.global.format, found, rows)?, exit))
 }
 
-fn described(
+/// Formats `json` for `-w json`, and `rows` for every other format. Empty [`OPTIONAL_ROWS`] need
+/// `--verbose` or `-w fields`.
+fn format_rows(
     format: Format,
     json: &impl serde::Serialize,
     rows: Vec<(&'static str, String)>,
 ) -> Result<String> {
-    // Scripts read the names of the fields.
+    // Scripts rely on the names in `-w fields`, so only the other formats get the clearer labels.
     let label = |name| match name {
         _ if matches!(format, Format::Fields) => name,
         "Started by" => "Can be started by",
@@ -196,9 +209,10 @@ fn described(
     };
     let shows_all = format == Format::Fields || output::is_verbose();
     let rows = rows.into_iter().filter(|(name, value)| {
-        shows_all || !OPTIONAL.contains(name) || !matches!(value.as_str(), "0" | "-")
+        shows_all || !OPTIONAL_ROWS.contains(name) || !matches!(value.as_str(), "0" | "-")
     });
     let rows = Vec::from_iter(rows.map(|(name, value)| (label(name), value)));
+
     Ok(match format {
         Format::Json => output::json(json)?,
         Format::Fields => output::fields(&rows),

@@ -6,7 +6,7 @@ use std::{
 
 use anyhow::Result;
 use etcdsnap_engine::{
-    jobs::keys::{Head, KeyValue, Options, Which, keys as list},
+    jobs::keys::{Head, KeyValue, Options, Which, keys as list_keys},
     member::Committed,
 };
 use serde::Serialize;
@@ -24,7 +24,7 @@ const HEADERS: [&str; 6] =
 
 /// The fields before the keys in etcdctl's JSON.
 #[derive(Serialize)]
-struct Begin {
+struct JsonHead {
     header: Header,
 }
 
@@ -36,7 +36,7 @@ struct Header {
 
 /// The fields after the keys, without those that are zero.
 #[derive(Serialize)]
-struct End {
+struct JsonTail {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     more: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,6 +68,8 @@ pub fn get(context: &Context, args: &Get) -> Result<Answer> {
     run(context, &args.input, &args.showing, args.choosing, (which, args.past), parts)
 }
 
+/// Implements both `keys` and `get`. If no key matches, it searches for a deletion or suggests
+/// other keys.
 fn run(
     context: &Context,
     input: &Input,
@@ -90,9 +92,10 @@ fn run(
         Format::Table => true,
         Format::Fields => false,
     };
+
     // Escape control characters for a terminal, but write the raw bytes to a pipe.
     let escapes = hex || std::io::stdout().is_terminal();
-    let assumed = RefCell::new(BTreeSet::new());
+    let assumed_keys = RefCell::new(BTreeSet::new());
     let piece = |kv: KeyValue| match format {
         Format::Json => Piece::json(&kv),
         Format::Simple => Piece::text(lines(&kv, parts, escapes, hex)),
@@ -100,25 +103,26 @@ fn run(
         Format::Table => Piece::Row(cells(&kv, hex)),
     };
     let render = |kv: KeyValue| {
-        assumed.borrow_mut().extend(kv.assumed.then(|| shown_key(&kv.key, hex)));
+        assumed_keys.borrow_mut().extend(kv.assumed.then(|| shown_key(&kv.key, hex)));
         piece(kv)
     };
     let begin = |head: &Head| match format {
         Format::Json => {
             let revision = (head.revision > 0).then_some(head.revision);
-            LongText::list(&Begin { header: Header { revision } }, "kvs")
+            LongText::list(&JsonHead { header: Header { revision } }, "kvs")
         }
         Format::Simple => LongText::lines(),
         Format::Fields => LongText::after(output::fields(&[("Revision", number(head.revision))])),
         Format::Table => LongText::table(Table::new(&HEADERS)),
     };
+
     let lost =
         Lost { context, path: &input.path, which: &options.which, reading: &options.reading };
     let answered = context.with_input_notes_printed(
-        list(&input.path, &options, &context.ui, render, begin)
+        list_keys(&input.path, &options, &context.ui, render, begin)
             .inspect_err(|error| lost.after_error(error))?,
     );
-    say_assumed_keys(context, &assumed.take());
+    say_assumed_keys(context, &assumed_keys.take());
     if answered.answer.head.count == 0 {
         let (revision, state) = (options.revision, &answered.state);
         let is_explained = revision == 0 && lost.after_nothing(state);
@@ -127,10 +131,11 @@ fn run(
                 .say_no_keys(&options.which);
         }
     }
+
     let (Head { more, count, .. }, committed) = (answered.answer.head, answered.committed);
     let tail = match format {
         Format::Json => output::json_about(
-            &End { more, count: (count > 0).then_some(count), committed },
+            &JsonTail { more, count: (count > 0).then_some(count), committed },
             [&answered.state],
         )?,
         Format::Simple if choosing.count_only => format!("{count}\n"),
@@ -140,10 +145,11 @@ fn run(
     Ok(Answer::long(answered.answer.sink.finish(&tail, false)?, Exit::Success))
 }
 
+/// Formats the key and the value on one line each, as far as `parts` selects them.
 fn lines(kv: &KeyValue, parts: Parts, escapes: bool, hex: bool) -> Vec<u8> {
     let mut text = Vec::new();
-    let wanted = [(Parts::Values, &kv.key), (Parts::Keys, &kv.value)];
-    for (_, bytes) in wanted.iter().filter(|(without, _)| *without != parts) {
+    let lines = [(Parts::Values, &kv.key), (Parts::Keys, &kv.value)];
+    for (_, bytes) in lines.iter().filter(|(omitted_for, _)| *omitted_for != parts) {
         match escapes {
             true => text.extend(shown_key(bytes, hex).bytes()),
             false => text.extend(bytes.iter()),
@@ -176,6 +182,7 @@ fn cells(kv: &KeyValue, hex: bool) -> Vec<String> {
     ]
 }
 
+/// Warns about the keys whose values and revisions are assumed rather than proven.
 fn say_assumed_keys(context: &Context, keys: &BTreeSet<String>) {
     const MAX_NAMED: usize = 20;
     if keys.is_empty() {
