@@ -1,4 +1,4 @@
-//! The last lines of a run, or its JSON.
+//! Prints the result of a command that changes a node, as text or as JSON.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ use crate::{
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Json<'j> {
+struct JsonAnswer<'j> {
     dry_run: bool,
     resumed: bool,
     name: &'j str,
@@ -43,7 +43,8 @@ struct Json<'j> {
 }
 
 impl PlanExecutor<'_> {
-    pub(super) fn aside(&self) -> Option<&Path> {
+    /// Returns the directory to which the swap has moved the old data, if there was any.
+    pub(super) fn old_data_dir(&self) -> Option<&Path> {
         self.plan
             .data_dir_swap
             .as_ref()
@@ -51,36 +52,39 @@ impl PlanExecutor<'_> {
             .filter(|aside| aside.join("member").exists())
     }
 
-    /// The command that brings the old data back. Clients have seen the raised revision, so that data needs a bump too.
-    pub(super) fn back(&self) -> Option<Request> {
+    /// Returns the command that brings the old data back. It is a `restore`, because clients have
+    /// seen the bumped revision, and so the old data needs a bump too.
+    pub(super) fn rollback_command(&self) -> Option<Request> {
         let journal = self
             .plan
             .data_dir_swap
             .as_ref()
             .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
-        let back =
-            self.host.request.command_line.with_command_and_apply_flag("restore", [self.aside()?]);
+        let restore =
+            self.host.request.command_line.with_apply_command("restore", [self.old_data_dir()?]);
         Some(if self.host.request.command_line.command_to_resume(journal).has("--others-stopped") {
-            back.with_flag("--others-stopped").with_flag("--apply")
+            restore.with_flag("--others-stopped").with_flag("--apply")
         } else {
-            back
+            restore
         })
     }
 
+    /// Prints the state in which the command leaves the node.
     pub(super) fn answer(&self) -> Result<()> {
         let (host, journal) = (self.host, self.plan.data_dir_swap.as_ref());
         let name = visible(host.node.name.as_bytes());
         let losses = journal.map_or(&[][..], |it| &it.accepted_data_losses);
-        let word = match journal.map(|it| it.goal) {
+        let verdict = match journal.map(|it| it.goal) {
             Some(Goal::Rejoin) => "REJOINED: ",
             Some(_) if losses.is_empty() => "RESTORED: ",
             Some(_) => "RESTORED WITH LOSS OR POSSIBLE LOSS: ",
             None => "STARTED: ",
         };
+
         let mut text = match self.served {
             _ if self.console.is_dry_run => "dry run: nothing was changed\n".to_owned(),
             Some((cluster, revision)) => {
-                wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
+                wrapped(verdict, &format!("{name} serves cluster {cluster} at revision {revision}"))
             }
             None if self.plan.only_stops_node => format!(
                 "STOPPED: {name} will remain stopped, even after a reboot, until you run:\n{}",
@@ -94,10 +98,11 @@ impl PlanExecutor<'_> {
         if let Some(journal) =
             journal.filter(|it| it.goal == Goal::NewCluster && !self.console.is_dry_run)
         {
-            text += &self.afterwards(journal);
+            text += &self.describe_next_steps(journal);
         }
-        let accepted = self.plan.losses.iter();
-        let json = Json {
+
+        let accepted_losses = self.plan.losses.iter();
+        let json = JsonAnswer {
             dry_run: self.console.is_dry_run,
             resumed: self.plan.is_resumed,
             name: &host.node.name,
@@ -111,18 +116,21 @@ impl PlanExecutor<'_> {
             going_back: self.going_back.as_ref(),
             restart_kubelets: journal.map_or(&[][..], |it| &it.vanishing_nodes),
             losses,
-            warnings: self.plan.warnings.iter().chain(accepted).collect(),
-            set_aside: self.aside(),
-            back_command: self.back().map(|it| it.to_string()),
+            warnings: self.plan.warnings.iter().chain(accepted_losses).collect(),
+            set_aside: self.old_data_dir(),
+            back_command: self.rollback_command().map(|it| it.to_string()),
             db_copy: self.plan.db_copy.as_ref().map(|it| &*it.path).filter(|path| path.exists()),
         };
         self.console.answer(&text, &json)
     }
 
-    /// What is left to do with a new cluster.
-    fn afterwards(&self, journal: &Journal) -> String {
-        let (request, back, mut text) =
-            (self.host.request.command_line.command_to_resume(journal), self.back(), String::new());
+    /// Describes what the user must still do after starting a new cluster, and how to roll back.
+    fn describe_next_steps(&self, journal: &Journal) -> String {
+        let (request, rollback, mut text) = (
+            self.host.request.command_line.command_to_resume(journal),
+            self.rollback_command(),
+            String::new(),
+        );
         if request.has("--others-stopped") {
             text += &format!(
                 "run this on the other etcd nodes, one at a time:\n{}",
@@ -141,13 +149,16 @@ impl PlanExecutor<'_> {
                 ),
             );
         }
-        if back.is_some() && request.has("--node-files") {
+        if rollback.is_some() && request.has("--node-files") {
             text += "if you roll back, you may also need the previous certificates and configuration files, which were renamed to .NAME.etcdsnap-old-TIME\n";
         }
         text += "check that the cluster works, and take a new backup\n";
-        text + &match (back, self.aside()) {
-            (Some(back), _) => {
-                format!("to roll back to the old data:\n{}", command_line("  ", &back.to_string()))
+        text + &match (rollback, self.old_data_dir()) {
+            (Some(rollback), _) => {
+                format!(
+                    "to roll back to the old data:\n{}",
+                    command_line("  ", &rollback.to_string())
+                )
             }
             (None, Some(aside)) => {
                 format!("the old data stays in {}\n", visible(aside.as_os_str().as_encoded_bytes()))

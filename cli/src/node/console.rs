@@ -14,17 +14,17 @@ use crate::{
     output::{self, command_line, visible, wrapped},
 };
 
-/// The user of a command that changes a node.
+/// The terminal of a command that changes a node.
 #[derive(Clone, Copy)]
 pub struct Console<'c> {
     context: &'c Context,
-    /// Whether `--yes` answers.
+    /// Whether `--yes` was given, so that there is no prompt.
     pub has_agreed: bool,
     pub is_dry_run: bool,
 }
 
 impl<'c> Console<'c> {
-    /// Refuses at once if nobody could answer.
+    /// Fails at once if the plan will need a confirmation, but there is no terminal to ask on.
     pub fn new(context: &'c Context, has_agreed: bool, is_dry_run: bool) -> Result<Self> {
         ensure!(
             has_agreed || is_dry_run || io::stdin().is_terminal(),
@@ -33,7 +33,7 @@ impl<'c> Console<'c> {
         Ok(Self { context, has_agreed, is_dry_run })
     }
 
-    /// Prints a line. The work goes on if nobody reads it any more.
+    /// Prints `text` after `lead`, wrapped and with its control characters escaped.
     pub fn say(&self, lead: &str, text: &str) {
         self.print(&wrapped(lead, &visible(text.as_bytes())));
     }
@@ -42,6 +42,8 @@ impl<'c> Console<'c> {
         self.print(&String::from_iter(choices.iter().map(Alternative::lines)));
     }
 
+    /// Prints progress, to stderr if stdout is reserved for JSON. Errors are ignored, because the
+    /// work must go on if the terminal is gone.
     fn print(&self, line: &str) {
         self.context.ui.finish();
         let _is_closed = match self.context.global.format {
@@ -50,17 +52,20 @@ impl<'c> Console<'c> {
         };
     }
 
-    /// Fails unless the user agrees.
+    /// Asks for confirmation, and fails unless the user agrees.
     pub fn ask(&self) -> Result<()> {
         if self.has_agreed {
             return Ok(());
         }
         io::stderr().write_all(b"Continue? [y/N] ")?;
-        // A plain read would go on after Ctrl-C.
-        let (input, moment) = (io::stdin(), Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
-        while poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&moment)).unwrap_or(0) == 0 {
+        // This polls, because a blocking read would continue after Ctrl-C.
+        let (input, poll_interval) = (io::stdin(), Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
+        while poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&poll_interval)).unwrap_or(0)
+            == 0
+        {
             self.context.ui.go_on()?;
         }
+
         let mut answer = String::new();
         input.read_line(&mut answer)?;
         ensure!(
@@ -70,7 +75,7 @@ impl<'c> Console<'c> {
         Ok(())
     }
 
-    /// Prints the answer. Unlike the steps, it must arrive.
+    /// Prints the result of the command. Unlike in [`Self::print`], a failed write is an error.
     pub(super) fn answer(&self, text: &str, json: &impl Serialize) -> Result<()> {
         let json =
             (self.context.global.format == Format::Json).then(|| output::json(json)).transpose()?;
@@ -80,6 +85,7 @@ impl<'c> Console<'c> {
 }
 
 impl Alternative {
+    /// Formats what this choice keeps, with its command on the next line.
     pub fn lines(&self) -> String {
         let [keeps, command] = [&self.keeps, &self.command].map(|it| visible(it.as_bytes()));
         wrapped("to keep ", &format!("{keeps}:")) + &command_line("  ", &command)

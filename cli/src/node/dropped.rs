@@ -1,4 +1,5 @@
-//! Remembers the old data dirs whose writes the user has given up, so that no later command asks again.
+//! Remembers the old data dirs whose writes the user has given up, so that no later command asks
+//! again.
 
 use std::{fs, path::PathBuf};
 
@@ -8,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{files, journal};
 
-/// Identifies a directory by its content, so that a rename changes nothing, and a later write makes it count again.
+/// An old dir whose writes the user has given up. It is identified by its content, so it stays
+/// ignored after a rename, but not after a later write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IgnoredDir {
     cluster_id: Option<ClusterId>,
     last_index: u64,
-    /// In Unix seconds.
+    /// The time of its last write, in Unix seconds.
     modified: i64,
 }
 
@@ -24,19 +26,20 @@ impl IgnoredDir {
     }
 }
 
-/// Without a readable list, every directory counts.
+/// Reads the list. If it is missing or unreadable, no directory is ignored.
 pub(super) fn read() -> Vec<IgnoredDir> {
     fs::read(path()).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
+/// Adds `dirs` to the stored list.
 pub(super) fn add(dirs: &[IgnoredDir]) -> Result<()> {
-    let mut all = read();
-    let new = Vec::from_iter(dirs.iter().filter(|dir| !all.contains(dir)).cloned());
-    if new.is_empty() {
+    let mut ignored = read();
+    let added = Vec::from_iter(dirs.iter().filter(|dir| !ignored.contains(dir)).cloned());
+    if added.is_empty() {
         return Ok(());
     }
-    all.extend(new);
-    files::write(&path(), &serde_json::to_vec_pretty(&all)?, 0o600)
+    ignored.extend(added);
+    files::write(&path(), &serde_json::to_vec_pretty(&ignored)?, 0o600)
 }
 
 fn path() -> PathBuf {

@@ -1,4 +1,5 @@
-//! Moves data in and out of a data dir. Each function has synced its work when it returns, and can be repeated after a crash.
+//! Moves data in and out of a data dir. Each function has synced its work when it returns, and can
+//! be repeated after a crash.
 
 use std::{
     fs::{self, File, Permissions},
@@ -22,11 +23,13 @@ use rustix::{
 
 use super::owning;
 
-/// The directory for the next data. It is removed again unless a journal takes it over.
+/// Guards the staging directory, which holds the new data. Dropping the guard removes the
+/// directory, unless [`Self::keep`] has left it to a journal.
 pub struct Staging<'n>(Option<&'n Node>);
 
 impl<'n> Staging<'n> {
-    /// Makes room. None of `inputs` may be what an earlier run has staged.
+    /// Removes what an earlier run has staged, and creates the data dir if it is missing. Fails if
+    /// one of `inputs` would be removed.
     pub fn begin(node: &'n Node, inputs: &[PathBuf]) -> Result<Self> {
         if let Ok(staged) = node.staging_dir().canonicalize() {
             let is_inside =
@@ -38,36 +41,38 @@ impl<'n> Staging<'n> {
             );
         }
         discard_staged(node)?;
-        private_directory(&node.data_dir, node.owner)?;
+        ensure_private_dir(&node.data_dir, node.owner)?;
         Ok(Self(Some(node)))
     }
 
-    /// Whether a rename can bring the `member` of `data_dir` into its place.
-    pub fn is_near(node: &Node, data_dir: &Path) -> bool {
-        let mount = |path: &Path| {
+    /// Returns whether a rename can move the `member` of `data_dir` into the node's data dir.
+    pub fn is_on_same_mount(node: &Node, data_dir: &Path) -> bool {
+        let mount_of = |path: &Path| {
             let existing = path.ancestors().find_map(|above| above.canonicalize().ok())?;
             let device = existing.metadata().ok()?.dev();
             Some((existing.ancestors().find(|above| is_mount_point(above))?.to_owned(), device))
         };
         !data_dir.join("member").is_symlink()
-            && mount(&data_dir.join("member")) == mount(&node.data_dir)
+            && mount_of(&data_dir.join("member")) == mount_of(&node.data_dir)
     }
 
     /// Stages a copy of a data dir, with the segments of `wal_dir` if it has one.
     pub fn copy(node: &Node, data_dir: &Path, wal_dir: Option<&Path>) -> Result<()> {
         let wal_dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
         let staged = node.staging_dir().join("member");
-        [&node.staging_dir(), &staged].iter().try_for_each(|it| private_directory(it, None))?;
+        [&node.staging_dir(), &staged].iter().try_for_each(|it| ensure_private_dir(it, None))?;
         for (files, part) in
             [(entries(&data_dir.join("member/snap"))?, "snap"), (segments(&wal_dir)?, "wal")]
         {
-            private_directory(&staged.join(part), None)?;
+            ensure_private_dir(&staged.join(part), None)?;
             let mut files = files.iter().filter(|file| file.is_file());
-            files.try_for_each(|file| copy(file, &inside(&staged.join(part), file), node.owner))?;
+            files
+                .try_for_each(|file| copy(file, &path_in(&staged.join(part), file), node.owner))?;
         }
         Ok(())
     }
 
+    /// Leaves the staged data on disk.
     pub fn keep(mut self) {
         self.0 = None;
     }
@@ -75,26 +80,27 @@ impl<'n> Staging<'n> {
 
 impl Drop for Staging<'_> {
     fn drop(&mut self) {
-        // The next run tries again.
+        // If the removal fails, the next run tries again.
         let _failed = self.0.map(discard_staged);
     }
 }
 
-/// Removes what this program has staged and no server has seen.
+/// Removes the staging directory and its temporary siblings. No etcd has run on that data.
 pub(super) fn discard_staged(node: &Node) -> Result<()> {
     let staged = node.staging_dir();
-    let mut all = remains(&staged).into_iter().chain(staged.exists().then_some(staged));
-    all.try_for_each(|path| fs::remove_dir_all(&path).with_context(doing("remove", &path)))
+    let mut paths = remains(&staged).into_iter().chain(staged.exists().then_some(staged));
+    paths
+        .try_for_each(|path| fs::remove_dir_all(&path).with_context(error_context("remove", &path)))
 }
 
-/// Changes whenever a server writes the node's data.
+/// Lists the node's data files with their ctimes. The result changes whenever etcd writes to them.
 pub fn fingerprint(node: &Node) -> Result<Vec<(PathBuf, Option<[i64; 2]>)>> {
     let files = [entries(&node.member_dir().join("snap"))?, segments(&node.log_dir())?].concat();
-    let changed = |file: &Path| file.metadata().ok().map(|it| [it.ctime(), it.ctime_nsec()]);
-    Ok(files.iter().map(|file| (file.clone(), changed(file))).collect())
+    let ctime = |file: &Path| file.metadata().ok().map(|it| [it.ctime(), it.ctime_nsec()]);
+    Ok(files.iter().map(|file| (file.clone(), ctime(file))).collect())
 }
 
-/// Whether a server has locked the db in the data dir, or `None` if the system does not tell.
+/// Returns whether a process has locked the db in the data dir, or `None` if that is unknown.
 pub(super) fn is_db_locked(node: &Node) -> Option<bool> {
     match File::open(node.member_dir().join("snap/db")) {
         Ok(db) => match flock(&db, FlockOperation::NonBlockingLockShared) {
@@ -116,7 +122,7 @@ pub(super) fn require_unused(node: &Node) -> Result<()> {
 }
 
 /// Gives the `member` of `source`, and its WAL, the SELinux labels of `data_dir` and `wal_dir`.
-pub(super) fn label_like(
+pub(super) fn copy_selinux_labels(
     (data_dir, wal_dir): (&Path, &Path),
     source: &Path,
     source_wal: Option<&Path>,
@@ -126,30 +132,35 @@ pub(super) fn label_like(
     Ok(copy_selinux_label(wal_dir, source_wal.unwrap_or(&new.join("wal")))?)
 }
 
-/// Makes `aside` a data dir with the node's `member` and its WAL. Creates nothing if the node has neither.
+/// Moves the node's `member` and its WAL to `aside`, which thereby becomes a complete data dir.
+/// Creates nothing if the node has neither.
 pub(super) fn set_aside(node: &Node, aside: &Path) -> Result<()> {
     require_unused(node)?;
-    let (collected, member) = (aside.join("wal"), aside.join("member"));
-    let log = node.wal_dir.as_deref().map(segments).transpose()?.unwrap_or_default();
-    if !log.is_empty() || exists(&node.member_dir())? {
-        private_directory(aside, None)?;
+    let (moved_wal, member) = (aside.join("wal"), aside.join("member"));
+    let wal_segments = node.wal_dir.as_deref().map(segments).transpose()?.unwrap_or_default();
+    if !wal_segments.is_empty() || exists(&node.member_dir())? {
+        ensure_private_dir(aside, None)?;
     }
-    // The WAL dir itself stays, because it may be a mount point. It may also lie in `member`, so it comes first.
-    move_all(&log, &collected, node.owner)?;
+
+    // The WAL dir itself stays, because it may be a mount point. It may also lie in `member`, so it
+    // comes first.
+    move_all(&wal_segments, &moved_wal, node.owner)?;
     if exists(&node.member_dir())? {
-        rename(&node.member_dir(), &unused(&member))?;
+        rename(&node.member_dir(), &unused_path(&member))?;
     }
-    if exists(&collected)? {
-        private_directory(&member, node.owner)?;
+
+    if exists(&moved_wal)? {
+        ensure_private_dir(&member, node.owner)?;
         if exists(&member.join("wal"))? {
             rename(&member.join("wal"), &aside.join("unused-wal"))?;
         }
-        rename(&collected, &member.join("wal"))?;
+        rename(&moved_wal, &member.join("wal"))?;
     }
     Ok(())
 }
 
-/// Gives the node the `member` of `source`, with the segments of `source_wal` if it has one.
+/// Moves the `member` of `source` into the node's data dir, with the segments of `source_wal` if it
+/// has one. If `source` has no `member`, an interrupted run must have moved it already.
 pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> Result<()> {
     let member = source.join("member");
     if exists(&member)? {
@@ -159,8 +170,8 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
             move_all(&segments(wal_dir)?, &member.join("wal"), node.owner)?;
         }
         owning::hand_over(&member, node.owner)
-            .with_context(doing("sync and set the owner of", &member))?;
-        private_directory(&node.data_dir, node.owner)?;
+            .with_context(error_context("sync and set the owner of", &member))?;
+        ensure_private_dir(&node.data_dir, node.owner)?;
         rename(&member, &node.member_dir())?;
     }
     ensure!(
@@ -168,18 +179,21 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
         "{} no longer exists: place a data dir at that path",
         member.display()
     );
-    let usual = node.member_dir().join("wal");
+
+    let default_wal_dir = node.member_dir().join("wal");
     if let Some(wal_dir) = &node.wal_dir {
-        move_all(&segments(&usual)?, wal_dir, node.owner)?;
+        move_all(&segments(&default_wal_dir)?, wal_dir, node.owner)?;
     }
+
     // etcd does not start unless it may write to these.
     if let Some(owner) = node.owner {
         for directory in [&node.data_dir, &node.log_dir()] {
             owning::hand_over_directory(directory, owner)
-                .with_context(doing("set the owner of", directory))?;
+                .with_context(error_context("set the owner of", directory))?;
         }
     }
-    for directory in [&usual, source] {
+
+    for directory in [&default_wal_dir, source] {
         let _is_not_empty = fs::remove_dir(directory);
     }
     Ok(())
@@ -187,29 +201,31 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
 
 fn move_all(files: &[PathBuf], directory: &Path, owner: Option<Owner>) -> Result<()> {
     files.iter().try_for_each(|file| {
-        private_directory(directory, owner)?;
+        ensure_private_dir(directory, owner)?;
         move_into(file, directory, owner)
     })
 }
 
-/// Moves `file` into `directory`, also to another disk. A different file of its name there gets a hidden one.
+/// Moves `file` into `directory`, even across file systems. If a file with the same name and other
+/// content is there, it is kept as `.NAME.old`.
 pub(super) fn move_into(file: &Path, directory: &Path, owner: Option<Owner>) -> Result<()> {
-    let target = inside(directory, file);
+    let target = path_in(directory, file);
     if exists(&target)? && fs::read(&target)? != fs::read(file)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        rename(&target, &unused(&directory.join(format!(".{name}.old"))))?;
+        rename(&target, &unused_path(&directory.join(format!(".{name}.old"))))?;
     }
     match fs::rename(file, &target) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
             copy(file, &target, owner)?;
-            fs::remove_file(file).with_context(doing("move", file))?;
+            fs::remove_file(file).with_context(error_context("move", file))?;
         }
-        moved => moved.with_context(doing("move", file))?,
+        moved => moved.with_context(error_context("move", file))?,
     }
     Ok([directory, parent(file)].into_iter().try_for_each(sync_directory)?)
 }
 
-/// The copy has the owner of `file`, but may go to `owner` later.
+/// Copies `file` atomically, with its owner and mode. `owner` may be given the copy later, so the
+/// links of that user are checked.
 fn copy(file: &Path, target: &Path, owner: Option<Owner>) -> Result<()> {
     remains(target).iter().try_for_each(fs::remove_file)?;
     let stage = Stage::file(target)?;
@@ -220,72 +236,78 @@ fn copy(file: &Path, target: &Path, owner: Option<Owner>) -> Result<()> {
         fchown(new, Some(old.uid()), Some(old.gid()))?;
         Ok(new.set_permissions(old.permissions())?)
     };
-    write(stage.handle()).with_context(doing("copy", file))?;
+    write(stage.handle()).with_context(error_context("copy", file))?;
     Ok(stage.commit()?)
 }
 
+/// Renames `from`, and syncs both parent directories.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
-    fs::rename(from, to).with_context(doing("move", from))?;
+    fs::rename(from, to).with_context(error_context("move", from))?;
     Ok([to, from].map(parent).into_iter().try_for_each(sync_directory)?)
 }
 
-/// Replaces a small file.
+/// Creates or replaces a small file atomically.
 pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    directory(parent(path), 0o755, None)?;
+    ensure_dir(parent(path), 0o755, None)?;
     remains(path).iter().try_for_each(fs::remove_file)?;
     let stage = Stage::file(path)?;
     let mut file = stage.handle();
     let written =
         file.write_all(bytes).and_then(|()| file.set_permissions(Permissions::from_mode(mode)));
-    written.with_context(doing("write", path))?;
+    written.with_context(error_context("write", path))?;
     Ok(stage.commit()?)
 }
 
 /// Removes a file of this program, if it exists.
 pub(super) fn remove(path: &Path) -> Result<()> {
     if exists(path)? {
-        fs::remove_file(path).with_context(doing("remove", path))?;
+        fs::remove_file(path).with_context(error_context("remove", path))?;
         sync_directory(parent(path))?;
     }
     Ok(())
 }
 
-pub(super) fn private_directory(path: &Path, owner: Option<Owner>) -> Result<()> {
-    directory(path, 0o700, owner)
+/// Creates a directory that only its owner can enter, unless it exists.
+pub(super) fn ensure_private_dir(path: &Path, owner: Option<Owner>) -> Result<()> {
+    ensure_dir(path, 0o700, owner)
 }
 
-fn directory(path: &Path, mode: u32, owner: Option<Owner>) -> Result<()> {
+/// Creates a directory and its parents, unless it exists.
+fn ensure_dir(path: &Path, mode: u32, owner: Option<Owner>) -> Result<()> {
     if !exists(path)? {
         // etcd's user must get through the parents.
-        directory(parent(path), 0o755, None)?;
-        owning::create_directory(path, mode, owner).with_context(doing("create", path))?;
+        ensure_dir(parent(path), 0o755, None)?;
+        owning::create_directory(path, mode, owner).with_context(error_context("create", path))?;
     }
     Ok(())
 }
 
-/// The segments in a WAL dir, and those that a server has renamed as broken.
+/// Lists the segments in a WAL dir, including those that etcd has renamed to `.broken`.
 fn segments(wal_dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = entries(wal_dir)?;
     files.retain(|file| file.extension().is_some_and(|end| end == "wal" || end == "broken"));
     Ok(files)
 }
 
+/// Lists a directory in sorted order. A missing directory counts as empty.
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     if !exists(directory)? {
         return Ok(Vec::new());
     }
     let listed =
         fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
-    let mut paths: Vec<PathBuf> = listed.with_context(doing("list", directory))?;
+    let mut paths: Vec<PathBuf> = listed.with_context(error_context("list", directory))?;
     paths.sort();
     Ok(paths)
 }
 
-pub(super) fn inside(directory: &Path, file: &Path) -> PathBuf {
+/// Returns the path that `file` would have in `directory`.
+pub(super) fn path_in(directory: &Path, file: &Path) -> PathBuf {
     directory.join(file.file_name().unwrap_or_default())
 }
 
-fn unused(path: &Path) -> PathBuf {
+/// Appends `~` to `path` until no file has that name.
+fn unused_path(path: &Path) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     while Path::new(&path).exists() {
         path.push("~");
@@ -294,11 +316,12 @@ fn unused(path: &Path) -> PathBuf {
 }
 
 fn exists(path: &Path) -> Result<bool> {
-    path.try_exists().with_context(doing("find", path))
+    path.try_exists().with_context(error_context("find", path))
 }
 
-pub(super) fn doing(what: &str, path: &Path) -> impl FnOnce() -> String {
-    move || format!("cannot {what} {}", path.display())
+/// Builds the message "cannot `verb` `path`" for `with_context`.
+pub(super) fn error_context(verb: &str, path: &Path) -> impl FnOnce() -> String {
+    move || format!("cannot {verb} {}", path.display())
 }
 
 #[cfg(test)]
@@ -322,7 +345,7 @@ mod tests {
             setxattr(at(name), "security.selinux", label.as_bytes(), XattrFlags::empty()).unwrap();
         }
 
-        label_like((&at("data"), &at("log")), &at("new"), None).unwrap();
+        copy_selinux_labels((&at("data"), &at("log")), &at("new"), None).unwrap();
 
         let label_of = |name| {
             let mut label = [0; 64];

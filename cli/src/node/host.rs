@@ -1,4 +1,4 @@
-//! This machine with its etcd.
+//! Finds the etcd of this machine, and locks the machine against other commands.
 
 use std::{
     fs::File,
@@ -17,7 +17,7 @@ use etcdsnap_engine::{
 };
 use rustix::fs::{FlockOperation, flock};
 
-use super::{NodeRequest, observe::control_plane::moved, pods::Pods, systemd};
+use super::{NodeRequest, observe::control_plane::find_moved_manifest, pods::Pods, systemd};
 use crate::{
     args::{self, Connection, Reading},
     context::Context,
@@ -27,10 +27,11 @@ use crate::{
     suggest::Next,
 };
 
-/// One lock for the machine, because two etcds share a kubelet. It is in memory, so a full disk does not matter.
+/// There is one lock for the whole machine, because two etcds share a kubelet. `/run` is in memory,
+/// so a full disk does not matter.
 const LOCK: &str = "/run/etcdsnap.lock";
 
-/// This machine.
+/// This machine, with its etcd and the request that is being run on it.
 pub struct Host<'c> {
     pub context: &'c Context,
     pub node: Node,
@@ -42,15 +43,16 @@ pub struct Host<'c> {
 }
 
 impl<'c> Host<'c> {
-    /// Finds the etcd of this machine. A command that `changes` it excludes all others until it ends.
+    /// Finds the etcd of this machine. With `takes_lock`, no other command can change the machine
+    /// until the result is dropped.
     pub fn find(
         context: &'c Context,
         connection: &Connection,
         (manifest, unit): (Option<&Path>, Option<&str>),
-        changes: bool,
+        takes_lock: bool,
     ) -> Result<Self> {
-        let lock = enter(changes)?;
-        let mut node = node::find(manifest, unit).map_err(with_moved_manifest)?;
+        let lock = require_root_and_lock(takes_lock)?;
+        let mut node = node::find(manifest, unit).map_err(suggest_moved_manifest)?;
         // The unit may start etcd through a script, and then was not read.
         node.user = node.user.or_else(|| systemd::user(node.unit.as_ref()?));
         if let Some(user) = &node.user {
@@ -58,19 +60,19 @@ impl<'c> Host<'c> {
                 args::owner(user).map_err(|why| anyhow!("the unit cannot run etcd: {why}"))?;
             node.owner = Some(owner);
         }
-        node.release = node.release.or_else(|| release(&node));
+        node.release = node.release.or_else(|| detect_version(&node));
         Ok(Self { _lock: lock, ..Self::of(context, connection, node, false)? })
     }
 
-    /// The same for a `node` whose settings need not be on this machine yet.
+    /// Like [`Self::find`], but for a given `node`, whose settings need not be on this machine yet.
     pub fn of(
         context: &'c Context,
         connection: &Connection,
         node: Node,
-        changes: bool,
+        takes_lock: bool,
     ) -> Result<Self> {
         Ok(Self {
-            _lock: enter(changes)?,
+            _lock: require_root_and_lock(takes_lock)?,
             context,
             dialer: Dialer::new(context, connection, node.certificates.clone())?,
             reading: node.reading(&input::options(context, &Reading::default())?),
@@ -79,12 +81,13 @@ impl<'c> Host<'c> {
         })
     }
 
-    /// Whether another command is changing this machine.
+    /// Returns whether another command is changing this machine.
     pub fn is_busy() -> bool {
         File::open(LOCK)
             .is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockShared).is_err())
     }
 
+    /// Reads what the node's db and WAL show at this moment.
     pub fn data(&self) -> Result<Data> {
         Ok(self.node.data(&self.reading)?)
     }
@@ -96,16 +99,17 @@ impl<'c> Host<'c> {
         Ok(self.node.examine(from, &reading, &self.context.ui)?)
     }
 
+    /// Connects to the container runtime.
     pub(super) fn pods(&self) -> Result<Pods<'_>> {
         Pods::connect(&self.dialer, self.node.kubelet.as_ref().context("this node has no kubelet")?)
     }
 
-    /// Whether a stop keeps etcd or the kubelet from starting.
+    /// Returns whether a hold keeps etcd or the kubelet from starting.
     pub fn is_held(&self) -> bool {
         self.node.units().any(systemd::is_held)
     }
 
-    /// The node in one line.
+    /// Describes the node in one line.
     pub fn describe(&self) -> String {
         let Node { name, manifest, data_dir, unit, .. } = &self.node;
         let runner = match unit {
@@ -116,10 +120,12 @@ impl<'c> Host<'c> {
     }
 }
 
-/// The tutorials begin by moving the manifests away.
-fn with_moved_manifest(error: Error) -> anyhow::Error {
-    let Some(file) =
-        (error.next() == Some(Hint::ManifestOrNodeFiles)).then(|| moved("etcd.yaml")).flatten()
+/// If no etcd was found, suggests a manifest that the user may have moved away. Many tutorials for
+/// a restore begin with that step.
+fn suggest_moved_manifest(error: Error) -> anyhow::Error {
+    let Some(file) = (error.next() == Some(Hint::ManifestOrNodeFiles))
+        .then(|| find_moved_manifest("etcd.yaml"))
+        .flatten()
     else {
         return error.into();
     };
@@ -135,10 +141,10 @@ fn with_moved_manifest(error: Error) -> anyhow::Error {
     .into()
 }
 
-/// Checks for root. A command that `changes` the machine gets its lock.
-pub(super) fn enter(changes: bool) -> Result<Option<File>> {
+/// Fails unless this process runs as root. With `takes_lock`, it also returns the machine's lock.
+pub(super) fn require_root_and_lock(takes_lock: bool) -> Result<Option<File>> {
     ensure!(nix::unistd::geteuid().is_root(), "only root can manage etcd on this node: use sudo");
-    changes.then(lock).transpose()
+    takes_lock.then(lock).transpose()
 }
 
 fn lock() -> Result<File> {
@@ -150,8 +156,9 @@ fn lock() -> Result<File> {
     Ok(file)
 }
 
-/// Asks the program of a unit. It runs as the unit's user, who may own it.
-fn release(node: &Node) -> Option<Server> {
+/// Runs the `etcd --version` of a unit. It runs as the unit's user, because that user may own the
+/// executable.
+fn detect_version(node: &Node) -> Option<Server> {
     let mut command = Command::new(node.program.as_ref()?);
     command
         .arg("--version")
@@ -161,6 +168,6 @@ fn release(node: &Node) -> Option<Server> {
     if let Some(owner) = node.owner {
         command.uid(owner.uid).gid(owner.gid);
     }
-    let said = String::from_utf8(command.output().ok()?.stdout).ok()?;
-    Server::of_version(said.lines().find_map(|line| line.strip_prefix("etcd Version: "))?)
+    let stdout = String::from_utf8(command.output().ok()?.stdout).ok()?;
+    Server::of_version(stdout.lines().find_map(|line| line.strip_prefix("etcd Version: "))?)
 }

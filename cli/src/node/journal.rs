@@ -1,4 +1,5 @@
-//! Remembers the last exchange of a data dir. The file lies outside that directory, so that it survives a wipe.
+//! Records the progress of the last swap of a data dir. The file lies outside that directory, so
+//! that it survives a wipe.
 
 use std::{
     fs, io,
@@ -18,14 +19,15 @@ use super::{NodeRequest, Observation, files};
 pub(super) const DIRECTORY: &str = "/var/lib/etcdsnap";
 const VERSION: u32 = 1;
 
-/// An exchange that the user has agreed to.
+/// A swap that the user has agreed to, with all that is needed to resume it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Journal {
     version: u32,
-    /// The words of the command that say which data the node gets. The same words go on with this exchange.
+    /// The words of the command that say which data the node gets. A command with the same words
+    /// resumes this swap.
     pub request: Vec<String>,
-    /// The other words that the command needs.
+    /// The other flags that the command needs when it is resumed.
     pub flags: Vec<String>,
     pub goal: Goal,
     pub phase: Phase,
@@ -33,9 +35,10 @@ pub struct Journal {
     /// Whether the node was stopped before.
     #[serde(rename = "wasStopped")]
     pub was_already_stopped: bool,
-    /// The data dir with the next data, and its WAL dir if that is separate.
+    /// The data dir that holds the new data.
     #[serde(rename = "source")]
     pub new_data_dir: PathBuf,
+    /// The WAL dir of the new data, if that is separate.
     #[serde(rename = "sourceWal")]
     pub new_wal_dir: Option<PathBuf>,
     /// Where the old data goes.
@@ -44,9 +47,10 @@ pub struct Journal {
     /// Whether the old db could not be read, so that no restore takes it.
     #[serde(default)]
     pub was_unreadable: bool,
-    /// What etcd must serve afterwards; `None` if that is not decided yet.
+    /// The cluster that etcd must serve afterwards, or `None` if that is not decided yet.
     #[serde(rename = "clusterId")]
     pub new_cluster_id: Option<ClusterId>,
+    /// The lowest revision that etcd may serve afterwards.
     #[serde(rename = "revision")]
     pub new_revision: i64,
     /// The highest revision that this node is known to have had, in any cluster.
@@ -55,21 +59,22 @@ pub struct Journal {
     /// URLs of the other members, which the node's files no longer show afterwards.
     #[serde(rename = "others")]
     pub other_member_urls: Vec<String>,
-    /// What the next data lacks or may lack.
+    /// What the new data lacks or may lack.
     #[serde(rename = "losses")]
     pub accepted_data_losses: Vec<String>,
-    /// What each input held, as far as that can be told. Journals of 0.1.4 have only the paths.
+    /// A fingerprint of each input, if it has one. Journals of 0.1.4 have only the paths.
     #[serde(default)]
     pub contents: Vec<Option<String>>,
-    /// The Nodes that the next data lacks.
+    /// The Kubernetes Nodes that the new data lacks.
     #[serde(default)]
     pub vanishing_nodes: Vec<String>,
-    /// Its phase is then `finished`, so that no release resumes it.
+    /// This is set if the swap was given up. `phase` is then `Finished`, so that no release of
+    /// etcdsnap resumes it.
     #[serde(rename = "ended", default, skip_serializing_if = "Option::is_none")]
     pub abandonment: Option<Abandonment>,
 }
 
-/// Where and why an exchange was left.
+/// The phase in which a swap was given up, and the reason.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Abandonment {
     pub phase: Phase,
@@ -77,7 +82,7 @@ pub struct Abandonment {
 }
 
 impl Journal {
-    /// Reads the journal of the last exchange, if there was one.
+    /// Reads the journal of the last swap, if there was one.
     pub fn read(node: &Node) -> Result<Option<Self>> {
         let path = path(node);
         let unreadable = || {
@@ -99,55 +104,58 @@ impl Journal {
         Ok(Some(journal))
     }
 
-    /// The highest revision in any journal of this machine.
-    pub fn highest_of_all() -> Option<i64> {
+    /// Returns the highest revision in any journal of this machine.
+    pub fn highest_recorded_revision() -> Option<i64> {
         let files = fs::read_dir(DIRECTORY)
             .ok()?
             .flatten()
             .map(|entry| entry.path())
             .filter(|path| path.extension() == Some("json".as_ref()));
-        let all =
+        let journals =
             files.filter_map(|path| serde_json::from_slice::<Self>(&fs::read(path).ok()?).ok());
-        all.map(|it| it.highest_old_revision.max(it.new_revision)).max()
+        journals.map(|it| it.highest_old_revision.max(it.new_revision)).max()
     }
 
-    /// Plans an exchange.
-    pub fn new(seen: &Observation, goal: Goal, request: &NodeRequest) -> Self {
-        let (last, data) = (seen.last_data_dir_swap.as_ref(), &seen.data);
-        let earlier = last
-            .map(|last| last.highest_old_revision.max(last.new_revision))
-            .or(seen.earlier_revision);
-        let known = [
-            earlier,
+    /// Creates the journal of a swap that has not begun. The caller fills in the new cluster id and
+    /// revision.
+    pub fn new(observation: &Observation, goal: Goal, request: &NodeRequest) -> Self {
+        let (previous, data) = (observation.last_data_dir_swap.as_ref(), &observation.data);
+        let earlier_highest = previous
+            .map(|previous| previous.highest_old_revision.max(previous.new_revision))
+            .or(observation.earlier_revision);
+        let known_revisions = [
+            earlier_highest,
             data.revision,
-            seen.local_etcd.status().map(|it| it.revision),
-            seen.control_plane.revision,
+            observation.local_etcd.status().map(|it| it.revision),
+            observation.control_plane.revision,
         ];
         Self {
             version: VERSION,
             request: request.command_line.identity(),
-            flags: request.command_line.repeated(),
+            flags: request.command_line.resume_flags(),
             goal,
             phase: Phase::Planned,
-            began: Time::from_seconds(seen.now).to_string(),
-            was_already_stopped: seen.is_kept_stopped
-                && last.is_none_or(|last| last.phase != Phase::Planned || last.was_already_stopped),
-            new_data_dir: seen.settings.staging_dir.clone(),
+            began: Time::from_seconds(observation.now).to_string(),
+            was_already_stopped: observation.is_kept_stopped
+                && previous.is_none_or(|previous| {
+                    previous.phase != Phase::Planned || previous.was_already_stopped
+                }),
+            new_data_dir: observation.settings.staging_dir.clone(),
             new_wal_dir: None,
-            dir_for_old_data: seen.settings.dir_for_old_data.clone(),
+            dir_for_old_data: observation.settings.dir_for_old_data.clone(),
             was_unreadable: (data.has_db && !data.is_running && data.revision.is_none())
-                || seen.serves_unsaved_db(),
+                || observation.serves_unsaved_db(),
             new_cluster_id: None,
             new_revision: 0,
-            highest_old_revision: known
+            highest_old_revision: known_revisions
                 .into_iter()
-                .chain(seen.old_dirs.iter().map(|it| it.revision))
+                .chain(observation.old_dirs.iter().map(|it| it.revision))
                 .flatten()
                 .max()
                 .unwrap_or_default(),
             other_member_urls: Vec::new(),
             accepted_data_losses: Vec::new(),
-            contents: seen.inputs.fingerprints.clone(),
+            contents: observation.inputs.fingerprints.clone(),
             vanishing_nodes: Vec::new(),
             abandonment: None,
         }
@@ -169,7 +177,8 @@ impl Journal {
         self.abandonment.is_some()
     }
 
-    pub fn installs_user_supplied_dir(&self) -> bool {
+    /// Returns whether this is the swap of `node start --from`.
+    pub fn installs_given_dir(&self) -> bool {
         self.goal == Goal::GivenData
     }
 
@@ -177,7 +186,7 @@ impl Journal {
         matches!(self.phase, Phase::SettingAside | Phase::MovingIn)
     }
 
-    /// The record of this exchange, once nobody goes on with it.
+    /// Returns a copy that is marked as given up, so that no command resumes it.
     pub fn abandoned(&self, why: &str) -> Self {
         Self {
             abandonment: Some(Abandonment { phase: self.phase, why: why.to_owned() }),
@@ -186,14 +195,14 @@ impl Journal {
         }
     }
 
-    /// Stores the journal durably in `phase`.
+    /// Advances to `phase`, and stores the journal durably.
     pub fn enter(&mut self, node: &Node, phase: Phase) -> Result<()> {
         self.phase = phase;
         files::write(&path(node), &serde_json::to_vec_pretty(self)?, 0o600)
     }
 
-    /// Stores a journal that has ended, with a copy that the next exchange does not replace.
-    pub fn keep_record(mut self, node: &Node) -> Result<()> {
+    /// Stores the journal as finished, with a copy that the next swap does not replace.
+    pub fn store_as_ended(mut self, node: &Node) -> Result<()> {
         self.enter(node, Phase::Finished)?;
         let name = format!(
             "ended-{}.json",
@@ -203,6 +212,8 @@ impl Journal {
     }
 }
 
+/// Returns the path of the journal. Its name encodes the data dir, because a machine may have
+/// several.
 fn path(node: &Node) -> PathBuf {
     let name =
         node.data_dir.to_string_lossy().replace('%', "%25").replace('-', "%2d").replace('/', "-");

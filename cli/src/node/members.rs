@@ -1,4 +1,4 @@
-//! Asks a member what it serves.
+//! Queries an etcd member for its status, its member list and its keys.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ use super::{
 use crate::live::{CallError, Denial, ProbeError, Remote, Whose};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
-const PATIENCE: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A connection to a member, and its first answers.
 pub struct Member<'h> {
@@ -38,32 +38,38 @@ pub struct Member<'h> {
 }
 
 impl<'h> Member<'h> {
-    fn of(remote: Remote<'h>) -> Result<Self, ProbeError> {
+    /// Asks a member for its status and its member list. A linearizable read shows whether it has a
+    /// leader.
+    fn probe(remote: Remote<'h>) -> Result<Self, ProbeError> {
         let read =
             RangeRequest { key: b"health".into(), count_only: true, ..RangeRequest::default() };
-        let read = remote.ask_within(PATIENCE, RANGE, read).map_err(|error| error.denial);
+        let read = remote.ask_within(REQUEST_TIMEOUT, RANGE, read).map_err(|error| error.denial);
         let status: Option<StatusResponse> =
             remote.ask("/etcdserverpb.Maintenance/Status", Nothing {}).ok();
         let has_leader = match read {
             Err(Some(Denial::Learner)) => status.as_ref().ok_or(ProbeError::Learner)?.leader != 0,
-            // A server asks the majority before it looks at the user or at an alarm.
+            // A denial proves a leader too, because etcd confirms the read with a quorum before it
+            // checks the user or an alarm.
             Ok(Nothing {}) | Err(Some(_)) => true,
             Err(None) => false,
         };
-        // With authentication on, later releases tell their status only to root. Their refusal of a watch has the same header.
+
+        // With authentication on, later releases give their status only to root. Their response to
+        // a refused watch has the same header.
         let header = status
             .as_ref()
             .and_then(|it| it.header)
             .or_else(|| watch(&remote, b"health", 1).pop()?.header);
         let ResponseHeader { cluster_id, member_id, revision, .. } =
             header.ok_or(ProbeError::Listening)?;
+
         let status = MemberStatus {
             url: remote.url().to_owned(),
             cluster: ClusterId(cluster_id),
             member: MemberId(member_id),
             revision,
             has_leader,
-            details: status.map(|it| details(it, member_id)),
+            details: status.map(|it| status_details(it, member_id)),
             members: None,
             keys: None,
             permission_error: None,
@@ -74,19 +80,21 @@ impl<'h> Member<'h> {
         Ok(member)
     }
 
-    /// Its status, with the answers that only a plan needs. Kubernetes' keys would begin with `prefix`.
+    /// Returns the status, completed with the answers that only a plan needs. `prefix` is where
+    /// Kubernetes would store its keys.
     pub(super) fn reply(&self, prefix: &str) -> Reply {
         let mut status = self.status.clone();
-        let all = RangeRequest {
+        let all_keys = RangeRequest {
             key: vec![0],
             range_end: vec![0],
             count_only: true,
             ..RangeRequest::default()
         };
-        status.keys = self.range(all).ok().map(|it| it.count.unsigned_abs());
+        status.keys = self.range(all_keys).ok().map(|it| it.count.unsigned_abs());
         status.lacks_kubeadm_config = self
             .get(format!("{prefix}/configmaps/kube-system/kubeadm-config").as_bytes(), 0)
             .is_ok_and(|it| it.kvs.is_empty());
+
         if let Some(details) = status
             .details
             .as_mut()
@@ -102,45 +110,49 @@ impl<'h> Member<'h> {
         Reply::Status(Box::new(status))
     }
 
-    /// Why this user may not change the members. Listing the users needs the same role, and changes nothing.
-    pub(super) fn denial(&self) -> Option<String> {
+    /// Returns why this user may not change the members. It tries to list the users, which needs
+    /// the same role, and changes nothing.
+    pub(super) fn permission_error(&self) -> Option<String> {
         let error =
             self.remote.ask::<_, Nothing>("/etcdserverpb.Auth/UserList", Nothing {}).err()?;
         (error.denial == Some(Denial::NeedsUser)).then(|| error.to_string())
     }
 
-    /// The members at this moment.
+    /// Fetches the current member list. A member that has never started is named by its peer URLs.
     pub fn list(&self) -> Result<Vec<ListedMember>> {
         let listed: MemberListResponse =
             self.remote.ask("/etcdserverpb.Cluster/MemberList", Nothing {})?;
-        let all = listed.members.into_iter().map(|it| ListedMember {
+        let members = listed.members.into_iter().map(|it| ListedMember {
             id: MemberId(it.id),
             name: if it.name.is_empty() { it.peer_urls.join(",") } else { it.name },
             peer_urls: it.peer_urls,
             client_urls: it.client_urls,
             is_learner: it.is_learner,
         });
-        Ok(all.collect())
+        Ok(members.collect())
     }
 
-    /// The member has caught up with its leader at the first question, if it has one.
+    /// Makes a serializable read. That is recent enough, because a member with a leader has caught
+    /// up during the linearizable read of [`Self::probe`].
     fn range(&self, request: RangeRequest) -> Result<RangeResponse, CallError> {
         self.remote.ask(RANGE, RangeRequest { serializable: true, ..request })
     }
 
+    /// Reads `key` at `revision`, where 0 means the latest one.
     pub(super) fn get(&self, key: &[u8], revision: i64) -> Result<RangeResponse, CallError> {
         self.range(RangeRequest { key: key.into(), revision, ..RangeRequest::default() })
     }
 
-    /// Whether a watch from the first revision begins, and shows nothing.
+    /// Returns whether a watch of `key` from revision 1 is accepted, and then reports no event.
     pub(super) fn never_had(&self, key: &[u8]) -> bool {
         matches!(watch(&self.remote, key, 2).as_slice(), [only] if !only.canceled)
     }
 
-    /// The Nodes and the volumes below `prefix`.
+    /// Lists the Kubernetes Nodes and PersistentVolumes below `prefix`.
     pub fn landmarks(&self, prefix: &str) -> Result<Objects> {
         let mut objects = Objects::default();
         for resource in ["minions", "persistentvolumes"] {
+            // `0` is the character after `/`, so this range has all keys of the resource.
             let [key, range_end] =
                 ['/', '0'].map(|end| format!("{prefix}/{resource}{end}").into_bytes());
             for record in self
@@ -153,13 +165,15 @@ impl<'h> Member<'h> {
         Ok(objects)
     }
 
-    /// Deletes the leader Lease at `key` if a process of this machine holds it. Returns whether it did.
+    /// Deletes the leader Lease at `key` if a process of this machine holds it. Returns whether it
+    /// did.
     pub(super) fn release_lease(&self, key: &str) -> Result<bool> {
-        let found = self.get(key.as_bytes(), 0)?;
-        let Some(stored) = found.kvs.first() else { return Ok(false) };
+        let response = self.get(key.as_bytes(), 0)?;
+        let Some(stored) = response.kvs.first() else { return Ok(false) };
         let stored = KeyValueRef::decode(stored)?;
         let lease = Object::decode(stored.value).context("cannot read the Lease holder")?;
-        // Both programs call themselves HOSTNAME_UUID.
+
+        // The scheduler and the controller manager both identify themselves as HOSTNAME_UUID.
         let holder =
             lease.json()["spec"]["holderIdentity"].as_str().and_then(|it| it.rsplit_once('_'));
         if holder.is_none_or(|(host, _)| {
@@ -167,6 +181,7 @@ impl<'h> Member<'h> {
         }) {
             return Ok(false);
         }
+
         let unchanged = Compare {
             key: key.into(),
             target: CompareTarget::Mod.into(),
@@ -184,20 +199,21 @@ impl<'h> Member<'h> {
     }
 }
 
-fn watch(remote: &Remote<'_>, key: &[u8], answers: usize) -> Vec<WatchResponse> {
+/// Watches `key` from revision 1, and returns the first responses.
+fn watch(remote: &Remote<'_>, key: &[u8], max_responses: usize) -> Vec<WatchResponse> {
     let create =
         WatchCreateRequest { key: key.into(), start_revision: 1, ..WatchCreateRequest::default() };
     remote.stream(
-        PATIENCE,
+        REQUEST_TIMEOUT,
         "/etcdserverpb.Watch/Watch",
         WatchRequest { ask: Some(WatchAsk::Create(create)) },
-        answers,
+        max_responses,
     )
 }
 
-fn details(status: StatusResponse, member: u64) -> StatusDetails {
+fn status_details(status: StatusResponse, member: u64) -> StatusDetails {
     // An alarm reads `memberID:4711 alarm:CORRUPT`.
-    let named = |alarm: &String| {
+    let alarmed_member = |alarm: &String| {
         MemberId(alarm.trim_matches(|it: char| !it.is_ascii_digit()).parse().unwrap_or_default())
     };
     StatusDetails {
@@ -212,30 +228,32 @@ fn details(status: StatusResponse, member: u64) -> StatusDetails {
             .errors
             .iter()
             .filter(|it| it.contains("CORRUPT"))
-            .map(named)
+            .map(alarmed_member)
             .collect(),
         hash: None,
     }
 }
 
 impl Host<'_> {
-    /// Asks this node's etcd.
+    /// Connects to this node's etcd.
     pub fn local_member(&self) -> Result<Member<'_>, ProbeError> {
         self.member(&self.node.client_urls, Whose::Own)
     }
 
-    /// Asks a member at the first of its `urls` that works.
+    /// Connects to a member at the first of its `urls` that works.
     pub(super) fn member(&self, urls: &[String], whose: Whose) -> Result<Member<'_>, ProbeError> {
-        Member::of(self.dialer.member(urls, whose)?)
+        Member::probe(self.dialer.member(urls, whose)?)
     }
 
-    /// The client URL at which other nodes reach this one.
+    /// Returns the client URL at which other nodes reach this one. It prefers a URL on the host of
+    /// the peer URL.
     pub fn advertised_url(&self) -> Option<&String> {
-        let peer = self.node.peer_urls.first().and_then(|url| host_of(url));
-        self.node.client_urls.iter().max_by_key(|url| host_of(url) == peer)
+        let peer_host = self.node.peer_urls.first().and_then(|url| host_of(url));
+        self.node.client_urls.iter().max_by_key(|url| host_of(url) == peer_host)
     }
 
-    /// This node's advertised client URL, with another host.
+    /// Guesses the client URL of a member on `host` from this node's advertised URL. Returns `None`
+    /// if the result is one of this node's own URLs.
     pub fn client_url_at(&self, host: &str) -> Option<String> {
         let own = self.advertised_url()?;
         let url = own.replacen(&format!("//{}:", host_of(own)?), &format!("//{host}:"), 1);

@@ -1,4 +1,5 @@
-//! All that a node shows at one moment, as plain data. It holds no connection, so tests can record and generate it.
+//! Describes the state of a node at one moment, as plain data. An observation holds no connection,
+//! so tests can record and generate it.
 //!
 //! Recorded observations fix the serialised names, and have each pair of values as an array.
 
@@ -18,24 +19,26 @@ use super::{IgnoredDir, Journal};
 pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
 use crate::live::ProbeError;
 
-/// The result of a probe. One that failed is neither a yes nor a no.
+/// The result of a probe. A failed probe must count neither as a yes nor as a no.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Probed<T> {
     Known(T),
+    /// The probe has failed with this error.
     Unknown(String),
     /// The request does not depend on it.
     #[default]
     Skipped,
 }
 
+/// All that the planner knows about a node and its cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Observation {
-    /// In Unix seconds.
+    /// The time of the observation, in Unix seconds.
     pub now: i64,
     pub settings: NodeSettings,
     pub faults: Vec<Fault>,
-    /// Whether a stop keeps etcd or the kubelet from starting.
+    /// Whether a hold keeps etcd or the kubelet from starting.
     #[serde(rename = "is_held")]
     pub is_kept_stopped: bool,
     /// Whether manifests or units still wait for the end of a start.
@@ -49,7 +52,7 @@ pub struct Observation {
     #[serde(rename = "files")]
     pub file_diagnosis: Probed<FileDiagnosis>,
     pub served_db: ServedDb,
-    /// Only examined if the data dir lacks a file that the running etcd uses.
+    /// This is only filled in if the data dir lacks a file that the running etcd uses.
     pub rescue: Rescue,
     /// Whether this machine lacks every address under which the member list has this member.
     pub lacks_listed_address: bool,
@@ -63,6 +66,8 @@ pub struct Observation {
     /// The directories that may contain an old dir.
     #[serde(rename = "unlisted_dirs")]
     pub unlistable_dirs: Vec<PathBuf>,
+    /// This is set if etcd has bootstrapped its cluster on an empty data dir, and the WAL is still
+    /// in its first segment.
     #[serde(rename = "founding")]
     pub fresh_bootstrap: Option<Founding>,
     #[serde(rename = "log")]
@@ -71,7 +76,8 @@ pub struct Observation {
     pub last_exit: Option<ProcessExit>,
     #[serde(rename = "journal")]
     pub last_data_dir_swap: Option<Journal>,
-    /// Without one, the highest revision in those of other data dirs. The settings may have named one of them before.
+    /// If this data dir has no journal, the highest revision in the journals of other data dirs.
+    /// The settings may have named one of them before.
     pub earlier_revision: Option<i64>,
     #[serde(rename = "leftovers")]
     pub unfinished_swap: UnfinishedSwap,
@@ -83,15 +89,18 @@ pub struct Observation {
     #[serde(rename = "local")]
     pub local_etcd: Reply,
     pub peers: Vec<Peer>,
-    /// The answers of the members of this cluster: one round, or two if the first shows a difference.
+    /// The answers of the members of this cluster: one round, or two if the first shows a
+    /// difference.
     #[serde(rename = "rounds")]
     pub poll_rounds: Vec<Vec<PolledMember>>,
-    /// The client URLs of callers that name their members only to a user who signs in.
+    /// The client URLs of machines that have connected to this node, but show their member list
+    /// only to a user who signs in.
     #[serde(rename = "unidentified")]
     pub unidentified_peer_urls: Vec<String>,
     pub client: ClientEnvironment,
 }
 
+/// How this node's etcd is configured.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeSettings {
@@ -108,8 +117,9 @@ pub struct NodeSettings {
     #[serde(rename = "release")]
     pub etcd_version: Option<String>,
     pub quota_bytes: u64,
-    /// Whether it is the main store of an API server on this machine, and whether kubeadm made that.
+    /// Whether this etcd is the main store of an API server on this machine.
     pub serves_kubernetes: bool,
+    /// Whether it is that store, and kubeadm has written its manifest.
     pub is_kubeadm: bool,
 }
 
@@ -121,9 +131,9 @@ pub enum ServedDb {
     InDataDir,
     /// etcd has locked the db in its data dir, but that file stays behind the served revision.
     AheadOfFile,
-    /// The db can still be read through etcd's process.
+    /// The db was deleted, but can still be read through etcd's process.
     Deleted,
-    /// The same for a db that was moved, or that lies beneath a mount.
+    /// The db was moved or lies beneath a mount, but can be read through etcd's process.
     Hidden,
     /// etcd does not use the db in its data dir, and its process was not found.
     NotFound,
@@ -142,6 +152,7 @@ pub struct Rescue {
     pub is_data_dir_full: bool,
 }
 
+/// A directory in which a copy of the db can be saved.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Place {
     pub dir: PathBuf,
@@ -151,6 +162,7 @@ pub struct Place {
 /// One of several states that contradict each other, and the command that continues with it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Alternative {
+    /// A description of the data that the command keeps.
     pub keeps: String,
     pub command: String,
 }
@@ -159,8 +171,9 @@ pub struct Alternative {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Fault {
     pub kind: FaultKind,
-    /// With what a person must do, unless there is a `remedy` for a shell.
+    /// What is wrong. If there is no `remedy`, this also says what the user must do.
     pub cause: String,
+    /// A shell command that fixes the fault.
     pub remedy: Option<String>,
 }
 
@@ -188,12 +201,14 @@ pub enum FaultKind {
     BrokenControlPlaneManifest,
 }
 
+/// The result of checking this node's Kubernetes control plane.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ControlPlane {
     pub trouble: Option<ControlPlaneTrouble>,
     /// The highest revision that the API server has cached.
     pub revision: Option<i64>,
+    /// A message for each part that could not be checked.
     pub unchecked: Vec<String>,
 }
 
@@ -222,7 +237,7 @@ pub enum ControlPlaneTroubleKind {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FileDiagnosis {
-    /// What keeps etcd from starting on them, or from serving them rightly.
+    /// What keeps etcd from starting on the files, or from serving correct data.
     pub damage: Option<String>,
     /// Whether their content is right, even if an owner or a release keeps etcd from starting.
     #[serde(rename = "are_sound")]
@@ -234,10 +249,11 @@ pub struct FileDiagnosis {
     pub keys: Option<u64>,
 }
 
-/// What etcd has said in its last run.
+/// What the log of etcd's last run shows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EtcdLogFindings {
+    /// The fatal message, or else the last one.
     pub reason: String,
     /// Whether a leader has found that this member lacks entries.
     pub lacks_entries: bool,
@@ -245,6 +261,7 @@ pub struct EtcdLogFindings {
     pub rejected_setting: Option<RejectedSetting>,
 }
 
+/// A flag or value that etcd has rejected, and the file that contains it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(into = "(PathBuf, String)")]
 pub struct RejectedSetting {
@@ -252,7 +269,7 @@ pub struct RejectedSetting {
     pub setting: String,
 }
 
-/// What the command of an unfinished journal has left.
+/// What the command of an unfinished journal has left on disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UnfinishedSwap {
@@ -264,7 +281,7 @@ pub struct UnfinishedSwap {
     pub has_input_file_changed: bool,
 }
 
-/// The paths in the request.
+/// What is known about the paths in the request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InputFacts {
@@ -280,7 +297,7 @@ pub struct InputFacts {
     pub source_dir: Probed<ClusterRevision>,
     #[serde(rename = "has_member")]
     pub source_has_member_dir: bool,
-    /// Whether a rename cannot bring it into its place.
+    /// Whether that data dir must be copied, because a rename cannot move it into place.
     #[serde(rename = "must_copy")]
     pub must_copy_to_staging_dir: bool,
 }
@@ -305,13 +322,14 @@ pub struct ClientEnvironment {
     pub has_playbook: bool,
 }
 
+/// The status of a member, or why it gave none.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
     Status(Box<MemberStatus>),
     Silent(ProbeError),
 }
 
-/// What a member answers.
+/// What a member reports about itself and its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MemberStatus {
     pub url: String,
@@ -320,7 +338,7 @@ pub struct MemberStatus {
     pub revision: i64,
     /// Whether a majority has just confirmed its leader.
     pub has_leader: bool,
-    /// `None` if it tells these only to a user who signs in.
+    /// This is `None` if the member gives its status only to a user who signs in.
     pub details: Option<StatusDetails>,
     pub members: Option<Vec<ListedMember>>,
     pub keys: Option<u64>,
@@ -342,10 +360,11 @@ pub struct StatusDetails {
     pub raft: RaftProgress,
     #[serde(rename = "has_no_space")]
     pub has_nospace_alarm: bool,
-    /// The members that the alarm CORRUPT names. With the id 0, the leader could not tell which one differs.
+    /// The members that the alarm CORRUPT names. With the id 0, the leader could not tell which one
+    /// differs.
     #[serde(rename = "corrupt")]
     pub corrupt_alarm_members: Vec<MemberId>,
-    /// Only queried under an alarm.
+    /// The result of HashKV, which is only queried under an alarm.
     pub hash: Option<HashSinceCompaction>,
 }
 
@@ -372,7 +391,7 @@ pub struct PolledMember {
     pub revision_at_index: Option<Reading>,
     /// The ids in its member list, in ascending order.
     pub members: Option<Vec<MemberId>>,
-    /// Only a small db is hashed, up to the lowest revision in the round.
+    /// The hash up to the lowest revision in the round. Only a small db is hashed.
     pub hash: Option<KeyHash>,
 }
 
@@ -389,7 +408,7 @@ pub struct KeyHash {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMember {
     pub id: MemberId,
-    /// Or its peer URL, if it has never started.
+    /// Its name, or its peer URLs if it has never started.
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
@@ -409,14 +428,15 @@ pub struct Peer {
     /// Whether its peer port accepts a connection.
     pub is_listening: bool,
     pub reply: Reply,
+    /// The comparison of this node's current data with the peer's cluster.
     #[serde(rename = "comparison")]
     pub local_data_comparison: Probed<WriteComparison>,
-    /// The same for this node's old dirs.
+    /// The comparisons of this node's old dirs with the peer's cluster.
     #[serde(rename = "dirs", default)]
     pub old_dir_comparisons: Vec<DirComparison>,
 }
 
-/// Who has named a peer.
+/// How this node has learned of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerDiscovery {
     /// This node's etcd, data or settings list it as a voter.
@@ -429,19 +449,20 @@ pub enum PeerDiscovery {
     /// Another peer lists it.
     #[serde(rename = "Cluster")]
     PeerMemberList,
-    /// It has only called this node.
+    /// It has only connected to this node's peer port.
     #[serde(rename = "Caller")]
     IncomingConnection,
 }
 
-/// The history of an old dir beside that of a running cluster or of the next data.
+/// The comparison of an old dir with a running cluster, or with the new data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DirComparison {
     pub path: PathBuf,
     pub comparison: WriteComparison,
 }
 
-/// This node's history beside that of a running cluster.
+/// Which of the last writes in a local data dir a running cluster has. The new data of `--apply`
+/// can take the place of that cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WriteComparison {
@@ -456,14 +477,17 @@ pub struct WriteComparison {
     /// Whether the cluster certainly has one of its writes.
     #[serde(rename = "shares_writes")]
     pub cluster_has_some_local_write: bool,
-    /// The number of keys whose last write only this node has, and the first of them.
+    /// The number of keys whose last write only this node has.
     #[serde(rename = "lacking")]
     pub local_only_key_count: u64,
+    /// The first few of those keys.
     #[serde(rename = "keys")]
     pub local_only_keys: Vec<String>,
-    /// The number of keys for which a compaction hides that, and the first of them.
+    /// The number of keys for which that is unknown, usually because the cluster has compacted its
+    /// history.
     #[serde(rename = "hidden")]
     pub compacted_key_count: u64,
+    /// The first few of those keys.
     #[serde(rename = "hidden_keys")]
     pub compacted_keys: Vec<String>,
     /// Whether neither the db nor the log of this node shows a write.
@@ -483,10 +507,10 @@ pub enum ClusterOrigin {
     /// It was recovered from this node's cluster.
     #[serde(rename = "Recovered")]
     RecoveredFromLocalCluster,
-    /// Somebody chose to go back, after this node's last write.
+    /// It is a deliberate rollback, which was made after this node's last write.
     #[serde(rename = "Restored")]
     RestoredAfterLocalWrites,
-    /// Somebody chose to go back, but this node may have taken writes since.
+    /// It is a deliberate rollback, but this node may have taken writes since.
     #[serde(rename = "RestoredBefore")]
     RestoredMaybeBeforeLocalWrites,
     /// Its id does not show how it relates to this node's data.
@@ -548,6 +572,7 @@ impl Reply {
         if let Self::Status(status) = self { Some(status) } else { None }
     }
 
+    /// Returns the status if the member has a leader.
     pub fn status_if_serving(&self) -> Option<&MemberStatus> {
         self.status().filter(|status| status.has_leader)
     }
@@ -572,7 +597,8 @@ impl MemberStatus {
         Some(self.members.as_ref()?.iter().filter(|member| !member.is_learner).collect())
     }
 
-    /// Whether this cluster has that member. Ids alone do not tell: a first node that founds a cluster again gets its old ones.
+    /// Returns whether this cluster has that id and lists that member, or does not show its list.
+    /// The cluster id alone is not enough: a first node that bootstraps again gets its old ids.
     pub fn has_member(&self, cluster: Option<ClusterId>, member: Option<MemberId>) -> bool {
         cluster == Some(self.cluster)
             && self
@@ -581,21 +607,22 @@ impl MemberStatus {
                 .is_none_or(|members| members.iter().any(|listed| Some(listed.id) == member))
     }
 
-    /// Whether both count each other.
+    /// Returns whether both servers list each other as members, and are not duplicates.
     pub fn is_in_cluster_with(&self, other: &Self) -> bool {
         self.has_member(Some(other.cluster), Some(other.member))
             && other.has_member(Some(self.cluster), Some(self.member))
-            && !self.is_other_server_with_same_id(other)
+            && !self.is_duplicate_of(other)
     }
 
-    /// Whether both have the same id, but are different servers. Each server publishes its own name and client URLs.
-    pub fn is_other_server_with_same_id(&self, other: &Self) -> bool {
-        let Some(ours) = self.own_member_list_entry() else { return false };
-        let Some(theirs) = other.own_member_list_entry() else { return false };
+    /// Returns whether both have the same member id, but are different servers. Each server
+    /// publishes its own name and client URLs.
+    pub fn is_duplicate_of(&self, other: &Self) -> bool {
+        let Some(ours) = self.own_entry() else { return false };
+        let Some(theirs) = other.own_entry() else { return false };
         ours.id == theirs.id && (ours.name != theirs.name || ours.client_urls != theirs.client_urls)
     }
 
-    fn own_member_list_entry(&self) -> Option<&ListedMember> {
+    fn own_entry(&self) -> Option<&ListedMember> {
         self.members.as_ref()?.iter().find(|listed| listed.id == self.member)
     }
 }
@@ -605,7 +632,8 @@ impl PolledMember {
         self.members.is_some() && other.members.is_some() && self.members != other.members
     }
 
-    /// Hashes are comparable only between equal releases, and at equal compact revisions.
+    /// Returns whether the hashes are known to differ. They are comparable only between equal
+    /// releases, and at equal compact revisions.
     pub fn has_different_hash(&self, other: &Self) -> bool {
         let Some(ours) = &self.hash else { return false };
         let Some(theirs) = &other.hash else { return false };
@@ -615,6 +643,7 @@ impl PolledMember {
         are_comparable && ours.hash != theirs.hash
     }
 
+    /// Returns whether the revisions, the member lists or the hashes contradict each other.
     pub fn differs_from(&self, other: &Self) -> bool {
         self.revision_at_index
             .zip(other.revision_at_index)
@@ -629,7 +658,7 @@ impl Peer {
         self.is_listening || !self.reply.is_port_closed()
     }
 
-    /// Why it could not be asked, although it runs.
+    /// Returns why the peer could not be queried, although it runs.
     pub fn query_error(&self) -> Option<String> {
         if let Some(tls_error) = self.reply.certificate_error() {
             return Some(tls_error.to_owned());
@@ -642,7 +671,7 @@ impl Peer {
     }
 }
 
-/// The name of a voter. One that has never started has none, and is known by its peer URL.
+/// Returns the name of a voter, or its peer URL if it has never started and so has none.
 pub fn name_of(voter: &Voter) -> String {
     let is_unnamed = voter.id.is_some_and(|id| voter.name == id.to_string());
     match voter.peer_urls.first() {
@@ -651,12 +680,12 @@ pub fn name_of(voter: &Voter) -> String {
     }
 }
 
-/// Whether two lists of URLs have one in common.
+/// Returns whether two lists of URLs have one in common.
 pub fn have_common_url(one: &[String], other: &[String]) -> bool {
     one.iter().any(|url| other.contains(url))
 }
 
-/// The host in a URL, with the brackets of an IPv6 address.
+/// Returns the host in a URL, with the brackets of an IPv6 address.
 pub fn host_of(url: &str) -> Option<&str> {
     HostPort::of_url(url).map(|address| address.host)
 }

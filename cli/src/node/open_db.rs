@@ -1,5 +1,5 @@
-//! Copies the db that the running etcd uses outside its data dir. The kernel frees a deleted db when
-//! etcd exits, and nothing leads to one beneath a mount.
+//! Copies the db that the running etcd uses outside its data dir. The kernel frees a deleted db
+//! when etcd exits, and nothing leads to one beneath a mount.
 
 use std::{
     fs::{self, File},
@@ -15,10 +15,11 @@ use etcdsnap_engine::internal::{
 };
 
 use super::{
-    files::{doing, inside, private_directory, rename},
+    files::{ensure_private_dir, error_context, path_in, rename},
     plan::DbCopy,
 };
 
+/// An open handle to the db that etcd uses, which keeps the file readable after etcd has exited.
 pub(super) struct OpenDb {
     original: File,
     copy: File,
@@ -32,26 +33,27 @@ impl OpenDb {
             .detached_db()
             .context("cannot copy the db that etcd was using, because etcd has closed the file")?;
         let link = &detached.link;
-        let original = File::open(link).with_context(doing("open", link))?;
+        let original = File::open(link).with_context(error_context("open", link))?;
 
-        private_directory(parent(&planned.path), node.owner)?;
+        ensure_private_dir(parent(&planned.path), node.owner)?;
         let path = planned.on_other_disk.as_ref().unwrap_or(&planned.path);
         let stage = Stage::file(path)?;
         let mut db = Self { original, copy: stage.handle().try_clone()?, copy_path: path.clone() };
-        db.overwrite_copy().with_context(doing("write", path))?;
+        db.overwrite_copy().with_context(error_context("write", path))?;
         stage.commit_new()?;
 
         if planned.on_other_disk.is_some() {
             let linked = path.canonicalize().and_then(|copy| symlink(copy, &planned.path));
-            linked.with_context(doing("create", &planned.path))?;
+            linked.with_context(error_context("create", &planned.path))?;
             sync_directory(parent(&planned.path))?;
         }
         Ok(db)
     }
 
-    /// The first copy may be inconsistent, and lacks etcd's last commits.
+    /// Copies the db again, because the first copy may be inconsistent, and lacks etcd's last
+    /// commits.
     pub fn copy_after_stop(mut self) -> Result<()> {
-        self.overwrite_copy().with_context(doing("write", &self.copy_path))
+        self.overwrite_copy().with_context(error_context("write", &self.copy_path))
     }
 
     fn overwrite_copy(&mut self) -> io::Result<()> {
@@ -62,13 +64,14 @@ impl OpenDb {
     }
 }
 
-/// Moves the copy of this command, and those of earlier stops, to the rest of the old data.
+/// Moves the db copies in the data dir to the rest of the old data. `own` is the copy that this
+/// command has made, and the others are from earlier stops.
 pub(super) fn move_copies_aside(node: &Node, own: Option<&DbCopy>, aside_dir: &Path) -> Result<()> {
     let entries = fs::read_dir(&node.data_dir).into_iter().flatten().flatten();
-    for copy in entries.map(|entry| entry.path()).filter(|path| DbCopy::is_named_like_one(path)) {
-        private_directory(aside_dir, None)?;
+    for copy in entries.map(|entry| entry.path()).filter(|path| DbCopy::has_copy_name(path)) {
+        ensure_private_dir(aside_dir, None)?;
         let is_own = own.is_some_and(|own| own.path == copy);
-        let target = if is_own { aside_dir.join("deleted.db") } else { inside(aside_dir, &copy) };
+        let target = if is_own { aside_dir.join("deleted.db") } else { path_in(aside_dir, &copy) };
         rename(&copy, &target)?;
     }
     Ok(())

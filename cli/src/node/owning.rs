@@ -1,5 +1,6 @@
-//! Gives files to etcd's user. That user can put a link anywhere in its own directories, at any moment. So root changes only files
-//! that it has opened, and follows a link of that user only to what the user already owns.
+//! Gives files to etcd's user. That user can put a link anywhere in its own directories, at any
+//! moment. So root changes only files that it has opened, and follows a link of that user only to
+//! what the user already owns.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -22,49 +23,55 @@ use rustix::{
 };
 
 /// The kernel's limit for the links in one path.
-const MOST_LINKS: u32 = 40;
-/// A named pipe must not block us.
-const READ: OFlags = OFlags::NONBLOCK.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
+const MAX_SYMLINKS: u32 = 40;
+/// Opens for reading, without blocking on a named pipe.
+const READ_FLAGS: OFlags = OFlags::NONBLOCK.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
 
-/// Opens a file or directory that `owner` is going to get, or get a copy of.
+/// Opens a file or directory that `owner` is going to get, or get a copy of. Fails if a link of
+/// that user leads to somebody else's file.
 pub(super) fn open(path: &Path, owner: Option<Owner>) -> Result<File> {
     let Some(user) = owner.map(|it| it.uid).filter(|uid| *uid != 0) else {
         return Ok(File::open(path)?);
     };
-    let root = openat(CWD, "/", READ, Mode::empty())?.into();
-    Walk { user, links: 0 }.open(root, &std::path::absolute(path)?)
+    let root = openat(CWD, "/", READ_FLAGS, Mode::empty())?.into();
+    PathResolver { user, links_followed: 0 }.open(root, &std::path::absolute(path)?)
 }
 
-/// Resolves a path one name at a time.
-struct Walk {
+/// Resolves a path one component at a time, so that it can check the owner of each link.
+struct PathResolver {
+    /// The uid of etcd's user.
     user: u32,
-    links: u32,
+    links_followed: u32,
 }
 
-impl Walk {
+impl PathResolver {
     fn open(&mut self, directory: File, path: &Path) -> Result<File> {
-        path.iter().try_fold(directory, |directory, name| self.step(directory, name))
+        path.iter().try_fold(directory, |directory, name| self.open_component(directory, name))
     }
 
-    fn step(&mut self, directory: File, name: &OsStr) -> Result<File> {
-        match openat(&directory, name, READ | OFlags::NOFOLLOW, Mode::empty()) {
+    /// Opens `name` in `directory`. A symlink that the user may have created is only followed to a
+    /// file that the user owns.
+    fn open_component(&mut self, directory: File, name: &OsStr) -> Result<File> {
+        match openat(&directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
             Err(Errno::LOOP) => {}
-            opened => return unless_planted(opened?.into(), &directory, name, self.user),
+            opened => return reject_planted_link(opened?.into(), &directory, name, self.user),
         }
-        self.links += 1;
-        ensure!(self.links <= MOST_LINKS, Errno::LOOP);
+
+        self.links_followed += 1;
+        ensure!(self.links_followed <= MAX_SYMLINKS, Errno::LOOP);
         let link = File::from(openat(
             &directory,
             name,
             OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
             Mode::empty(),
         )?);
-        let is_users =
+        let is_users_link =
             link.metadata()?.uid() == self.user && may_write(&directory.metadata()?, self.user);
+
         let target = OsString::from_vec(readlinkat(&link, "", Vec::new())?.into_bytes());
         let opened = self.open(directory, target.as_ref())?;
         ensure!(
-            !is_users || opened.metadata()?.uid() == self.user,
+            !is_users_link || opened.metadata()?.uid() == self.user,
             "the etcd user owns the link {}, but not its target {}. If you created the link, change its owner to root with `chown -h`. Otherwise, remove the link",
             name.display(),
             target.display()
@@ -73,14 +80,17 @@ impl Walk {
     }
 }
 
+/// Returns whether `user` owns `directory`, or it is writable by its group or by everybody.
 fn may_write(directory: &Metadata, user: u32) -> bool {
     directory.uid() == user || directory.mode() & 0o022 != 0
 }
 
-/// Refuses a hard link to somebody else's `file` that the `user` may have put into `directory`.
-fn unless_planted(file: File, directory: &File, name: &OsStr, user: u32) -> Result<File> {
-    let found = file.metadata()?;
-    let is_foreign_link = user != 0 && !found.is_dir() && found.nlink() > 1 && found.uid() != user;
+/// Returns `file`, unless it is a hard link to somebody else's file that `user` may have put into
+/// `directory`.
+fn reject_planted_link(file: File, directory: &File, name: &OsStr, user: u32) -> Result<File> {
+    let metadata = file.metadata()?;
+    let is_foreign_link =
+        user != 0 && !metadata.is_dir() && metadata.nlink() > 1 && metadata.uid() != user;
     ensure!(
         !is_foreign_link || !may_write(&directory.metadata()?, user),
         "{} is a hard link to a file owned by another user. If the file contains etcd data, change its owner to the etcd user with `chown`. Otherwise, remove the link",
@@ -89,12 +99,13 @@ fn unless_planted(file: File, directory: &File, name: &OsStr, user: u32) -> Resu
     Ok(file)
 }
 
-/// Gives all below `path` to `owner`, and syncs it: the user's `rsync` has not. Links keep their owner, who vouches for them.
+/// Gives the tree at `path` to `owner`, and syncs it, which a copy by `rsync` has not done.
+/// Symlinks keep their owner, because that decides whether [`open`] trusts them.
 pub(super) fn hand_over(path: &Path, owner: Option<Owner>) -> Result<()> {
-    hand_over_open(&open(path, owner)?, owner)
+    hand_over_tree(&open(path, owner)?, owner)
 }
 
-fn hand_over_open(file: &File, owner: Option<Owner>) -> Result<()> {
+fn hand_over_tree(file: &File, owner: Option<Owner>) -> Result<()> {
     if file.metadata()?.is_dir() {
         for entry in Dir::read_from(file)? {
             let entry = entry?;
@@ -102,38 +113,44 @@ fn hand_over_open(file: &File, owner: Option<Owner>) -> Result<()> {
             let kind =
                 FileType::from_raw_mode(statat(file, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode);
             if name != "." && name != ".." && (kind.is_dir() || kind.is_file()) {
-                let inner = openat(file, name, READ | OFlags::NOFOLLOW, Mode::empty())?.into();
-                hand_over_open(
-                    &unless_planted(inner, file, name, owner.map_or(0, |it| it.uid))?,
+                let child =
+                    openat(file, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty())?.into();
+                hand_over_tree(
+                    &reject_planted_link(child, file, name, owner.map_or(0, |it| it.uid))?,
                     owner,
                 )?;
             }
         }
     }
-    give(file, owner)
+    chown_and_sync(file, owner)
 }
 
 /// Gives a directory to `owner`, but not its content.
 pub(super) fn hand_over_directory(path: &Path, owner: Owner) -> Result<()> {
     let directory = open(path, Some(owner))?;
     if directory.metadata()?.uid() != owner.uid {
-        give(&directory, Some(owner))?;
+        chown_and_sync(&directory, Some(owner))?;
     }
     Ok(())
 }
 
 /// Creates a directory with exactly this `mode`, whatever root's umask is.
 pub(super) fn create_directory(path: &Path, mode: u32, owner: Option<Owner>) -> Result<()> {
-    let (above, name) = (open(parent(path), owner)?, path.file_name().context("it has no name")?);
-    mkdirat(&above, name, mode.into())?;
-    let directory =
-        openat(&above, name, READ | OFlags::NOFOLLOW | OFlags::DIRECTORY, Mode::empty())?;
+    let (parent_dir, name) =
+        (open(parent(path), owner)?, path.file_name().context("it has no name")?);
+    mkdirat(&parent_dir, name, mode.into())?;
+    let directory = openat(
+        &parent_dir,
+        name,
+        READ_FLAGS | OFlags::NOFOLLOW | OFlags::DIRECTORY,
+        Mode::empty(),
+    )?;
     fchmod(&directory, mode.into())?;
-    give(&directory.into(), owner)?;
-    Ok(fsync(above)?)
+    chown_and_sync(&directory.into(), owner)?;
+    Ok(fsync(parent_dir)?)
 }
 
-fn give(file: &File, owner: Option<Owner>) -> Result<()> {
+fn chown_and_sync(file: &File, owner: Option<Owner>) -> Result<()> {
     if let Some(Owner { uid, gid }) = owner {
         fchown(file, Some(uid), Some(gid))?;
     }

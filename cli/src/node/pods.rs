@@ -1,7 +1,7 @@
-//! The static pods of the control plane: their containers, and their manifests.
+//! Inspects and stops the containers of the control plane's static pods, and moves their manifests.
 //!
-//! It speaks the CRI itself, because kubeadm's packages do not always bring crictl. Source of the fields: `runtime/v1/api.proto` of
-//! k8s.io/cri-api.
+//! This module speaks the CRI itself, because kubeadm's packages do not always include crictl. The
+//! messages have the fields of `runtime/v1/api.proto` in k8s.io/cri-api.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -22,15 +22,15 @@ use etcdsnap_engine::{
 use prost::Message;
 
 use super::{
-    files::{self, inside},
+    files::{self, path_in},
     process_exit::ProcessExit,
 };
 use crate::live::{Dialer, Remote};
 
 /// How long etcd may take to close its db. Its WAL has every acknowledged write in any case.
 const GRACE_SECONDS: i64 = 10;
-const RUNNING: i32 = 1;
-const EXITED: i32 = 2;
+const CONTAINER_RUNNING: i32 = 1;
+const CONTAINER_EXITED: i32 = 2;
 
 #[derive(Message)]
 struct Sandboxes {
@@ -68,7 +68,7 @@ pub struct Container {
 
 impl Container {
     pub fn runs(&self) -> bool {
-        self.state == RUNNING
+        self.state == CONTAINER_RUNNING
     }
 
     pub fn created(&self) -> Time {
@@ -76,9 +76,9 @@ impl Container {
     }
 }
 
-/// The request for a stop, and without a timeout that for a status.
+/// A `StopContainerRequest`, or with a timeout of 0 also a `ContainerStatusRequest`.
 #[derive(Message)]
-struct OfContainer {
+struct ContainerRequest {
     #[prost(string, tag = "1")]
     id: String,
     #[prost(int64, tag = "2")]
@@ -86,13 +86,13 @@ struct OfContainer {
 }
 
 #[derive(Message)]
-struct StatusAnswer {
+struct ContainerStatusResponse {
     #[prost(message, optional, tag = "1")]
-    status: Option<Status>,
+    status: Option<ContainerStatus>,
 }
 
 #[derive(Message)]
-struct Status {
+struct ContainerStatus {
     #[prost(int32, tag = "7")]
     exit_code: i32,
     #[prost(string, tag = "10")]
@@ -104,15 +104,15 @@ struct Status {
 }
 
 #[derive(Message)]
-struct ImageName {
+struct ImageSpec {
     #[prost(string, tag = "1")]
     name: String,
 }
 
 #[derive(Message)]
-struct OfImage {
+struct ImageStatusRequest {
     #[prost(message, optional, tag = "1")]
-    image: Option<ImageName>,
+    image: Option<ImageSpec>,
 }
 
 /// A connection to the container runtime.
@@ -123,16 +123,16 @@ pub struct Pods<'h> {
 
 impl<'h> Pods<'h> {
     pub fn connect(dialer: &'h Dialer, kubelet: &'h Kubelet) -> Result<Self> {
-        let silent = || {
+        let no_answer = || {
             format!(
                 "the container runtime does not answer at {} (make sure that it is running)",
                 kubelet.runtime
             )
         };
-        Ok(Self { runtime: dialer.socket(&kubelet.runtime).with_context(silent)?, kubelet })
+        Ok(Self { runtime: dialer.socket(&kubelet.runtime).with_context(no_answer)?, kubelet })
     }
 
-    /// The containers of the control plane with the names of their pods, the oldest first.
+    /// Lists the containers of the control plane with the names of their pods, the oldest first.
     pub fn containers(&self) -> Result<Vec<(&'h str, Container)>> {
         let Containers { mut items } =
             self.runtime.ask("/runtime.v1.RuntimeService/ListContainers", Nothing {})?;
@@ -141,7 +141,7 @@ impl<'h> Pods<'h> {
         items.sort_by_key(|container| container.created_at);
         let named = items.into_iter().filter_map(|container| {
             let sandbox = sandboxes.items.iter().find(|it| it.id == container.sandbox)?;
-            // A workload may have any name.
+            // Only static pods count, because a workload may have the same name.
             sandbox.annotations.get("kubernetes.io/config.source").filter(|it| *it == "file")?;
             Some((
                 self.kubelet.control_plane_pod(sandbox.labels.get("io.kubernetes.pod.name")?)?,
@@ -151,13 +151,14 @@ impl<'h> Pods<'h> {
         Ok(named.collect())
     }
 
-    /// Stops etcd's clients, and `with_etcd` then that too. Returns the names of the pods that ran.
+    /// Stops etcd's clients, and then etcd itself if `with_etcd` is set. Returns the names of the
+    /// pods that were running.
     pub fn stop(&self, with_etcd: bool) -> Result<BTreeSet<&'h str>> {
-        const ROUNDS: usize = 10;
+        const MAX_ROUNDS: usize = 10;
         let is_etcd = |name: &str| self.kubelet.etcd.as_ref().is_some_and(|pod| pod.name == name);
         let mut stopped = BTreeSet::new();
         // The runtime may still finish a start that the kubelet had asked for.
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let mut running = self.containers()?;
             running.retain(|(name, container)| container.runs() && (with_etcd || !is_etcd(name)));
             if running.is_empty() {
@@ -165,8 +166,9 @@ impl<'h> Pods<'h> {
             }
             running.sort_by_key(|(name, _)| is_etcd(name));
             for (name, Container { id, .. }) in running {
-                // The others keep no data, and an API server would wait a minute for its watchers.
-                let request = OfContainer {
+                // Only etcd gets a grace period. Its clients keep no data, and an API server would
+                // wait a minute for its watchers.
+                let request = ContainerRequest {
                     id,
                     timeout_seconds: if is_etcd(name) { GRACE_SECONDS } else { 0 },
                 };
@@ -183,43 +185,46 @@ impl<'h> Pods<'h> {
         )
     }
 
-    /// How a container has failed, if it has. An init container ends without an error.
+    /// Returns how a container has failed, if it has. An exit with code 0, as of an init container,
+    /// is no failure.
     pub fn failure_of(&self, container: &Container) -> Option<ProcessExit> {
-        let status = self.status(container).ok().filter(|_| container.state == EXITED)?;
+        let status = self.status(container).ok().filter(|_| container.state == CONTAINER_EXITED)?;
         ProcessExit::of_container(status.exit_code, &status.reason)
     }
 
-    /// Whether the runtime says that it does not have the image `name`.
+    /// Returns whether the runtime says that it does not have the image `name`.
     pub fn lacks_image(&self, name: &str) -> bool {
-        let request = OfImage { image: Some(ImageName { name: name.to_owned() }) };
-        // The answer has the same form, with the id in place of the name.
+        let request = ImageStatusRequest { image: Some(ImageSpec { name: name.to_owned() }) };
+        // The response has the same layout as the request, with the id in place of the name.
         let answer = self.runtime.ask("/runtime.v1.ImageService/ImageStatus", request);
-        matches!(answer, Ok(OfImage { image: None }))
+        matches!(answer, Ok(ImageStatusRequest { image: None }))
     }
 
-    fn status(&self, container: &Container) -> Result<Status> {
-        let request = OfContainer { id: container.id.clone(), timeout_seconds: 0 };
-        let StatusAnswer { status } =
+    fn status(&self, container: &Container) -> Result<ContainerStatus> {
+        let request = ContainerRequest { id: container.id.clone(), timeout_seconds: 0 };
+        let ContainerStatusResponse { status } =
             self.runtime.ask("/runtime.v1.RuntimeService/ContainerStatus", request)?;
         status.context("the container runtime did not return a status")
     }
 
-    /// The end of a container's log, and why the runtime could not start it.
+    /// Returns the end of a container's log, followed by the runtime's message if it could not
+    /// start the container.
     pub fn log(&self, container: &Container) -> Result<String> {
-        const END_BYTES: u64 = 256 << 10;
-        let Status { message, log_path, .. } = self.status(container)?;
-        let mut end = Vec::new();
+        const TAIL_BYTES: u64 = 256 << 10;
+        let ContainerStatus { message, log_path, .. } = self.status(container)?;
+        let mut tail = Vec::new();
         let read = File::open(&log_path).and_then(|mut file| {
-            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(END_BYTES)))?;
-            file.take(END_BYTES).read_to_end(&mut end)
+            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
+            file.take(TAIL_BYTES).read_to_end(&mut tail)
         });
         if message.is_empty() {
             read.context(log_path)?;
         }
+
         // Each line begins with a time, a stream and a tag. Docker writes JSON instead.
-        let end = String::from_utf8_lossy(&end);
+        let tail = String::from_utf8_lossy(&tail);
         let lines =
-            end.lines().filter_map(|line| match serde_json::from_str::<serde_json::Value>(line) {
+            tail.lines().filter_map(|line| match serde_json::from_str::<serde_json::Value>(line) {
                 Ok(fields) => fields["log"].as_str().map(|it| it.trim_end().to_owned()),
                 Err(_) => line.splitn(4, ' ').nth(3).map(str::to_owned),
             });
@@ -227,23 +232,24 @@ impl<'h> Pods<'h> {
     }
 }
 
-/// Hides the manifests of etcd's clients from the kubelet. Puts etcd's own manifest back if somebody has moved it.
+/// Hides the manifests of etcd's clients from the kubelet. Puts etcd's own manifest back if
+/// somebody has moved it.
 pub fn withhold_clients(kubelet: &Kubelet) -> Result<()> {
     let clients = kubelet.clients.iter().map(|pod| (pod, &kubelet.waiting));
     for (pod, directory) in clients.chain(kubelet.etcd.iter().map(|pod| (pod, &kubelet.manifests)))
     {
         if parent(&pod.file) != directory && pod.file.exists() {
-            files::private_directory(directory, None)?;
+            files::ensure_private_dir(directory, None)?;
             files::move_into(&pod.file, directory, None)?;
         }
     }
     Ok(())
 }
 
-/// Gives the kubelet the manifest of `pod`, unless it has one.
+/// Moves the manifest of `pod` back into the kubelet's manifest directory, unless it is there.
 pub fn release(kubelet: &Kubelet, pod: &StaticPod) -> Result<()> {
-    let waiting = inside(&kubelet.waiting, &pod.file);
-    if !inside(&kubelet.manifests, &pod.file).exists() {
+    let waiting = path_in(&kubelet.waiting, &pod.file);
+    if !path_in(&kubelet.manifests, &pod.file).exists() {
         files::move_into(
             if waiting.exists() { &waiting } else { &pod.file },
             &kubelet.manifests,

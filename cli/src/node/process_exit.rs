@@ -1,4 +1,4 @@
-//! How a process has failed, according to systemd or the container runtime.
+//! Finds out how a process has failed, according to systemd or the container runtime.
 
 use std::fmt;
 
@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::output;
 
+/// The way in which a process has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessExit {
     Code(i32),
@@ -21,7 +22,8 @@ pub enum ProcessExit {
 }
 
 impl ProcessExit {
-    /// Returns `None` for a container that has succeeded.
+    /// Interprets the exit code of a container, which is 128 + N after signal N. Returns `None` if
+    /// the container has succeeded.
     pub(super) fn of_container(exit_code: i32, reason: &str) -> Option<Self> {
         Some(match exit_code {
             _ if reason == "OOMKilled" => Self::OutOfMemory,
@@ -38,8 +40,8 @@ impl ProcessExit {
                 return Self::of_unit_result(result.trim_matches(['\'', '.']));
             }
 
-            let (which, details) = line.split_once(" process exited, code=")?;
-            if which.ends_with("Control") {
+            let (process, details) = line.split_once(" process exited, code=")?;
+            if process.ends_with("Control") {
                 return Some(Self::OtherCommand(String::new()));
             }
             let (code, status) = details.split_once(", status=")?;
@@ -52,7 +54,7 @@ impl ProcessExit {
     }
 
     /// Finds the command that has failed in the `ExecStartPre` property of a unit.
-    pub(super) fn of_commands_before_start(property: &str) -> Option<Self> {
+    pub(super) fn of_exec_start_pre(property: &str) -> Option<Self> {
         property.lines().find_map(|command| {
             let field = |name: &str| command.split(" ; ").find_map(|it| it.strip_prefix(name));
             let has_failed = field("ignore_errors=")? == "no"
@@ -71,13 +73,13 @@ impl ProcessExit {
         }
     }
 
-    /// If so, the log of the process does not show the cause.
+    /// Returns whether the process did not exit by itself, so that its log does not show the cause.
     pub fn was_killed(&self) -> bool {
         !matches!(self, Self::Code(_))
     }
 }
 
-/// The rest of a sentence that begins with the process.
+/// Formats the rest of a sentence that begins with the name of the process.
 impl fmt::Display for ProcessExit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
@@ -133,7 +135,7 @@ mod tests {
             + &command("/bin/test -d /data", "code=exited ; status=1")
             + &command("/bin/later", "code=(null) ; status=0/0");
         let failed = ProcessExit::OtherCommand("/bin/test -d /data".into());
-        assert_eq!(ProcessExit::of_commands_before_start(&property), Some(failed));
+        assert_eq!(ProcessExit::of_exec_start_pre(&property), Some(failed));
 
         let journal = "etcd.service: Control process exited, code=exited, status=1/FAILURE";
         let unnamed = ProcessExit::OtherCommand(String::new());

@@ -9,9 +9,10 @@ use super::{Host, Observation, files, observation::Alternative, plan::RESCUED_SN
 use crate::request::Request;
 
 const FILE: &str = "/run/etcdsnap-refusal.json";
-/// The user may have fixed the cause in a way that no observation shows.
+/// A refusal expires, because the user may have fixed the cause in a way that no observation shows.
 const REMEMBERED_SECONDS: i64 = 600;
 
+/// The refusal of the last `--apply`, as it is stored in `/run`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LastRefusal {
     /// The command, its inputs, and the flags that select the data.
@@ -24,16 +25,17 @@ pub struct LastRefusal {
     /// The commands among which only the user can choose.
     #[serde(default)]
     pub choices: Vec<Alternative>,
-    /// In Unix seconds.
+    /// When the command was refused, in Unix seconds.
     pub time: i64,
-    /// The refusal holds only while this stays the same.
+    /// A summary of the node's data and the inputs. The refusal holds only while it stays the same.
     pub situation: String,
 }
 
 impl LastRefusal {
+    /// Records that the request of `host` was refused, unless it is a dry run.
     pub fn store(
         host: &Host<'_>,
-        seen: &Observation,
+        observation: &Observation,
         message: String,
         next: Option<String>,
         choices: Vec<Alternative>,
@@ -43,29 +45,32 @@ impl LastRefusal {
         }
 
         let words = host.request.command_line.identity();
-        let situation = describe_situation(seen, &words);
+        let situation = describe_situation(observation, &words);
         let refusal = Self {
             command_words: words,
             message,
             suggested_command: next,
             choices,
-            time: seen.now,
+            time: observation.now,
             situation,
         };
 
-        // Without the file, `doctor` only repeats itself.
+        // A failed write is ignored, because `doctor` then only repeats its advice.
         let text = serde_json::json!(refusal).to_string();
         let _unstored = files::write(FILE.as_ref(), text.as_bytes(), 0o600);
     }
 
-    pub(super) fn load(seen: &Observation) -> Option<Self> {
+    /// Returns the stored refusal if the situation is unchanged. One that offers choices does not
+    /// expire.
+    pub(super) fn load(observation: &Observation) -> Option<Self> {
         let last: Self = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
-        let may_hold = seen.now - last.time < REMEMBERED_SECONDS || !last.choices.is_empty();
-        (may_hold && last.situation == describe_situation(seen, &last.command_words))
+        let may_hold = observation.now - last.time < REMEMBERED_SECONDS || !last.choices.is_empty();
+        (may_hold && last.situation == describe_situation(observation, &last.command_words))
             .then_some(last)
     }
 
-    /// Whether `advised` is the refused command. Its placeholder BACKUP stands for any path.
+    /// Returns whether `advised` is the refused command. Its placeholder BACKUP stands for any
+    /// path.
     pub fn is_of(&self, advised: &Request) -> bool {
         let matches = |(advised, typed): (&String, &String)| match advised.as_str() {
             "BACKUP" => !typed.starts_with("--"),
@@ -79,19 +84,20 @@ impl LastRefusal {
 }
 
 /// Describes the node's data, and the input files among `words`.
-fn describe_situation(seen: &Observation, words: &[String]) -> String {
+fn describe_situation(observation: &Observation, words: &[String]) -> String {
     let paths = words.iter().map(Path::new).filter(|path| path.is_absolute());
     let input_times =
         Vec::from_iter(paths.filter_map(|path| path.metadata().ok()?.modified().ok()));
-    let old_dirs = Vec::from_iter(seen.old_dirs_not_ignored_by_user().map(|dir| &dir.path));
+    let old_dirs = Vec::from_iter(observation.relevant_old_dirs().map(|dir| &dir.path));
 
     // The revision of a serving member grows all the time.
-    let revision = seen.data.revision.filter(|_| seen.local_etcd.status_if_serving().is_none());
-    let data_dir = seen.settings.data_dir.display();
-    let cluster = seen.data.cluster;
+    let revision =
+        observation.data.revision.filter(|_| observation.local_etcd.status_if_serving().is_none());
+    let data_dir = observation.settings.data_dir.display();
+    let cluster = observation.data.cluster;
 
     // The user may have deleted the keys whose loss was the reason for the refusal.
-    let has_writes_since_bootstrap = seen.bootstrap_with_client_writes().is_some();
+    let has_writes_since_bootstrap = observation.bootstrap_with_client_writes().is_some();
 
     format!(
         "{data_dir} {cluster:?} {revision:?} {has_writes_since_bootstrap} {old_dirs:?} {input_times:?}"

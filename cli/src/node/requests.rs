@@ -1,4 +1,5 @@
-//! Turns a command line into the typed request that the planner reads, and builds the command lines that it prints.
+//! Turns a command line into the typed request that the planner reads, and builds the command lines
+//! that it prints.
 
 use std::path::{PathBuf, absolute};
 
@@ -33,12 +34,13 @@ pub struct NodeRequest {
     /// Whether a flag selects an earlier state than the newest, or only some keys.
     pub selects_past_or_partial_state: bool,
     pub endpoints: Vec<String>,
-    /// The members that a rejoin removes too.
+    /// The names or ids from `--replace`, whose members a rejoin removes too.
     pub replaced: Vec<String>,
+    /// The data dir that `node start --from` installs.
     pub from: Option<PathBuf>,
     pub from_wal: Option<PathBuf>,
     pub dir_for_old_data: Option<PathBuf>,
-    /// The name of the user of etcd.
+    /// The name of the etcd user from `--user`, without its password.
     pub user: Option<String>,
     /// The command line, only for printing and for journals.
     pub command_line: Request,
@@ -60,7 +62,8 @@ impl From<Request> for NodeRequest {
             "recover" => Verb::Recover,
             _ => Verb::Doctor,
         };
-        let selecting = ["--rev", "--at", "--before", "--to", "--keep-prefix", "--drop-prefix"];
+        let selection_flags =
+            ["--rev", "--at", "--before", "--to", "--keep-prefix", "--drop-prefix"];
         let endpoints = line.values("--endpoints");
         let endpoints = endpoints.iter().flat_map(|list| list.split(',')).map(str::trim);
         let user = line.values("--user").pop();
@@ -71,7 +74,7 @@ impl From<Request> for NodeRequest {
             skips_prompt: line.has("--yes"),
             accepts_loss: line.has("--accept-loss"),
             are_others_stopped: line.has("--others-stopped"),
-            selects_past_or_partial_state: selecting.iter().any(|flag| line.has(flag)),
+            selects_past_or_partial_state: selection_flags.iter().any(|flag| line.has(flag)),
             endpoints: endpoints.map(str::to_owned).collect(),
             replaced: line.values("--replace"),
             from,
@@ -84,39 +87,41 @@ impl From<Request> for NodeRequest {
 }
 
 impl NodeRequest {
-    /// Another `command` for the same etcd, with the same connection.
+    /// Builds another `command` for the same etcd, with the same connection flags.
     pub fn with_command(&self, command: &str) -> Request {
         self.command_line.with_command(command)
     }
 
-    /// The same command for a person to type, who then answers its question.
+    /// Returns the same command without `--yes` and `--write-out`, for a person who answers its
+    /// prompt.
     pub fn as_interactive_command(&self) -> Request {
         self.command_line.clone().without(&["--yes", "--write-out"])
     }
 }
 
+/// What a flag is for, which decides whether journals and suggested commands keep it.
 #[derive(PartialEq, Eq)]
-enum Role {
-    /// It says which data the node gets.
-    Selects,
-    /// It names the etcd, or how to ask it. Every next command needs it.
-    Reaches,
-    /// It is meant for this run alone.
-    Once,
-    /// The same work needs it again.
-    Repeats,
+enum FlagRole {
+    /// The flag says which data the node gets.
+    SelectsData,
+    /// The flag names the etcd, or says how to connect to it. Every suggested command needs it.
+    ReachesEtcd,
+    /// The flag is meant for this run alone.
+    ThisRunOnly,
+    /// A command that resumes the same work needs the flag again.
+    NeededToResume,
 }
 
-fn role(flag: &Flag) -> Role {
+fn role(flag: &Flag) -> FlagRole {
     match flag.name.trim_start_matches('-') {
         "apply" | "rev" | "at" | "before" | "to" | "commit" | "entry" | "keep-prefix"
         | "drop-prefix" | "orphan-leases" | "for-etcd" | "bump-revision" | "restored-with-bump"
         | "node-files" | "salvage" | "no-wal" | "from-wal" | "disable-auth"
-        | "cancel-downgrade" | "from" | "aside" => Role::Selects,
-        "manifest" | "unit" => Role::Reaches,
-        _ if Connection::has_flag(&flag.name) => Role::Reaches,
-        "yes" | "dry-run" | "write-out" | "quiet" | "progress" | "verbose" => Role::Once,
-        _ => Role::Repeats,
+        | "cancel-downgrade" | "from" | "aside" => FlagRole::SelectsData,
+        "manifest" | "unit" => FlagRole::ReachesEtcd,
+        _ if Connection::has_flag(&flag.name) => FlagRole::ReachesEtcd,
+        "yes" | "dry-run" | "write-out" | "quiet" | "progress" | "verbose" => FlagRole::ThisRunOnly,
+        _ => FlagRole::NeededToResume,
     }
 }
 
@@ -133,15 +138,16 @@ impl Request {
         self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref().map(PathBuf::from)
     }
 
+    /// Puts `flag` first, without a value, and removes its other occurrences.
     pub fn with_flag(self, flag: &str) -> Self {
         let mut changed = self.without(&[flag]);
         changed.flags.insert(0, Flag { name: flag.to_owned(), value: None });
         changed
     }
 
-    /// The same request in any directory.
+    /// Makes the paths absolute, so that the request means the same in any working directory.
     pub(super) fn absolute(mut self) -> std::io::Result<Self> {
-        const PATHS: [&str; 7] = [
+        const PATH_FLAGS: [&str; 7] = [
             "--manifest",
             "--from",
             "--from-wal",
@@ -160,7 +166,7 @@ impl Request {
         for value in self
             .flags
             .iter_mut()
-            .filter(|it| PATHS.contains(&it.name.as_str()))
+            .filter(|it| PATH_FLAGS.contains(&it.name.as_str()))
             .filter_map(|it| it.value.as_mut())
         {
             *value = absolute(&*value)?.into();
@@ -168,14 +174,15 @@ impl Request {
         Ok(self)
     }
 
-    /// Like [`NodeRequest::with_command`].
+    /// Builds another `command`, which keeps only the flags that are needed to reach the same etcd.
     pub fn with_command(&self, command: &str) -> Self {
-        let flags = self.flags.iter().filter(|it| role(it) == Role::Reaches).cloned().collect();
+        let flags =
+            self.flags.iter().filter(|it| role(it) == FlagRole::ReachesEtcd).cloned().collect();
         Self { command: command.to_owned(), operands: Vec::new(), flags }
     }
 
-    /// The command for the same etcd that applies `inputs`.
-    pub fn with_command_and_apply_flag(
+    /// Builds `command INPUTS --apply` for the same etcd.
+    pub fn with_apply_command(
         &self,
         command: &str,
         inputs: impl IntoIterator<Item = impl Into<PathBuf>>,
@@ -187,7 +194,8 @@ impl Request {
         .with_flag("--apply")
     }
 
-    /// The words that make two commands the same, as journals store them.
+    /// Returns the command, its operands, and the flags that select its data, as journals store
+    /// them. Two requests with the same identity ask for the same swap.
     pub(super) fn identity(&self) -> Vec<String> {
         let mut words = Vec::from_iter(self.verb().split(' ').map(str::to_owned));
         words.extend(self.operands.iter().map(|path| path.display().to_string()));
@@ -198,17 +206,18 @@ impl Request {
                 );
             }
         } else {
-            words.extend(self.joined(&Role::Selects));
+            words.extend(self.flags_with_role(&FlagRole::SelectsData));
         }
         words
     }
 
-    /// The other words that a journal stores.
-    pub(super) fn repeated(&self) -> Vec<String> {
-        self.joined(&Role::Repeats)
+    /// Returns the flags that a journal stores besides the [identity](Self::identity).
+    pub(super) fn resume_flags(&self) -> Vec<String> {
+        self.flags_with_role(&FlagRole::NeededToResume)
     }
 
-    fn joined(&self, wanted: &Role) -> Vec<String> {
+    /// Returns the flags with the `wanted` role as `--name=value` or `--name`, sorted by name.
+    fn flags_with_role(&self, wanted: &FlagRole) -> Vec<String> {
         let mut flags = Vec::from_iter(self.flags.iter().filter(|it| role(it) == *wanted));
         // The values of a repeated flag keep their order.
         flags.sort_by_key(|it| &it.name);
@@ -220,13 +229,14 @@ impl Request {
             .collect()
     }
 
-    /// The sibling that began the exchange in `journal`.
+    /// Rebuilds the command that began the swap in `journal`, with the connection flags of `self`.
     pub fn command_to_resume(&self, journal: &Journal) -> Self {
-        let is_of_node = journal.request.first().is_some_and(|word| word == "node");
+        let is_node_subcommand = journal.request.first().is_some_and(|word| word == "node");
         let mut words = journal.request.iter().chain(&journal.flags).map(String::as_str);
         let mut request = self.with_command(
-            &Vec::from_iter(words.by_ref().take(1 + usize::from(is_of_node))).join(" "),
+            &Vec::from_iter(words.by_ref().take(1 + usize::from(is_node_subcommand))).join(" "),
         );
+
         let mut flags: Vec<Flag> = Vec::new();
         for word in words {
             let (name, value) = word

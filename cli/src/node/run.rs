@@ -28,27 +28,27 @@ use crate::{
 /// What a step reports if there is nothing to add to its line in the plan.
 const DONE: &str = "done";
 
-/// One command's work on a node.
+/// Shows a plan, executes its actions, and cleans up after a failure.
 pub struct PlanExecutor<'h> {
     pub(super) host: &'h Host<'h>,
     pub(super) console: Console<'h>,
     pub plan: NodePlan,
-    /// The actions that start the node again if it fails before it has changed anything.
+    /// The actions that start the node again if the command fails before it has changed any data.
     pub undo: Vec<Action>,
     /// The files for [`Action::PlaceFiles`].
     pub placement: Option<&'h Placement<'h>>,
-    /// For the JSON of the answer.
+    /// This and `going_back` are only passed on to the JSON output.
     pub newer_writes: Option<NewerWrites>,
     pub going_back: Option<GoingBack>,
     /// The actions as the user has read them in the plan.
-    shown: Vec<Action>,
+    shown_actions: Vec<Action>,
     /// How many actions are done.
-    done: usize,
-    /// The containers from before the start, whose ends say nothing about it.
+    done_count: usize,
+    /// The ids of the containers from before the start, whose exits do not mean that it has failed.
     old_containers: Vec<String>,
-    /// What etcd has answered with a leader.
+    /// The cluster id and the revision that etcd has reported with a leader.
     pub(super) served: Option<(ClusterId, i64)>,
-    /// Why a plain stop does not last.
+    /// A write that has failed during a plain stop, so that the stop may not survive a reboot.
     failed_hold: Option<anyhow::Error>,
     /// The db outside the data dir, from its first copy until etcd has stopped.
     open_db: Option<OpenDb>,
@@ -65,8 +65,8 @@ impl<'h> PlanExecutor<'h> {
             placement: None,
             newer_writes: None,
             going_back: None,
-            shown: Vec::new(),
-            done: 0,
+            shown_actions: Vec::new(),
+            done_count: 0,
             old_containers: Vec::new(),
             served: None,
             failed_hold: None,
@@ -74,7 +74,7 @@ impl<'h> PlanExecutor<'h> {
         }
     }
 
-    /// Shows the plan, and asks.
+    /// Shows the plan, and asks for confirmation unless this is a dry run.
     pub fn ask(&mut self) -> Result<()> {
         self.plan.notes.iter().for_each(|note| self.console.say(note.label, &note.text));
         self.plan.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
@@ -83,11 +83,11 @@ impl<'h> PlanExecutor<'h> {
         for (number, action) in (1..).zip(&self.plan.actions) {
             self.console.say(&format!("{number:3}. "), &self.intent(action)?);
         }
-        self.shown.clone_from(&self.plan.actions);
+        self.shown_actions.clone_from(&self.plan.actions);
         if self.console.is_dry_run { Ok(()) } else { self.console.ask() }
     }
 
-    /// Fails before the question for an action that this program does not know.
+    /// Returns the line of the plan for `action`. An unknown action fails here, before the prompt.
     fn intent(&self, action: &Action) -> Result<String> {
         let member = self.host.node.member_dir();
         Ok(match action {
@@ -97,7 +97,7 @@ impl<'h> PlanExecutor<'h> {
             }
             Action::Confirm => "check the plan again, now that etcd has stopped".to_owned(),
             Action::PlaceFiles => placing::INTENT.to_owned(),
-            Action::RemoveMember => self.removals(),
+            Action::RemoveMember => self.describe_removals(),
             Action::AddLearner => "add this node as a learner".to_owned(),
             Action::SetAside => format!(
                 "move the old data to {}",
@@ -129,21 +129,22 @@ impl<'h> PlanExecutor<'h> {
         })
     }
 
-    fn removals(&self) -> String {
-        let all = Vec::from_iter(
+    fn describe_removals(&self) -> String {
+        let members = Vec::from_iter(
             self.plan
                 .members_to_remove
                 .iter()
                 .map(|member| format!("member {} ({})", member.id, member.name)),
         );
-        listed(
+        describe_list(
             "remove",
-            all.iter().map(String::as_str),
+            members.iter().map(String::as_str),
             "skip member removal (this node is not in the cluster's member list)",
         )
     }
 
-    /// Stores the journal, and executes the actions before [`Action::Confirm`]. Returns whether the caller must now do that one.
+    /// Stores the journal, and executes the actions before [`Action::Confirm`]. Returns whether the
+    /// caller must now perform that action, and then call [`Self::go_on`].
     pub fn begin(&mut self) -> Result<bool> {
         if self.console.is_dry_run {
             return Ok(false);
@@ -151,40 +152,46 @@ impl<'h> PlanExecutor<'h> {
         // A lost terminal must not leave the control plane down.
         signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
         let node = &self.host.node;
-        // This comes before every action, because etcd also exits when its member is removed.
+
+        // The db is copied before any action, because etcd also exits when its member is removed.
         let copy = self.plan.db_copy.as_ref();
         self.open_db = copy.map(|copy| OpenDb::copy_before_stop(node, copy)).transpose()?;
-        if let Some(ended) = self.plan.abandoned_journal.take() {
+
+        if let Some(abandoned) = self.plan.abandoned_journal.take() {
             // On a full disk, only this makes room for the journal.
             let discarded = if self.plan.data_dir_swap.is_none() {
                 files::discard_staged(node)
             } else {
                 Ok(())
             };
-            let kept = discarded.and_then(|()| ended.keep_record(node));
-            self.insist(kept)?;
+            let stored = discarded.and_then(|()| abandoned.store_as_ended(node));
+            self.tolerate_if_stopping(stored)?;
         }
         if let Some(journal) = &mut self.plan.data_dir_swap {
             journal.enter(node, journal.phase)?;
         }
         dropped::add(&self.plan.dirs_to_ignore_after_consent)?;
         failure::note(node, None);
-        self.note_containers()?;
-        self.execute().map_err(|error| self.failure(error))?;
-        Ok(self.done < self.plan.actions.len())
+
+        self.remember_containers()?;
+        self.execute().map_err(|error| self.handle_failure(error))?;
+        Ok(self.done_count < self.plan.actions.len())
     }
 
-    /// Takes the `outcome` of [`Action::Confirm`], and executes the rest.
+    /// Reports the `outcome` of [`Action::Confirm`], and executes the remaining actions.
     pub fn go_on(&mut self, outcome: Result<String>) -> Result<()> {
         outcome
             .map(|line| self.report(&line))
             .and_then(|()| dropped::add(&self.plan.dirs_to_ignore_after_consent))
             .and_then(|()| self.execute())
-            .map_err(|error| self.failure(error))
+            .map_err(|error| self.handle_failure(error))
     }
 
+    /// Prints the result, and marks the journal as finished. Accepted losses give the exit code for
+    /// damage.
     pub fn finish(mut self) -> Result<Answer> {
-        // Whoever has not seen the answer repeats the command, and that must not exchange the data again.
+        // The result is printed first. A user who has not seen it repeats the command, which must
+        // then resume the swap, and not start another one.
         self.answer()?;
         let Some(journal) = &mut self.plan.data_dir_swap else { return Ok(Answer::success("")) };
         if !self.console.is_dry_run {
@@ -196,28 +203,32 @@ impl<'h> PlanExecutor<'h> {
         ))
     }
 
-    /// The line of the plan for the action that is under way.
+    /// Returns the line of the plan for the action that is under way.
     fn current_intent(&self) -> Option<String> {
-        self.intent(self.plan.actions.get(self.done)?).ok()
+        self.intent(self.plan.actions.get(self.done_count)?).ok()
     }
 
-    /// Reports the `outcome` of the current action. Its number identifies the action, unless the user has not seen this plan.
+    /// Prints the `outcome` of the current action, and counts it as done. The action is identified
+    /// only by its number, unless the plan has changed since the user saw it.
     fn report(&mut self, outcome: &str) {
         let line = match self.current_intent() {
-            Some(intent) if self.shown != self.plan.actions => format!("{intent}: {outcome}"),
+            Some(intent) if self.shown_actions != self.plan.actions => {
+                format!("{intent}: {outcome}")
+            }
             _ => outcome.to_owned(),
         };
-        self.done += 1;
-        self.console.say(&format!("[{}/{}] ", self.done, self.plan.actions.len()), &line);
+        self.done_count += 1;
+        self.console.say(&format!("[{}/{}] ", self.done_count, self.plan.actions.len()), &line);
     }
 
+    /// Executes actions until the plan ends or reaches [`Action::Confirm`].
     fn execute(&mut self) -> Result<()> {
-        while let Some(action) = self.plan.actions.get(self.done).cloned() {
+        while let Some(action) = self.plan.actions.get(self.done_count).cloned() {
             self.host.context.ui.go_on()?;
             if action == Action::Confirm {
                 return files::require_unused(&self.host.node);
             }
-            let line = self.perform_keeping_db(&action)?;
+            let line = self.perform_and_copy_db(&action)?;
             self.report(&line);
         }
         if self.plan.only_stops_node {
@@ -228,8 +239,9 @@ impl<'h> PlanExecutor<'h> {
         })
     }
 
-    /// On a disk without a free block, a plain stop matters more than its files.
-    fn insist(&mut self, written: Result<()>) -> Result<()> {
+    /// Passes on a failed write, except in a plain stop, which reports it at the end. That stop
+    /// must work even on a disk without a free block.
+    fn tolerate_if_stopping(&mut self, written: Result<()>) -> Result<()> {
         match written {
             Err(error) if self.plan.only_stops_node => self.failed_hold = Some(error),
             written => written?,
@@ -237,7 +249,8 @@ impl<'h> PlanExecutor<'h> {
         Ok(())
     }
 
-    fn perform_keeping_db(&mut self, action: &Action) -> Result<String> {
+    /// Performs `action`. If that may have stopped etcd, it also finishes the copy of the open db.
+    fn perform_and_copy_db(&mut self, action: &Action) -> Result<String> {
         let outcome = self.perform(action);
         let stops_etcd = self.plan.db_copy.as_ref().is_some_and(|copy| copy.etcd_stop == *action);
         // etcd may have exited even if an action fails.
@@ -245,20 +258,21 @@ impl<'h> PlanExecutor<'h> {
         db.map_or(Ok(()), OpenDb::copy_after_stop).and(outcome)
     }
 
-    /// Returns the outcome, which does not repeat the plan.
+    /// Performs one action, and returns a line about its outcome that does not repeat the plan.
     fn perform(&mut self, action: &Action) -> Result<String> {
         let (host, node) = (self.host, &self.host.node);
         Ok(match (action, &mut self.plan.data_dir_swap, &node.kubelet) {
             (Action::Hold(unit), ..) => {
-                // Once the hold is in place, a unit that keeps restarting fails, and would not be noted.
+                // The dependents are recorded first. Once the hold is in place, a unit that keeps
+                // restarting fails, and would be missed.
                 if node.unit.as_ref() == Some(unit) {
-                    self.insist(systemd::note_dependents(unit))?;
+                    self.tolerate_if_stopping(systemd::record_dependents(unit))?;
                 }
-                self.insist(systemd::hold(unit))?;
+                self.tolerate_if_stopping(systemd::hold(unit))?;
                 systemd::stop(unit)?;
                 DONE.to_owned()
             }
-            (Action::StopContainers, ..) => listed(
+            (Action::StopContainers, ..) => describe_list(
                 "stopped",
                 host.pods()?.stop(true)?,
                 "no control plane containers were running",
@@ -267,7 +281,7 @@ impl<'h> PlanExecutor<'h> {
                 systemd::stop("kubelet")?;
                 let stopped = host.pods().and_then(|pods| pods.stop(false));
                 self.start("kubelet")?;
-                listed("restarted", stopped?, DONE)
+                describe_list("restarted", stopped?, DONE)
             }
             (Action::PlaceFiles, ..) => {
                 placing::place(
@@ -289,13 +303,17 @@ impl<'h> PlanExecutor<'h> {
             }
             (Action::SetAside, Some(journal), _) => {
                 files::require_unused(node)?;
-                let present = (node.data_dir.as_path(), &*node.log_dir());
-                files::label_like(present, &journal.new_data_dir, journal.new_wal_dir.as_deref())?;
+                let current_dirs = (node.data_dir.as_path(), &*node.log_dir());
+                files::copy_selinux_labels(
+                    current_dirs,
+                    &journal.new_data_dir,
+                    journal.new_wal_dir.as_deref(),
+                )?;
                 journal.enter(node, Phase::SettingAside)?;
                 files::set_aside(node, &journal.dir_for_old_data)?;
                 move_copies_aside(node, self.plan.db_copy.as_ref(), &journal.dir_for_old_data)?;
                 journal.enter(node, Phase::MovingIn)?;
-                self.aside().map_or("this node had no data", |_| DONE).to_owned()
+                self.old_data_dir().map_or("this node had no data", |_| DONE).to_owned()
             }
             (Action::MoveIn, Some(journal), _) => {
                 files::move_in(node, &journal.new_data_dir, journal.new_wal_dir.as_deref())?;
@@ -307,11 +325,11 @@ impl<'h> PlanExecutor<'h> {
                 DONE.to_owned()
             }
             (Action::Start(unit), journal, _) => {
-                let found = host.data()?.cluster;
-                let is_right =
-                    found.is_some() && journal.as_ref().is_none_or(|it| it.new_cluster_id == found);
+                let wal_cluster = host.data()?.cluster;
+                let is_expected = wal_cluster.is_some()
+                    && journal.as_ref().is_none_or(|it| it.new_cluster_id == wal_cluster);
                 ensure!(
-                    is_right,
+                    is_expected,
                     "{} does not contain the expected WAL, so etcd will remain stopped",
                     node.log_dir().display()
                 );
@@ -319,7 +337,7 @@ impl<'h> PlanExecutor<'h> {
                 DONE.to_owned()
             }
             (Action::Promote, Some(journal), _) => {
-                host.reach_voters(journal)?;
+                host.await_reachable_voter(journal)?;
                 // A voter that cannot serve would take the majority from a cluster of two.
                 host.await_etcd(&self.old_containers)?.context("the other members have stopped")?;
                 host.promote(journal)?
@@ -328,7 +346,7 @@ impl<'h> PlanExecutor<'h> {
             (Action::ReleaseLeases, _, Some(kubelet)) => self.release_leases(kubelet),
             (Action::StartDependents, ..) => {
                 let started = node.unit.as_deref().map(systemd::start_dependents).transpose()?;
-                listed(
+                describe_list(
                     "started",
                     started.iter().flatten().map(String::as_str),
                     "no other unit had stopped",
@@ -340,7 +358,7 @@ impl<'h> PlanExecutor<'h> {
             (Action::StartControllers, _, Some(kubelet)) => {
                 kubelet.clients.iter().try_for_each(|pod| pods::release(kubelet, pod))?;
                 let others = kubelet.clients.iter().filter(|pod| !pod.is_api_server);
-                listed(
+                describe_list(
                     "the kubelet is starting",
                     others.map(|pod| pod.name.as_str()),
                     "this node has no controllers",
@@ -358,7 +376,9 @@ impl<'h> PlanExecutor<'h> {
         })
     }
 
-    fn note_containers(&mut self) -> Result<()> {
+    /// Records which containers exist, so that their exits are not taken for failures of the next
+    /// start.
+    fn remember_containers(&mut self) -> Result<()> {
         if self.host.node.kubelet.is_some() {
             self.old_containers =
                 self.host.pods()?.containers()?.into_iter().map(|(_, it)| it.id).collect();
@@ -367,10 +387,12 @@ impl<'h> PlanExecutor<'h> {
     }
 
     fn start(&mut self, unit: &str) -> Result<()> {
-        self.note_containers()?;
+        self.remember_containers()?;
         systemd::start(unit)
     }
 
+    /// Waits for etcd, and checks that it serves the expected cluster at no less than the expected
+    /// revision. Without a quorum, nothing can be checked, which is no error.
     fn check_etcd(&mut self) -> Result<String> {
         let (cluster, revision) = match &self.plan.data_dir_swap {
             Some(journal) => (journal.new_cluster_id, journal.new_revision),
@@ -378,34 +400,39 @@ impl<'h> PlanExecutor<'h> {
                 self.host.data().map(|data| (data.cluster, data.revision.unwrap_or_default()))?
             }
         };
+
         // A member learns of its promotion a moment after the leader.
-        let ask = || match self.host.await_etcd(&self.old_containers) {
+        let await_voter = || match self.host.await_etcd(&self.old_containers) {
             Ok(Some(reply)) if reply.is_learner() => Err(reply),
             other => Ok(other),
         };
-        let reply = super::retry(ask, |_| true).unwrap_or_else(|learner| Ok(Some(learner)))?;
-        let Some(own) = reply.as_ref().and_then(|it| it.status()) else {
+        let reply =
+            super::retry(await_voter, |_| true).unwrap_or_else(|learner| Ok(Some(learner)))?;
+        let Some(local) = reply.as_ref().and_then(|it| it.status()) else {
             return Ok(
                 "etcd is running, but cannot be checked until the cluster has quorum".to_owned()
             );
         };
-        let found = format!("etcd serves cluster {} at revision {}", own.cluster, own.revision);
+
+        let description =
+            format!("etcd serves cluster {} at revision {}", local.cluster, local.revision);
         ensure!(
-            Some(own.cluster) == cluster && own.revision >= revision,
-            "NOT RESTORED: {found}, which does not match the data in {}. Another etcd instance may be using the port, or etcd may have different settings",
+            Some(local.cluster) == cluster && local.revision >= revision,
+            "NOT RESTORED: {description}, which does not match the data in {}. Another etcd instance may be using the port, or etcd may have different settings",
             self.host.node.data_dir.display()
         );
-        self.served = Some((own.cluster, own.revision));
-        Ok(found)
+        self.served = Some((local.cluster, local.revision));
+        Ok(description)
     }
 
-    /// Their successors would otherwise wait 15 seconds. That is all that a failure here costs.
+    /// Deletes the leader Leases that this node holds, because the next leaders would otherwise
+    /// wait 15 seconds. That wait is all that a failure costs, so it is only reported.
     fn release_leases(&self, kubelet: &Kubelet) -> String {
-        let Some(own) = self.served.and_then(|_| self.host.local_member().ok()) else {
+        let Some(local) = self.served.and_then(|_| self.host.local_member().ok()) else {
             return "released no leader Lease".to_owned();
         };
         let keys = kubelet.api_server.iter().flat_map(|server| &server.leases);
-        match keys.map(|key| own.release_lease(key).map(u64::from)).sum::<Result<u64>>() {
+        match keys.map(|key| local.release_lease(key).map(u64::from)).sum::<Result<u64>>() {
             Ok(count) => format!("released {}", counted(count, "leader Lease", "leader Leases")),
             Err(error) => {
                 format!("a leader Lease could not be released and will be left to expire: {error}")
@@ -413,11 +440,12 @@ impl<'h> PlanExecutor<'h> {
         }
     }
 
+    /// Gives the kubelet the API server's manifest, and waits until it is ready if etcd serves.
     fn start_api_server(&self, kubelet: &Kubelet) -> Result<&'static str> {
-        let files = || kubelet.clients.iter().filter(|pod| pod.is_api_server);
+        let server_pods = || kubelet.clients.iter().filter(|pod| pod.is_api_server);
         let (pod, server) =
-            files().next().zip(kubelet.api_server.as_ref()).context("no API server")?;
-        files().try_for_each(|pod| pods::release(kubelet, pod))?;
+            server_pods().next().zip(kubelet.api_server.as_ref()).context("no API server")?;
+        server_pods().try_for_each(|pod| pods::release(kubelet, pod))?;
         Ok(match self.served {
             None => "the API server is waiting for etcd",
             Some(_) if self.host.await_api_server(pod, server, &self.old_containers)? => {
@@ -427,40 +455,45 @@ impl<'h> PlanExecutor<'h> {
         })
     }
 
-    /// Ends an exchange that has changed nothing, and starts what it has stopped.
+    /// Abandons a swap that has changed no data, and starts what it has stopped. Returns `error`
+    /// with the resulting state of the node.
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
-        let (ended, node) = (
+        let (abandoned, node) = (
             self.plan
                 .data_dir_swap
                 .take()
                 .map(|it| it.abandoned("the command failed before making any changes")),
             &self.host.node,
         );
-        let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };
-        let state = match self.done {
+        let actions =
+            if self.done_count == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };
+        let state = match self.done_count {
             0 => "was not stopped",
             _ if actions.is_empty() => "stays stopped",
             _ => "runs again",
         };
+
         let mut executor =
             Self::new(self.host, self.console, NodePlan { actions, ..NodePlan::default() });
-        let kept = files::discard_staged(node)
-            .and_then(|()| ended.map_or(Ok(()), |it| it.keep_record(node)));
-        let state = kept
+        let stored = files::discard_staged(node)
+            .and_then(|()| abandoned.map_or(Ok(()), |it| it.store_as_ended(node)));
+        let state = stored
             .and(executor.execute())
             .map_or_else(|error| format!("did not start again ({error:#})"), |()| state.to_owned());
         error.context(format!("the data is unchanged, and the old etcd {state}"))
     }
 
-    /// Leaves the node as well as it can after `error`, and says how to go on.
-    fn failure(&mut self, mut error: anyhow::Error) -> anyhow::Error {
+    /// Leaves the node in the best possible state after `error`, and returns an error that says how
+    /// to continue.
+    fn handle_failure(&mut self, mut error: anyhow::Error) -> anyhow::Error {
         let (host, is_interrupted) = (self.host, self.host.context.ui.interrupted());
         if let Some(intent) = self.current_intent() {
-            let what = if is_interrupted { "interrupted" } else { "failed" };
-            let (number, count) = (self.done + 1, self.plan.actions.len());
-            self.console.say(&format!("{what} at step {number} of {count}: "), &intent);
+            let event = if is_interrupted { "interrupted" } else { "failed" };
+            let (number, count) = (self.done_count + 1, self.plan.actions.len());
+            self.console.say(&format!("{event} at step {number} of {count}: "), &intent);
         }
-        match self.plan.actions.get(self.done).filter(|_| !is_interrupted) {
+
+        match self.plan.actions.get(self.done_count).filter(|_| !is_interrupted) {
             Some(Action::Confirm | Action::RemoveMember) => error = self.give_up(error),
             Some(
                 Action::AddLearner
@@ -473,6 +506,7 @@ impl<'h> PlanExecutor<'h> {
             }
             _ => {}
         }
+
         let mut message = exit::sentence(&error);
         if let Some((cluster, revision)) = self.served {
             message = format!(
@@ -492,6 +526,7 @@ impl<'h> PlanExecutor<'h> {
                 );
             }
         }
+
         let doctor = host.request.with_command("doctor").to_string();
         let Some(journal) = &self.plan.data_dir_swap else {
             return Next {
@@ -501,7 +536,7 @@ impl<'h> PlanExecutor<'h> {
             .into();
         };
         message += ". Nothing was deleted. Run the same command again to resume";
-        let back = match journal.phase {
+        let rollback = match journal.phase {
             _ if journal.goal == Goal::Rejoin
                 || journal.is_data_half_swapped()
                 || self.placement.is_some() =>
@@ -509,10 +544,11 @@ impl<'h> PlanExecutor<'h> {
                 None
             }
             Phase::Planned => Some(host.request.with_command("node start")),
-            _ => self.back(),
+            _ => self.rollback_command(),
         };
-        message.extend(back.map(|back| format!(". To go back, run `{back}`")));
-        // After any other failure, something must change first.
+        message.extend(rollback.map(|rollback| format!(". To go back, run `{rollback}`")));
+        // Only an interrupted command is suggested again. After any other failure, something must
+        // change first.
         Next {
             message,
             command: if is_interrupted {
@@ -525,14 +561,19 @@ impl<'h> PlanExecutor<'h> {
     }
 }
 
-/// The line of the plan for [`Action::Hold`].
+/// Returns the line of the plan for [`Action::Hold`].
 pub(super) fn hold_intent(unit: &str) -> String {
     format!("stop {unit}.service (a reboot will not start it)")
 }
 
-fn listed<'n>(verb: &str, names: impl IntoIterator<Item = &'n str>, none: &str) -> String {
+/// Returns `verb` followed by the `names`, or `if_empty` if there are none.
+fn describe_list<'n>(
+    verb: &str,
+    names: impl IntoIterator<Item = &'n str>,
+    if_empty: &str,
+) -> String {
     match Vec::from_iter(names).as_slice() {
-        [] => none.to_owned(),
+        [] => if_empty.to_owned(),
         names => format!("{verb} {}", names.join(", ")),
     }
 }

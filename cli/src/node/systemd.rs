@@ -1,4 +1,5 @@
-//! Stops, holds and starts units.
+//! Stops, holds, starts and inspects systemd units. A `unit` is the name of a service without
+//! `.service`.
 
 use std::{
     fs, io,
@@ -14,12 +15,13 @@ use procfs::{Current as _, ProcError, Uptime, process::Process};
 
 use super::{files, journal, process_exit::ProcessExit};
 
-/// A unit in /etc cannot be masked. This drop-in works for any unit, and survives a boot.
+/// Returns the path of the drop-in that holds `unit`. A unit in `/etc` cannot be masked, but a
+/// drop-in works for any unit, and survives a reboot.
 fn drop_in(unit: &str) -> PathBuf {
     format!("/etc/systemd/system/{unit}.service.d/zz-etcdsnap-node-stop.conf").into()
 }
 
-/// Lists the units that a stop took along.
+/// Returns the path of the file that lists the units which were stopped along with `unit`.
 fn dependents_file(unit: &str) -> PathBuf {
     Path::new(journal::DIRECTORY).join(format!("{unit}.dependents"))
 }
@@ -32,17 +34,18 @@ pub fn has_stopped_dependents(unit: &str) -> bool {
     dependents_file(unit).exists()
 }
 
+/// Fails unless systemd has loaded `unit`.
 pub fn require(unit: &str) -> Result<()> {
     let state = show(unit, "LoadState")?;
-    let way = if state == "masked" { "unmask" } else { "status" };
+    let subcommand = if state == "masked" { "unmask" } else { "status" };
     ensure!(
         state == "loaded",
-        "systemd cannot run {unit}.service, which is {state}: run `systemctl {way} {unit}`"
+        "systemd cannot run {unit}.service, which is {state}: run `systemctl {subcommand} {unit}`"
     );
     Ok(())
 }
 
-/// The user that `unit` runs as, as `USER:GROUP` or `USER:`.
+/// Returns the user that `unit` runs as, as `USER:GROUP` or `USER:`.
 pub fn user(unit: &str) -> Option<String> {
     Some(format!(
         "{}:{}",
@@ -51,13 +54,14 @@ pub fn user(unit: &str) -> Option<String> {
     ))
 }
 
-/// When the main process of `unit` began, or `None` if it does not run. systemd itself prints only whole seconds, in the local zone.
+/// Returns when the main process of `unit` began, or `None` if it does not run. This reads `/proc`,
+/// because systemd prints only whole seconds, in the local time zone.
 pub fn started_at(unit: &str) -> Result<Option<Time>> {
-    let process = show(unit, "MainPID")?;
-    if process.is_empty() || process == "0" {
+    let pid = show(unit, "MainPID")?;
+    if pid.is_empty() || pid == "0" {
         return Ok(None);
     }
-    let stat = match Process::new(process.parse()?).and_then(|process| process.stat()) {
+    let stat = match Process::new(pid.parse()?).and_then(|process| process.stat()) {
         Err(ProcError::NotFound(_)) => return Ok(None),
         stat => stat?,
     };
@@ -67,17 +71,22 @@ pub fn started_at(unit: &str) -> Result<Option<Time>> {
     Ok(SystemTime::now().checked_sub(age).map(Time::from))
 }
 
-/// Whether the program of `unit` ends with an error of its own. One that systemd has just restarted gets a moment to do so.
+/// Returns whether the program of `unit` exits with an error of its own. If systemd has just
+/// restarted it, this waits a moment to let it fail.
 pub fn keeps_failing(unit: &str) -> Result<bool> {
+    const JUST_STARTED_SECONDS: f64 = 3.0;
+
     let micros: f64 = show(unit, "ExecMainStartTimestampMonotonic")?.parse().unwrap_or_default();
     let age = Uptime::current()?.uptime - micros / 1e6;
-    if age < 3.0 && show(unit, "NRestarts")? != "0" {
+    if age < JUST_STARTED_SECONDS && show(unit, "NRestarts")? != "0" {
         std::thread::sleep(Duration::from_secs(2));
     }
     Ok(matches!(show(unit, "SubState")?.as_str(), "auto-restart" | "failed")
         && show(unit, "Result")? == "exit-code")
 }
 
+/// Keeps `unit` from starting, with an assertion that fails while its drop-in exists. This does not
+/// stop the unit.
 pub fn hold(unit: &str) -> Result<()> {
     let file = drop_in(unit);
     let text = format!(
@@ -98,7 +107,8 @@ pub fn stop(unit: &str) -> Result<()> {
     run("systemctl", &["stop", "--", &format!("{unit}.service")]).map(drop)
 }
 
-/// Does not wait: etcd tells systemd that it is ready only once it has a leader.
+/// Removes the hold of `unit`, and queues its start. It does not wait, because etcd tells systemd
+/// that it is ready only once it has a leader.
 pub fn start(unit: &str) -> Result<()> {
     files::remove(&drop_in(unit))?;
     run("systemctl", &["daemon-reload"])?;
@@ -106,28 +116,31 @@ pub fn start(unit: &str) -> Result<()> {
 }
 
 fn queue_start(name: &str) -> Result<()> {
-    // A unit that kept failing may have reached its limit of starts. This fails for one that systemd has unloaded.
+    // A unit that kept failing may have reached its start limit. The reset fails for a unit that
+    // systemd has unloaded.
     let _not_loaded = run("systemctl", &["reset-failed", "--", name]);
     run("systemctl", &["start", "--no-block", "--", name]).map(drop)
 }
 
-/// Notes the units that systemd will stop along with `unit`, and will not start again.
-pub fn note_dependents(unit: &str) -> Result<()> {
+/// Records the units that systemd will stop along with `unit`, and will not start again.
+pub fn record_dependents(unit: &str) -> Result<()> {
     // Older releases of systemd ignore the properties that they lack.
     const STOPPED_ALONG: &str = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo";
-    // A stop also passes through units that are inactive.
+    // This follows the dependencies transitively, because a stop also passes through inactive
+    // units.
     let mut reached = vec![format!("{unit}.service")];
-    for at in 0.. {
-        let Some(stopped) = reached.get(at) else { break };
+    for index in 0.. {
+        let Some(stopped) = reached.get(index) else { break };
         for name in properties(stopped, STOPPED_ALONG)?.split_whitespace() {
             if !reached.iter().any(|known| known == name) {
                 reached.push(name.to_owned());
             }
         }
     }
+
     let jobs = run("systemctl", &["list-jobs", "--no-legend", "--full"])?;
     // An earlier stop may have taken others along.
-    let mut names = noted_dependents(unit)?;
+    let mut names = recorded_dependents(unit)?;
     for name in reached.into_iter().skip(1) {
         if !names.contains(&name) && is_meant_to_run(&name, &jobs)? {
             names.push(name);
@@ -139,7 +152,8 @@ pub fn note_dependents(unit: &str) -> Result<()> {
     files::write(&dependents_file(unit), names.join("\n").as_bytes(), 0o644)
 }
 
-/// Whether systemd runs the unit `name`, or tries to start it. `jobs` is the output of `systemctl list-jobs`.
+/// Returns whether systemd runs the unit `name`, or tries to start it. `jobs` is the output of
+/// `systemctl list-jobs`.
 fn is_meant_to_run(name: &str, jobs: &str) -> Result<bool> {
     let job = jobs.lines().find_map(|line| {
         let mut columns = line.split_whitespace().skip(1);
@@ -156,16 +170,16 @@ fn is_meant_to_run(name: &str, jobs: &str) -> Result<bool> {
     })
 }
 
-fn noted_dependents(unit: &str) -> Result<Vec<String>> {
+fn recorded_dependents(unit: &str) -> Result<Vec<String>> {
     match fs::read_to_string(dependents_file(unit)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         names => Ok(names?.lines().map(str::to_owned).collect()),
     }
 }
 
-/// Starts those units, and returns their names.
+/// Starts the units that were stopped along with `unit`, and returns their names.
 pub fn start_dependents(unit: &str) -> Result<Vec<String>> {
-    let names = noted_dependents(unit)?;
+    let names = recorded_dependents(unit)?;
     for name in &names {
         queue_start(name)?;
     }
@@ -173,16 +187,16 @@ pub fn start_dependents(unit: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Whether the program of `unit` has ended since its start.
+/// Returns whether the program of `unit` has ended since its start.
 pub fn has_ended(unit: &str) -> Result<bool> {
     let has_job = !show(unit, "Job")?.is_empty();
     let state = show(unit, "SubState")?;
     Ok(state == "auto-restart" || (!has_job && matches!(state.as_str(), "dead" | "failed")))
 }
 
-/// How the program of `unit` has failed, unless it has started successfully since.
+/// Returns how the program of `unit` has failed, unless it has started successfully since.
 pub fn last_exit(unit: &str) -> Result<Option<ProcessExit>> {
-    if let Some(failed) = ProcessExit::of_commands_before_start(&show(unit, "ExecStartPre")?) {
+    if let Some(failed) = ProcessExit::of_exec_start_pre(&show(unit, "ExecStartPre")?) {
         return Ok(Some(failed));
     }
 
@@ -208,34 +222,42 @@ pub fn last_exit(unit: &str) -> Result<Option<ProcessExit>> {
     })
 }
 
-/// The end of what `unit` has logged, in its last run if systemd still knows that.
+/// Returns the end of the log of `unit`, only from its last run if systemd still knows that.
 pub fn log(unit: &str) -> Result<String> {
-    let read = |chosen: String| {
-        run("journalctl", &["--quiet", "--no-pager", "--output=cat", "--lines=200", &chosen])
+    let read = |filter: String| {
+        run("journalctl", &["--quiet", "--no-pager", "--output=cat", "--lines=200", &filter])
     };
-    let last =
+    let last_run =
         read(format!("_SYSTEMD_INVOCATION_ID={}", show(unit, "InvocationID")?)).unwrap_or_default();
-    if last.is_empty() { read(format!("--unit={unit}.service")) } else { Ok(last) }
+    if last_run.is_empty() { read(format!("--unit={unit}.service")) } else { Ok(last_run) }
 }
 
 fn show(unit: &str, property: &str) -> Result<String> {
     properties(&format!("{unit}.service"), property)
 }
 
-/// systemd 219 lacks `--value`.
+/// Returns the values of the comma-separated properties in `names`, one on each line. It strips the
+/// names itself, because systemd 219 lacks `--value`.
 fn properties(unit: &str, names: &str) -> Result<String> {
     let lines = run("systemctl", &["show", "--property", names, "--", unit])?;
     Ok(Vec::from_iter(lines.lines().filter_map(|line| Some(line.split_once('=')?.1))).join("\n"))
 }
 
+/// Runs a program of systemd, and returns its stdout. If it fails, the error has its stderr.
 fn run(program: &str, arguments: &[&str]) -> Result<String> {
-    // In a group of its own, it survives the terminal.
-    let ran = Command::new(program).args(arguments).stdin(Stdio::null()).process_group(0).output();
-    let ran = ran.with_context(|| {
+    // In a process group of its own, it gets no signals from the terminal.
+    let output =
+        Command::new(program).args(arguments).stdin(Stdio::null()).process_group(0).output();
+    let output = output.with_context(|| {
         format!("this command requires systemd, but {program} could not be run")
     })?;
-    let [out, said] =
-        [ran.stdout, ran.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
-    ensure!(ran.status.success(), "{program} {}: {}", arguments.join(" "), said.replace('\n', " "));
-    Ok(out)
+    let [stdout, stderr] =
+        [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
+    ensure!(
+        output.status.success(),
+        "{program} {}: {}",
+        arguments.join(" "),
+        stderr.replace('\n', " ")
+    );
+    Ok(stdout)
 }

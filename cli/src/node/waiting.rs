@@ -16,36 +16,38 @@ use super::{
 };
 use crate::live::ProbeError;
 
-/// How long a server that runs may take. etcd reads its whole db first, and a learner must receive it.
-pub(super) const LONG: Duration = Duration::from_secs(300);
+/// How long a running server may take to become ready. etcd reads its whole db first, and a learner
+/// must receive it.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the kubelet may take to create a container, with a pull of its image.
-const CREATION: Duration = Duration::from_secs(90);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long the kubelet gets to create a container before its log is searched for a failed pull.
-const FIRST_PULL: Duration = Duration::from_secs(3);
+const PULL_CHECK_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for other nodes that somebody starts at the same time.
-const TOGETHER: Duration = Duration::from_secs(15);
+const PEER_START_GRACE: Duration = Duration::from_secs(15);
 
 impl Host<'_> {
-    /// Repeats `look` until it gives a result. It gets the time since the first look.
-    pub(super) fn until<T>(
+    /// Repeats `attempt` until it returns a value or fails, or the user interrupts. `attempt` gets
+    /// the time since its first call.
+    pub(super) fn poll<T>(
         &self,
-        mut look: impl FnMut(Duration) -> Result<Option<T>>,
+        mut attempt: impl FnMut(Duration) -> Result<Option<T>>,
     ) -> Result<T> {
         let began = Instant::now();
         loop {
             self.context.ui.go_on()?;
-            if let Some(found) = look(began.elapsed())? {
+            if let Some(found) = attempt(began.elapsed())? {
                 return Ok(found);
             }
             std::thread::sleep(Duration::from_millis(100) + began.elapsed() / 100);
         }
     }
 
-    /// Waits until etcd has a leader, or answers as a learner. Returns `None` if it runs, but too few other voters do. `old` are the ids of the containers
-    /// from before its start.
-    pub(super) fn await_etcd(&self, old: &[String]) -> Result<Option<Reply>> {
-        let mut refusals = 0;
-        self.until(|waited| {
+    /// Waits until etcd has a leader, or answers as a learner. Returns `None` if it runs, but too
+    /// few other voters do. `old_containers` are the ids of the containers from before its start.
+    pub(super) fn await_etcd(&self, old_containers: &[String]) -> Result<Option<Reply>> {
+        let mut tls_failures = 0;
+        self.poll(|waited| {
             match self.local_member().map(|it| Reply::Status(it.status.into())) {
                 Ok(reply) if reply.status_if_serving().is_some() || reply.is_learner() => {
                     return Ok(Some(Some(reply)));
@@ -53,110 +55,123 @@ impl Host<'_> {
                 Err(ProbeError::Learner) => {
                     return Ok(Some(Some(Reply::Silent(ProbeError::Learner))));
                 }
-                // A server that ends during a handshake looks the same once.
-                Err(ProbeError::Certificates(why)) if refusals > 2 => {
+                // A server that exits during a handshake gives this error too, so it must recur.
+                Err(ProbeError::Certificates(why)) if tls_failures > 2 => {
                     bail!("etcd is running, but cannot be checked: {why}")
                 }
-                Err(ProbeError::Certificates(_)) => refusals += 1,
+                Err(ProbeError::Certificates(_)) => tls_failures += 1,
                 _ => {}
             }
+
             match (&self.node.unit, self.etcd_pod()) {
                 (Some(unit), _) if systemd::has_ended(unit)? => {
                     bail!("etcd {}", describe_exit(self.last_exit(), &systemd::log(unit)?))
                 }
-                (_, Some(pod)) => self.require_alive(pod, old, waited, 1)?,
+                (_, Some(pod)) => self.require_alive(pod, old_containers, waited, 1)?,
                 _ => {}
             }
-            if waited > TOGETHER && self.awaits_others()? {
+
+            if waited > PEER_START_GRACE && self.lacks_running_quorum()? {
                 return Ok(Some(None));
             }
-            if waited > LONG {
-                bail!("etcd has no leader after {LONG:?}: {}", reason(&self.log()?));
+            if waited > START_TIMEOUT {
+                bail!("etcd has no leader after {START_TIMEOUT:?}: {}", reason(&self.log()?));
             }
             Ok(None)
         })
     }
 
-    fn awaits_others(&self) -> Result<bool> {
+    /// Returns whether etcd runs, but too few other voters for a quorum listen with a certificate
+    /// that is still valid.
+    fn lacks_running_quorum(&self) -> Result<bool> {
         let data = self.data()?;
         let others = data.others.unwrap_or_default();
         let can_vote = |url: &String| {
             self.dialer.is_listening(url) && self.dialer.outdated_certificate(url).is_none()
         };
-        let up = others.iter().filter(|it| it.peer_urls.iter().any(can_vote));
-        Ok(data.is_running && 2 * up.count() < others.len())
+        let running = others.iter().filter(|it| it.peer_urls.iter().any(can_vote));
+        Ok(data.is_running && 2 * running.count() < others.len())
     }
 
-    /// Returns whether the API server is ready, or answers without telling us.
+    /// Waits for the API server. Returns true once it is ready, or false if it answers, but keeps
+    /// denying access to `/readyz`.
     pub(super) fn await_api_server(
         &self,
         pod: &StaticPod,
         server: &ApiServer,
-        old: &[String],
+        old_containers: &[String],
     ) -> Result<bool> {
-        self.until(|waited| {
+        self.poll(|waited| {
             match control_plane::readiness(self, server).map(|(status, _)| status) {
                 Ok(200) => Ok(Some(true)),
-                // While it starts, it knows no roles yet.
-                Ok(401 | 403) if waited > CREATION => Ok(Some(false)),
-                _ if waited > LONG => bail!(
-                    "the API server is not ready after {LONG:?}: {}",
+                // An early denial means nothing, because a starting API server knows no roles yet.
+                Ok(401 | 403) if waited > CREATION_TIMEOUT => Ok(Some(false)),
+                _ if waited > START_TIMEOUT => bail!(
+                    "the API server is not ready after {START_TIMEOUT:?}: {}",
                     reason(&self.log_of(pod)?)
                 ),
-                // One end may be due to an election.
-                _ => self.require_alive(pod, old, waited, 2).map(|()| None),
+                // One exit is tolerated, because it may be due to an election.
+                _ => self.require_alive(pod, old_containers, waited, 2).map(|()| None),
             }
         })
     }
 
-    /// Waits until the check of the control plane finds no trouble.
-    pub(super) fn await_control_plane(&self, old: &[String]) -> Result<ControlPlane> {
-        self.until(|waited| {
-            let is_late = waited > 2 * CREATION;
+    /// Waits until the check of the control plane finds no trouble. Only a component that is down
+    /// is given time; any other trouble fails at once.
+    pub(super) fn await_control_plane(&self, old_containers: &[String]) -> Result<ControlPlane> {
+        self.poll(|waited| {
+            let is_late = waited > 2 * CREATION_TIMEOUT;
             if is_late || !control_plane::is_starting(self) {
-                let found = control_plane::check(self);
-                let Some(trouble) = &found.trouble else { return Ok(Some(found)) };
+                let state = control_plane::check(self);
+                let Some(trouble) = &state.trouble else { return Ok(Some(state)) };
                 if trouble.kind != ControlPlaneTroubleKind::ComponentDown || is_late {
                     bail!("{}", trouble.cause);
                 }
             }
             let mut clients = self.node.kubelet.iter().flat_map(|it| &it.clients);
-            clients.try_for_each(|pod| self.require_alive(pod, old, waited, 2)).map(|()| None)
+            clients
+                .try_for_each(|pod| self.require_alive(pod, old_containers, waited, 2))
+                .map(|()| None)
         })
     }
 
-    /// Fails if `pod` has had that many `failures` since its start, or gets no container.
+    /// Fails if `pod` has had at least `max_attempts` containers since its start and the last one
+    /// has failed, or if the kubelet does not create one.
     fn require_alive(
         &self,
         pod: &StaticPod,
-        old: &[String],
+        old_containers: &[String],
         waited: Duration,
-        failures: usize,
+        max_attempts: usize,
     ) -> Result<()> {
         let (pods, name) = (self.pods()?, &pod.name);
-        let mut new = pods.containers()?;
-        new.retain(|(of, container)| {
-            of == name && (container.runs() || !old.contains(&container.id))
+        let mut containers = pods.containers()?;
+        containers.retain(|(pod_name, container)| {
+            pod_name == name && (container.runs() || !old_containers.contains(&container.id))
         });
-        match new.last() {
-            Some((_, last)) if new.len() >= failures && pods.failure_of(last).is_some() => {
+        match containers.last() {
+            Some((_, last))
+                if containers.len() >= max_attempts && pods.failure_of(last).is_some() =>
+            {
                 bail!("{name} {}", describe_exit(pods.failure_of(last), &pods.log(last)?))
             }
-            None if waited > FIRST_PULL => {
+            None if waited > PULL_CHECK_DELAY => {
                 let log = systemd::log("kubelet")?;
-                let mut of_pod = log
+                let mut pod_errors = log
                     .lines()
                     .filter(|it| it.contains("Error syncing pod") && it.contains(name.as_str()));
                 // The line may be from before somebody imported the image.
-                if let Some(image) = of_pod.clone().filter_map(named_image).next_back()
+                if let Some(image) = pod_errors.clone().filter_map(named_image).next_back()
                     && pods.lacks_image(image)
                 {
                     bail!(
                         "{name} requires the image {image}, which is not on this node and could not be pulled by the kubelet. Pull or import the image"
                     );
                 }
-                if waited > CREATION || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) {
-                    let why = reason(of_pod.next_back().unwrap_or(&log));
+                if waited > CREATION_TIMEOUT
+                    || (waited > PEER_START_GRACE && systemd::keeps_failing("kubelet")?)
+                {
+                    let why = reason(pod_errors.next_back().unwrap_or(&log));
                     bail!("the kubelet is not starting {name}: {why}");
                 }
                 Ok(())
@@ -169,7 +184,7 @@ impl Host<'_> {
         self.node.kubelet.as_ref()?.etcd.as_ref()
     }
 
-    /// How etcd's last process has failed, if it has and that is known.
+    /// Returns how etcd's last process has failed, if it has and that is known.
     pub(super) fn last_exit(&self) -> Option<ProcessExit> {
         if let Some(unit) = &self.node.unit {
             return systemd::last_exit(unit).ok()?;
@@ -181,7 +196,7 @@ impl Host<'_> {
         pods.failure_of(&last)
     }
 
-    /// The end of the log of etcd's last run.
+    /// Returns the end of the log of etcd's last run.
     pub fn log(&self) -> Result<String> {
         match &self.node.unit {
             Some(unit) => systemd::log(unit),
@@ -189,6 +204,7 @@ impl Host<'_> {
         }
     }
 
+    /// Returns the end of the log of the newest container of `pod`.
     pub fn log_of(&self, pod: &StaticPod) -> Result<String> {
         let pods = self.pods()?;
         let last = pods.containers()?.into_iter().rfind(|(name, _)| *name == pod.name);
@@ -196,22 +212,24 @@ impl Host<'_> {
     }
 }
 
-/// The image that a line of the kubelet's log names. Each layer of the error escapes its quotes once more.
+/// Extracts the image name from an error in the kubelet's log. Each layer of the error escapes its
+/// quotes once more.
 fn named_image(line: &str) -> Option<&str> {
     line.split(" image ")
         .skip(1)
         .find_map(|rest| rest.trim_start_matches('\\').strip_prefix('"')?.split(['\\', '"']).next())
 }
 
-/// Repeats `read` for a few seconds, as long as something disturbs it that may pass, such as etcd's writes.
+/// Repeats `read` for up to five seconds while it fails with a transient error, such as one that
+/// etcd's writes cause.
 pub fn retry<T, E>(
     mut read: impl FnMut() -> Result<T, E>,
-    is_disturbed: impl Fn(&E) -> bool,
+    is_transient: impl Fn(&E) -> bool,
 ) -> Result<T, E> {
-    let end = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(5);
     loop {
         match read() {
-            Err(error) if is_disturbed(&error) && Instant::now() < end => {
+            Err(error) if is_transient(&error) && Instant::now() < deadline => {
                 std::thread::sleep(Duration::from_millis(50));
             }
             result => return result,
@@ -221,21 +239,23 @@ pub fn retry<T, E>(
 
 /// Says how and why a program has ended, as the rest of a sentence that begins with its name.
 fn describe_exit(exit: Option<ProcessExit>, log: &str) -> String {
-    const ROUTINE: [&str; 4] = [r#""level":"info""#, " I | ", " N | ", " INFO: "];
+    const ROUTINE_MARKERS: [&str; 4] = [r#""level":"info""#, " I | ", " N | ", " INFO: "];
 
     let how = match exit {
         Some(exit) if exit.was_killed() => return exit.to_string(),
         Some(exit) => exit.to_string(),
         None => "has exited".to_owned(),
     };
-    match ROUTINE.iter().any(|sign| fatal_or_last_line(log).contains(sign)) {
+    match ROUTINE_MARKERS.iter().any(|marker| fatal_or_last_line(log).contains(marker)) {
         true => format!("{how}, and its log does not end with an error"),
         false => format!("{how}: {}", reason(log)),
     }
 }
 
+/// Returns the last line with the first fatal marker that occurs in `log`, or else its last line
+/// that is not empty.
 fn fatal_or_last_line(log: &str) -> &str {
-    const FATAL: [&str; 10] = [
+    const FATAL_MARKERS: [&str; 10] = [
         r#""level":"fatal""#,
         r#""level":"panic""#,
         " C | ",
@@ -247,20 +267,23 @@ fn fatal_or_last_line(log: &str) -> &str {
         "failed to verify flags",
         "\"command failed\"",
     ];
-    let fatal = FATAL.iter().find_map(|sign| log.lines().rfind(|line| line.contains(sign)));
+    let fatal =
+        FATAL_MARKERS.iter().find_map(|marker| log.lines().rfind(|line| line.contains(marker)));
     fatal
         .or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
         .unwrap_or("its log is empty")
 }
 
-/// The message in a log that says why its program ended, or else the last one.
+/// Returns the message in a log that says why its program ended, or else the last one. Of a line in
+/// JSON, it keeps only `msg` and `error`.
 pub fn reason(log: &str) -> String {
-    const LONGEST: usize = 400;
+    const MAX_CHARS: usize = 400;
     let line = fatal_or_last_line(log);
     let fields: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
-    let told = Vec::from_iter(["msg", "error"].iter().filter_map(|field| fields[field].as_str()))
-        .join(": ");
-    if told.is_empty() { line } else { &told }.chars().take(LONGEST).collect()
+    let message =
+        Vec::from_iter(["msg", "error"].iter().filter_map(|field| fields[field].as_str()))
+            .join(": ");
+    if message.is_empty() { line } else { &message }.chars().take(MAX_CHARS).collect()
 }
 
 #[cfg(test)]

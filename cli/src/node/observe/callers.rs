@@ -1,4 +1,5 @@
-//! Finds the members that call this node. A first node that lost its data has no other trace of its cluster.
+//! Finds the *callers* of this node, which are the machines that connect to its peer port. A first
+//! node that has lost its data has no other trace of its cluster.
 
 use std::{
     collections::BTreeSet,
@@ -13,50 +14,55 @@ use crate::node::{
     observation::{MemberStatus, have_common_url, host_of},
 };
 
-/// Whether the cluster of a `caller` has to do with this node, whose data is of the cluster `own`. A machine that monitors the peer
-/// port may run an etcd too. Returns `None` if only a user who signs in could tell.
+/// Returns whether `caller` is in `own_cluster` or lists this node, because a machine that only
+/// monitors the peer port may run an etcd too. Returns `None` if only a user who signs in could
+/// tell.
 pub(super) fn is_related(
     host: &Host<'_>,
     caller: &MemberStatus,
-    own: Option<ClusterId>,
+    own_cluster: Option<ClusterId>,
     log: &str,
 ) -> Option<bool> {
-    if own == Some(caller.cluster) {
+    if own_cluster == Some(caller.cluster) {
         return Some(true);
     }
     match &caller.members {
         Some(members) => Some(
             members.iter().any(|member| have_common_url(&member.peer_urls, &host.node.peer_urls)),
         ),
-        // etcd logs the id of each other cluster that sends it messages of raft.
+        // etcd logs the id of each other cluster that sends it raft messages.
         None => log.contains(&caller.cluster.to_string()).then_some(true),
     }
 }
 
-/// A client URL for each host that has called the peer port lately, or that etcd's `log` names as an unknown peer.
+/// Guesses a client URL for each host that has connected to the peer port lately, or that etcd's
+/// `log` names as an unknown peer.
 pub(super) fn callers(host: &Host<'_>, log: &str) -> Vec<String> {
-    /// More than any cluster has. A scanner may have called too.
-    const MOST: usize = 9;
+    /// This is more than any cluster has. A port scanner may have connected too.
+    const MAX_CALLERS: usize = 9;
+
     let ports = Vec::from_iter(
         host.node.peer_urls.iter().filter_map(|url| HostPort::split(url)?.port_number()),
     );
     let sockets = [tcp(), tcp6()].into_iter().flatten().flatten();
-    let calling = sockets
+    let connected_hosts = sockets
         .filter_map(|socket| caller(socket.local_address, socket.remote_address, &ports))
         .map(|address| match address {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("[{address}]"),
         });
-    let logged =
+    let logged_hosts =
         log.lines().filter(|line| line.contains("added new remote peer")).filter_map(|line| {
             let fields: serde_json::Value = serde_json::from_str(line).ok()?;
             host_of(fields["remote-peer-urls"][0].as_str()?).map(str::to_owned)
         });
-    let hosts = BTreeSet::from_iter(calling.chain(logged));
-    hosts.iter().filter_map(|name| host.client_url_at(name)).take(MOST).collect()
+
+    let hosts = BTreeSet::from_iter(connected_hosts.chain(logged_hosts));
+    hosts.iter().filter_map(|name| host.client_url_at(name)).take(MAX_CALLERS).collect()
 }
 
-/// The `remote` machine of a socket, if it has called one of `ports`.
+/// Returns the `remote` address of a socket, if it is another machine that has connected to one of
+/// `ports`.
 fn caller(local: SocketAddr, remote: SocketAddr, ports: &[u16]) -> Option<IpAddr> {
     let address = remote.ip().to_canonical();
     let is_other_machine = remote.ip() != local.ip() && !address.is_unspecified();

@@ -1,4 +1,5 @@
-//! The one check behind HEALTHY and RESTORED: whether this node's control plane could run a new Pod. It writes nothing.
+//! Checks whether this node's control plane could run a new Pod, without writing anything. The
+//! verdicts HEALTHY and RESTORED both rest on this check.
 
 use std::{
     fs,
@@ -27,38 +28,42 @@ use crate::{
     },
 };
 
-const HOME: &str = "/etc/kubernetes";
+const KUBERNETES_DIR: &str = "/etc/kubernetes";
 /// Each program, its name in a sentence, and a file that only a node with that program has.
-const PARTS: [(&str, &str, &str); 3] = [
+const COMPONENTS: [(&str, &str, &str); 3] = [
     ("kube-apiserver", "API server", "pki/apiserver.crt"),
     ("kube-controller-manager", "controller manager", "controller-manager.conf"),
     ("kube-scheduler", "scheduler", "scheduler.conf"),
 ];
 
-/// Whether a client of etcd may only need more time. Unlike [`check`], this asks the API server for no list.
+/// Returns whether a client of etcd may only need more time. Unlike [`check`], this sends no list
+/// request to the API server.
 pub(in crate::node) fn is_starting(host: &Host<'_>) -> bool {
     host.node.kubelet.iter().any(|kubelet| {
         let mut troubles =
-            kubelet.clients.iter().filter_map(|pod| of_pod(host, kubelet, pod).ok()?);
-        of_manifests(host, kubelet).is_empty()
+            kubelet.clients.iter().filter_map(|pod| pod_trouble(host, kubelet, pod).ok()?);
+        manifest_troubles(host, kubelet).is_empty()
             && troubles.next().is_some_and(|it| it.kind == ControlPlaneTroubleKind::ComponentDown)
     })
 }
 
+/// Checks the kubelet, the manifests, the API server's revision and each client of etcd, and
+/// reports the first trouble in that order.
 pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
-    let mut found = ControlPlane::default();
+    let mut state = ControlPlane::default();
     let Some(kubelet) = &host.node.kubelet else {
-        found.unchecked.extend(host.node.kubernetes_prefix.iter().map(|_| {
+        state.unchecked.extend(host.node.kubernetes_prefix.iter().map(|_| {
             "the control plane was not checked, because it is not managed by a kubelet".to_owned()
         }));
-        return found;
+        return state;
     };
+
     let mut troubles = Vec::new();
-    let mut note = |what: &str, probed: Result<Option<ControlPlaneTrouble>>| match probed {
+    let mut record = |component: &str, probed: Result<Option<ControlPlaneTrouble>>| match probed {
         Ok(trouble) => troubles.extend(trouble),
-        Err(error) => found.unchecked.push(format!("{what} was not checked: {error:#}")),
+        Err(error) => state.unchecked.push(format!("{component} was not checked: {error:#}")),
     };
-    note(
+    record(
         "the kubelet",
         systemd::has_ended("kubelet").map(|has_ended| {
             has_ended.then(|| {
@@ -69,47 +74,52 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
             })
         }),
     );
-    let mut wrong = of_manifests(host, kubelet);
-    note(
+
+    let mut bad_manifests = manifest_troubles(host, kubelet);
+    record(
         "a manifest",
-        Ok(wrong
+        Ok(bad_manifests
             .extract_if(.., |(name, _)| kubelet.clients.iter().all(|pod| pod.name != *name))
             .next()
             .map(|(_, it)| it)),
     );
+
     if let Some(server) = &kubelet.api_server {
         let ahead = cached_revision(host, server).and_then(|cached| {
-            found.revision = Some(cached);
-            // In this order, a busy cluster never looks as if etcd were behind.
+            state.revision = Some(cached);
+            // etcd is asked second, so that it never seems to be behind in a busy cluster.
             let stored = host.local_member().ok().filter(|it| it.status.has_leader).context("etcd does not answer")?.status.revision;
             let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, so new Pods cannot start. This is typical after a restore without a revision bump");
             Ok((cached > stored).then(|| trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd, cause)))
         });
-        note("the revision of the API server", ahead);
+        record("the revision of the API server", ahead);
     }
+
     for pod in &kubelet.clients {
-        let cause = wrong.iter().find(|(name, _)| *name == pod.name).map(|(_, it)| it.clone());
-        note(
+        let cause =
+            bad_manifests.iter().find(|(name, _)| *name == pod.name).map(|(_, it)| it.clone());
+        record(
             &pod.name,
-            of_pod(host, kubelet, pod).map(|down| down.map(|down| cause.unwrap_or(down))),
+            pod_trouble(host, kubelet, pod).map(|down| down.map(|down| cause.unwrap_or(down))),
         );
     }
-    ControlPlane { trouble: troubles.into_iter().next(), ..found }
+    ControlPlane { trouble: troubles.into_iter().next(), ..state }
 }
 
 fn trouble(kind: ControlPlaneTroubleKind, cause: String) -> ControlPlaneTrouble {
     ControlPlaneTrouble { kind, cause, remedy: None }
 }
 
-/// The pods that would not start as their manifests are, with their names.
-pub(super) fn of_manifests<'k>(
+/// Finds the pods whose manifest is missing, is unreadable, or refers to a missing file. Returns
+/// each trouble with the name of its pod.
+pub(super) fn manifest_troubles<'k>(
     host: &Host<'_>,
     kubelet: &'k Kubelet,
 ) -> Vec<(&'k str, ControlPlaneTrouble)> {
-    let mut all = Vec::new();
-    for (program, title, sign) in PARTS {
-        let is_expected =
-            host.node.kubernetes_prefix.is_some() && Path::new(HOME).join(sign).exists();
+    let mut troubles = Vec::new();
+    for (program, title, marker_file) in COMPONENTS {
+        let is_expected = host.node.kubernetes_prefix.is_some()
+            && Path::new(KUBERNETES_DIR).join(marker_file).exists();
         if let Some(pod) = kubelet.clients.iter().find(|pod| pod.program == Some(program)) {
             let cause = |file: &PathBuf| {
                 format!(
@@ -118,7 +128,7 @@ pub(super) fn of_manifests<'k>(
                     file.display()
                 )
             };
-            all.extend(pod.needed.iter().find(|file| !file.exists()).map(|file| {
+            troubles.extend(pod.needed.iter().find(|file| !file.exists()).map(|file| {
                 (pod.name.as_str(), trouble(ControlPlaneTroubleKind::BadManifest, cause(file)))
             }));
         } else if let Some((file, why)) = kubelet
@@ -126,7 +136,7 @@ pub(super) fn of_manifests<'k>(
             .iter()
             .find(|(file, _)| file.file_stem().is_some_and(|it| it == program))
         {
-            all.push((
+            troubles.push((
                 program,
                 trouble(
                     ControlPlaneTroubleKind::BadManifest,
@@ -140,55 +150,58 @@ pub(super) fn of_manifests<'k>(
                 kubelet.manifests.display()
             );
             // A kubelet that has seen no API server ignores a new manifest.
-            let remedy = moved(&name).map(|file| {
+            let remedy = find_moved_manifest(&name).map(|file| {
                 format!(
                     "mv -n {} {} && systemctl restart kubelet",
                     shell::quote(file),
                     shell::quote(kubelet.manifests.join(&name))
                 )
             });
-            all.push((
+            troubles.push((
                 program,
                 ControlPlaneTrouble { kind: ControlPlaneTroubleKind::BadManifest, cause, remedy },
             ));
         }
     }
-    all
+    troubles
 }
 
-/// The only file with this `name` where people put manifests for a while. It would run as root, so nobody else may have written it.
-pub(in crate::node) fn moved(name: &str) -> Option<PathBuf> {
-    let is_of_root = |path: &Path| {
+/// Looks for a file called `name` in the places where people put manifests for a while. It must be
+/// the only one, and only root may be able to write it, because the pod would run as root.
+pub(in crate::node) fn find_moved_manifest(name: &str) -> Option<PathBuf> {
+    let is_root_only = |path: &Path| {
         path.symlink_metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0)
     };
-    let tops = [HOME, "/root", "/tmp", "/opt"].map(PathBuf::from);
-    let below = tops
+    let usual_dirs = [KUBERNETES_DIR, "/root", "/tmp", "/opt"].map(PathBuf::from);
+    let subdirs = usual_dirs
         .iter()
         .flat_map(fs::read_dir)
         .flatten()
         .flatten()
         .map(|entry| entry.path())
-        .filter(|it| is_of_root(it));
-    let mut found = below
-        .chain(tops.clone())
+        .filter(|it| is_root_only(it));
+    let mut found = subdirs
+        .chain(usual_dirs.clone())
         .map(|directory| directory.join(name))
-        .filter(|file| is_of_root(file));
+        .filter(|file| is_root_only(file));
     found.next().filter(|_| found.next().is_none())
 }
 
-fn of_pod(
+/// Returns why a client of etcd does not work, or `None` if it does.
+fn pod_trouble(
     host: &Host<'_>,
     kubelet: &Kubelet,
     pod: &StaticPod,
 ) -> Result<Option<ControlPlaneTrouble>> {
-    /// A program that has run so long serves on another port, or on none.
-    const SETTLED: Duration = Duration::from_secs(60);
+    /// A program that has run this long without answering serves on another port, or on none.
+    const SETTLED_AGE: Duration = Duration::from_secs(60);
     let pods = host.pods()?;
-    let own = Vec::from_iter(
+    let containers = Vec::from_iter(
         pods.containers()?.into_iter().filter(|(name, _)| *name == pod.name).map(|(_, it)| it),
     );
-    let what = match (
-        own.iter().find(|it| it.runs()),
+
+    let problem = match (
+        containers.iter().find(|it| it.runs()),
         kubelet.api_server.as_ref().filter(|_| pod.is_api_server),
     ) {
         (None, _) => "is not running".to_owned(),
@@ -208,17 +221,18 @@ fn of_pod(
                 .address
                 .iter()
                 .any(|address| host.dialer.get(address, "/healthz", None).is_ok());
-            if answers || Time::from(SystemTime::now()).since(container.created()) > SETTLED {
+            if answers || Time::from(SystemTime::now()).since(container.created()) > SETTLED_AGE {
                 return Ok(None);
             }
             "does not answer".to_owned()
         }
     };
-    let said = own
+
+    let log_message = containers
         .last()
         .and_then(|last| pods.log(last).ok())
         .map_or("it has no log".to_owned(), |log| reason(&log));
-    let flag = said.split_once("unknown flag: ").map(|(_, flag)| flag.trim_end_matches('"'));
+    let flag = log_message.split_once("unknown flag: ").map(|(_, flag)| flag.trim_end_matches('"'));
     let has_flag = |flag: &&str| {
         edited::read_text(&pod.file)
             .is_ok_and(|it| it.split([' ', '=', '\r', '\n', '"']).any(|word| word == *flag))
@@ -232,12 +246,14 @@ fn of_pod(
                 pod.file.display()
             ),
         ),
-        None => {
-            trouble(ControlPlaneTroubleKind::ComponentDown, format!("{} {what}: {said}", pod.name))
-        }
+        None => trouble(
+            ControlPlaneTroubleKind::ComponentDown,
+            format!("{} {problem}: {log_message}", pod.name),
+        ),
     }))
 }
 
+/// Returns the HTTP status and the body of the API server's `/readyz`.
 pub(in crate::node) fn readiness(host: &Host<'_>, server: &ApiServer) -> Result<(u16, String)> {
     let client = server
         .client
@@ -246,7 +262,8 @@ pub(in crate::node) fn readiness(host: &Host<'_>, server: &ApiServer) -> Result<
     host.dialer.get(&server.address, "/readyz", client.as_ref())
 }
 
-/// With `resourceVersion=0`, the API server answers from its cache.
+/// Returns the highest revision in the API server's cache, from which it answers a list request
+/// with `resourceVersion=0`. It tries each kubeconfig until one may list something.
 fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
     const LISTS: [(&str, &str); 3] = [
         ("/apis/coordination.k8s.io/v1", "leases"),
@@ -257,8 +274,11 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
         host.node.kubernetes_prefix.is_some(),
         "the API server's --etcd-servers flag does not include this etcd instance"
     );
+
     for file in ["admin.conf", "controller-manager.conf", "super-admin.conf"] {
-        let Some(client) = Credential::in_kubeconfig(&Path::new(HOME).join(file)) else { continue };
+        let Some(client) = Credential::in_kubeconfig(&Path::new(KUBERNETES_DIR).join(file)) else {
+            continue;
+        };
         let mut highest = None;
         for (group, resource) in LISTS
             .into_iter()
@@ -277,5 +297,7 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
             return Ok(highest);
         }
     }
-    anyhow::bail!("could not list objects from the API server using any kubeconfig in {HOME}")
+    anyhow::bail!(
+        "could not list objects from the API server using any kubeconfig in {KUBERNETES_DIR}"
+    )
 }

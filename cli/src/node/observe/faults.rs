@@ -32,17 +32,18 @@ use crate::{
     },
 };
 
-/// The most basic fault comes first.
-pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
-    let (node, request, mut all) = (&host.node, &host.request, Vec::new());
-    let mut add = |kind, cause: String, remedy| all.push(Fault { kind, cause, remedy });
-    let at = |error: &Error| shell::quote(error.path().unwrap_or(&node.data_dir));
-    let largest = |error: &Error| {
+/// Lists the faults of this machine, the most basic one first.
+pub(super) fn find_all(host: &Host<'_>, observation: &Observation) -> Vec<Fault> {
+    let (node, request, mut faults) = (&host.node, &host.request, Vec::new());
+    let mut add = |kind, cause: String, remedy| faults.push(Fault { kind, cause, remedy });
+    let quoted_path = |error: &Error| shell::quote(error.path().unwrap_or(&node.data_dir));
+    let largest_files_hint = |error: &Error| {
         format!(
             "; `du -xah \"$(findmnt -no TARGET -T {})\" | sort -h | tail` shows the largest files",
-            at(error)
+            quoted_path(error)
         )
     };
+
     if request.verb == Verb::Doctor && Host::is_busy() {
         add(
             FaultKind::OtherCommandRunning,
@@ -53,23 +54,30 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     }
     if let Err(error) = node.require_mounted() {
         let mount_point = error.path().unwrap_or(&node.data_dir);
-        let (cause, remedy) = unmounted::explain(host, seen, mount_point);
+        let (cause, remedy) = unmounted::explain(host, observation, mount_point);
         add(FaultKind::NotMounted, cause, Some(remedy));
     }
     if let Err(error) = node.require_space(None) {
-        add(FaultKind::DiskFull, error.cause().to_string() + &largest(&error), None);
+        add(FaultKind::DiskFull, error.cause().to_string() + &largest_files_hint(&error), None);
     }
-    let received = seen
+
+    let peer_db_bytes = observation
         .peers
         .iter()
         .filter_map(|it| Some(it.reply.status_if_serving()?.details.as_ref()?.db_bytes))
         .max();
-    let copied = request.from.clone().map(|from| {
-        if seen.inputs.must_copy_to_staging_dir { size_bytes(&from.join("member")) } else { 0 }
+    let copied_bytes = request.from.clone().map(|from| {
+        if observation.inputs.must_copy_to_staging_dir {
+            size_bytes(&from.join("member"))
+        } else {
+            0
+        }
     });
-    if let Err(error) = node.require_space(Some(copied.or(received).unwrap_or_default())) {
+    if let Err(error) = node.require_space(Some(copied_bytes.or(peer_db_bytes).unwrap_or_default()))
+    {
         add(FaultKind::NoRoomForNewData, engine_sentence(&error), None);
     }
+
     if let Err(error) = require_movable(host) {
         add(FaultKind::DataDirUnmovable, sentence(&error), None);
     } else if let Some(missing) = node.missing_permission() {
@@ -92,12 +100,14 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
         );
         break;
     }
+
     for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
         add(FaultKind::UnitCannotStart, sentence(&error), None);
     }
-    let mut running = Vec::new();
+
+    let mut running_pods = Vec::new();
     if let Some(kubelet) = &node.kubelet {
-        // It may have just been started.
+        // The container runtime may have just been started.
         match retry(
             || {
                 host.pods()?
@@ -106,15 +116,14 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             },
             |_| true,
         ) {
-            Ok(containers) => {
-                running.extend(containers.iter().filter(|(_, it)| it.runs()).map(|(name, _)| *name))
-            }
+            Ok(containers) => running_pods
+                .extend(containers.iter().filter(|(_, it)| it.runs()).map(|(name, _)| *name)),
             Err(error) => {
                 let unit = ["crio", "cri-docker"]
                     .into_iter()
                     .find(|name| kubelet.runtime.contains(name))
                     .unwrap_or("containerd");
-                let (cause, remedy) = match failing(unit) {
+                let (cause, remedy) = match failure_reason(unit) {
                     Some(why) => (format!("{unit}.service fails at each start: {why}"), None),
                     None => (sentence(&error), Some(format!("systemctl start {unit}"))),
                 };
@@ -122,26 +131,31 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             }
         }
     }
-    // The node files bring other settings.
-    if seen.settings.layout.gets_files || request.verb == Verb::Stop {
-        return all;
+
+    // The current settings do not matter to a stop, or if the node files will replace them.
+    if observation.settings.layout.gets_files || request.verb == Verb::Stop {
+        return faults;
     }
-    let obstacles = start_obstacles(host, seen, &running);
-    all.extend(certificates::of_node(host, &obstacles));
-    all.extend(certificates::of_other_members(host, seen));
-    all.extend(obstacles);
-    all
+    let obstacles = start_obstacles(host, observation, &running_pods);
+    faults.extend(certificates::of_node(host, &obstacles));
+    faults.extend(certificates::of_other_members(host, observation));
+    faults.extend(obstacles);
+    faults
 }
 
-/// What in the settings would keep the node from coming back after a stop. `running` are the names of the pods that run.
-fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec<Fault> {
-    let (node, mut all) = (&host.node, Vec::new());
-    let mut add = |kind, cause: String, remedy| all.push(Fault { kind, cause, remedy });
+/// Finds what in the settings would keep the node from coming back after a stop.
+fn start_obstacles(
+    host: &Host<'_>,
+    observation: &Observation,
+    running_pods: &[&str],
+) -> Vec<Fault> {
+    let (node, mut faults) = (&host.node, Vec::new());
+    let mut add = |kind, cause: String, remedy| faults.push(Fault { kind, cause, remedy });
     if let Some(address) = node.addresses.iter().find(|it| lacks_address(**it)) {
-        let naming = node.settings_files.iter().rfind(|file| {
+        let file_with_address = node.settings_files.iter().rfind(|file| {
             edited::read_text(file).is_ok_and(|it| it.contains(&address.to_string()))
         });
-        let file = naming.unwrap_or(&node.manifest).display();
+        let file = file_with_address.unwrap_or(&node.manifest).display();
         add(
             FaultKind::UnitCannotStart,
             format!(
@@ -150,10 +164,11 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
             None,
         );
     }
-    let Some(kubelet) = &node.kubelet else { return all };
-    if let Some(Fault { kind, cause, remedy }) = certificates::of_kubelet(host, seen) {
+
+    let Some(kubelet) = &node.kubelet else { return faults };
+    if let Some(Fault { kind, cause, remedy }) = certificates::of_kubelet(host, observation) {
         add(kind, cause, remedy);
-    } else if let Some(why) = kubelet_obstacle(kubelet, seen.is_kept_stopped) {
+    } else if let Some(why) = kubelet_obstacle(kubelet, observation.is_kept_stopped) {
         add(
             FaultKind::UnitCannotStart,
             format!(
@@ -162,8 +177,9 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
             None,
         );
     }
-    for (name, trouble) in control_plane::of_manifests(host, kubelet) {
-        if running.contains(&name) {
+
+    for (name, trouble) in control_plane::manifest_troubles(host, kubelet) {
+        if running_pods.contains(&name) {
             add(FaultKind::BrokenControlPlaneManifest, trouble.cause, trouble.remedy);
         }
     }
@@ -181,10 +197,10 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
             );
         }
     }
-    all
+    faults
 }
 
-/// Whether this machine lacks `address`. The test sends nothing.
+/// Returns whether this machine lacks `address`. The test binds a socket, and sends nothing.
 pub fn lacks_address(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0))
         .is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
@@ -201,31 +217,33 @@ fn require_movable(host: &Host<'_>) -> Result<()> {
     ensure!(
         host.request.dir_for_old_data.clone().is_none_or(|it| !it.exists()
             && !it.starts_with(node.member_dir())
-            && Staging::is_near(node, &it)),
+            && Staging::is_on_same_mount(node, &it)),
         "--aside must be a new directory on the same disk as {}, outside `member`",
         node.data_dir.display()
     );
     Ok(())
 }
 
-fn failing(unit: &str) -> Option<String> {
+/// Returns the reason from the log of `unit`, if it fails at each start.
+fn failure_reason(unit: &str) -> Option<String> {
     systemd::keeps_failing(unit)
         .ok()?
         .then(|| systemd::log(unit).map_or_else(|error| sentence(&error), |log| reason(&log)))
 }
 
+/// Returns why the kubelet would not start.
 fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
-    // It reads all flags before it prints its version.
+    // The kubelet parses all flags before it prints its version.
     let unknown_flag = || {
         let (program, flags) = kubelet.start.untried.as_ref().filter(|_| !is_held)?;
-        let ran = Command::new(program)
+        let output = Command::new(program)
             .arg("--version")
             .args(flags)
             .stdin(Stdio::null())
             .output()
             .ok()?;
-        let said = String::from_utf8_lossy(&ran.stderr);
-        let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let flag = stderr.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
         Some(format!(
             "unknown flag: {flag} (set in one of the files that `systemctl cat kubelet` lists)"
         ))
@@ -238,7 +256,7 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
         // After a boot, its first start can come before containerd is ready. The next one succeeds.
         .or_else(|| {
             (!is_held)
-                .then(|| failing("kubelet"))?
+                .then(|| failure_reason("kubelet"))?
                 .filter(|why| !why.contains("server is not initialized yet"))
         })
 }

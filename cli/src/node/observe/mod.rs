@@ -1,4 +1,4 @@
-//! Makes the observation. It changes nothing on the node, and decides nothing.
+//! Collects an [`Observation`]. This module changes nothing on the node, and decides nothing.
 
 mod callers;
 mod comparison;
@@ -43,18 +43,21 @@ use super::{
 };
 
 /// The variable that names a directory for a copy of each observation.
-const RECORDS: &str = "ETCDSNAP_OBSERVATIONS";
+const RECORD_DIR_VARIABLE: &str = "ETCDSNAP_OBSERVATIONS";
 
-/// Looks at all that the request of `host` depends on. The caller may have a `diagnosis` of the files already.
+/// Probes all that the request of `host` depends on. The caller may already have a `diagnosis` of
+/// the files.
 pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
     // An old data dir that does not fit into memory must not look empty.
     etcdsnap_engine::jobs::require_enough_memory(|| Ok(run_probes(host, diagnosis)))?
 }
 
+/// Fills in the observation. The order matters, because later probes read the results of earlier
+/// ones.
 fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
     let (node, verb) = (&host.node, host.request.verb);
     let local = host.local_member();
-    let mut seen = Observation {
+    let mut observation = Observation {
         now: Time::from(SystemTime::now()).seconds(),
         settings: settings(node),
         is_kept_stopped: host.is_held(),
@@ -71,26 +74,28 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
         local_etcd: local
             .as_ref()
             .map_or_else(|error| Reply::Silent(error.clone()), |it| it.reply(node.prefix())),
-        client: client(host, local.ok()),
+        client: client_environment(host, local.ok()),
         ..Observation::default()
     };
+
     // A stop must work on a failing disk.
     match host.data() {
-        Err(error) if verb == Verb::Stop => seen.file_diagnosis = Err(error).into(),
-        data => seen.data = data?,
+        Err(error) if verb == Verb::Stop => observation.file_diagnosis = Err(error).into(),
+        data => observation.data = data?,
     }
-    seen.last_data_dir_swap = match Journal::read(node) {
+    observation.last_data_dir_swap = match Journal::read(node) {
         Err(_) if verb == Verb::Stop => None,
         journal => journal?,
     };
-    if seen.last_data_dir_swap.is_none() {
-        seen.earlier_revision = Journal::highest_of_all();
+    if observation.last_data_dir_swap.is_none() {
+        observation.earlier_revision = Journal::highest_recorded_revision();
     }
+
     if node.kubelet.is_some() {
-        seen.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
+        observation.kubelet_runs = systemd::has_ended("kubelet").map(|has_ended| !has_ended).into();
     }
     if node.kubelet.is_some() && matches!(verb, Verb::Doctor | Verb::Start) {
-        seen.restore_after_kubelet = match systemd::started_at("kubelet") {
+        observation.restore_after_kubelet = match systemd::started_at("kubelet") {
             Ok(Some(started)) => {
                 node.restore_after(started, &host.reading).map_err(anyhow::Error::from).into()
             }
@@ -98,65 +103,79 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
             Err(error) => Err(error).into(),
         };
     }
-    let (served_db, db_link) = served_db::locate(host, &seen);
-    seen.served_db = served_db;
-    if !seen.local_etcd.is_port_closed() && (served_db != ServedDb::InDataDir || !seen.data.has_log)
+
+    let (served_db, db_link) = served_db::locate(host, &observation);
+    observation.served_db = served_db;
+    if !observation.local_etcd.is_port_closed()
+        && (served_db != ServedDb::InDataDir || !observation.data.has_log)
     {
-        seen.rescue = rescue::find(host, &seen, db_link);
+        observation.rescue = rescue::find(host, &observation, db_link);
     }
-    seen.lacks_listed_address = lacks_every_address(&seen.data.peer_urls);
-    if verb == Verb::Doctor && !seen.local_etcd.is_port_closed() && !seen.data.is_running {
-        seen.settings_changed_since_etcd_start = has_newer_settings(node);
+    observation.lacks_listed_address = lacks_every_address(&observation.data.peer_urls);
+    if verb == Verb::Doctor
+        && !observation.local_etcd.is_port_closed()
+        && !observation.data.is_running
+    {
+        observation.settings_changed_since_etcd_start = has_newer_settings(node);
     }
-    let is_resumable = seen
+
+    let is_resumable = observation
         .last_data_dir_swap
         .iter()
         .any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
-        seen.file_diagnosis = diagnosis.files(host, &seen.data);
+        observation.file_diagnosis = diagnosis.files(host, &observation.data);
     } else if verb == Verb::Rejoin
         || (is_resumable && matches!(verb, Verb::Restore | Verb::Recover))
     {
-        seen.file_diagnosis = Diagnosis::plain(host)?.files(host, &seen.data);
+        observation.file_diagnosis = Diagnosis::plain(host)?.files(host, &observation.data);
     }
-    stored::add_journal_and_inputs(host, &mut seen);
+    stored::add_journal_and_inputs(host, &mut observation);
+
     let log = host.log();
-    peers::add(host, &mut seen, log.as_deref().unwrap_or_default());
-    seen.etcd_log = log.map(|log| read_log(node, &log)).into();
+    peers::add(host, &mut observation, log.as_deref().unwrap_or_default());
+    observation.etcd_log = log.map(|log| analyse_log(node, &log)).into();
     if verb == Verb::Doctor {
-        seen.last_refusal = LastRefusal::load(&seen);
-        seen.unlistable_dirs = node.unlisted_dirs();
-        if seen.local_etcd.status_if_serving().is_none() && !seen.is_kept_stopped {
-            seen.last_exit = host.last_exit();
+        observation.last_refusal = LastRefusal::load(&observation);
+        observation.unlistable_dirs = node.unlisted_dirs();
+        if observation.local_etcd.status_if_serving().is_none() && !observation.is_kept_stopped {
+            observation.last_exit = host.last_exit();
         }
     }
-    seen.faults = faults::all(host, &seen);
-    if !seen.is_kept_stopped && verb != Verb::Stop && seen.local_etcd.status_if_serving().is_some()
+
+    observation.faults = faults::find_all(host, &observation);
+    if !observation.is_kept_stopped
+        && verb != Verb::Stop
+        && observation.local_etcd.status_if_serving().is_some()
     {
-        // The control plane may be starting.
-        let may_pass = |it: &ControlPlane| {
+        // `doctor` gives a starting control plane a few seconds. `retry` only repeats errors, so
+        // each result is passed as one.
+        let may_be_starting = |it: &ControlPlane| {
             verb == Verb::Doctor
-                && !seen.is_kubelet_down()
+                && !observation.is_kubelet_down()
                 && it.trouble.iter().any(|it| it.kind == ControlPlaneTroubleKind::ComponentDown)
         };
-        let Err(found) =
-            retry::<std::convert::Infallible, _>(|| Err(control_plane::check(host)), may_pass);
-        seen.control_plane = found;
+        let Err(last_check) = retry::<std::convert::Infallible, _>(
+            || Err(control_plane::check(host)),
+            may_be_starting,
+        );
+        observation.control_plane = last_check;
     }
-    if let Some(directory) = env::var_os(RECORDS) {
-        record(host, &seen, directory.as_ref()).context(RECORDS)?;
+    if let Some(directory) = env::var_os(RECORD_DIR_VARIABLE) {
+        record(host, &observation, directory.as_ref()).context(RECORD_DIR_VARIABLE)?;
     }
-    Ok(seen)
+    Ok(observation)
 }
 
-fn record(host: &Host<'_>, seen: &Observation, directory: &Path) -> Result<()> {
+/// Writes `observation` to a new file in `directory`, for use in tests.
+fn record(host: &Host<'_>, observation: &Observation, directory: &Path) -> Result<()> {
     let name = format!(
         "{}-{:?}.json",
         Time::from(SystemTime::now()).nanos().unwrap_or_default(),
         host.request.verb
     );
     fs::create_dir_all(directory)?;
-    Ok(fs::write(directory.join(name), serde_json::to_vec(seen)?)?)
+    Ok(fs::write(directory.join(name), serde_json::to_vec(observation)?)?)
 }
 
 fn settings(node: &Node) -> NodeSettings {
@@ -178,9 +197,10 @@ fn settings(node: &Node) -> NodeSettings {
     }
 }
 
-/// Takes the connection, because an open one would delay a stop.
-fn client(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
-    // A flag would conflict with a variable that the user has exported.
+/// Finds out how the commands that `doctor` prints can reach etcd. It consumes the connection,
+/// because an open one would delay a stop.
+fn client_environment(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
+    // These are variables, because a flag would conflict with one that the user has exported.
     let variables = local
         .into_iter()
         .flat_map(|it| [("ENDPOINTS", it.status.url.into())].into_iter().chain(it.remote.files));
@@ -193,11 +213,12 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> ClientEnvironment {
             variables.map(|(name, value)| format!("ETCDCTL_{name}={}", shell::quote(value))),
         )
         .join(" "),
-        etcdctl: etcdctl(&host.node),
+        etcdctl: find_etcdctl(&host.node),
         has_playbook: Path::new(PLAYBOOK_PATH).exists(),
     }
 }
 
+/// Returns whether a file with the settings of etcd's unit has changed since etcd started.
 fn has_newer_settings(node: &Node) -> bool {
     let Some(Ok(Some(started))) = node.unit.as_deref().map(systemd::started_at) else {
         return false;
@@ -207,14 +228,16 @@ fn has_newer_settings(node: &Node) -> bool {
     changes.map(Time::from).any(|changed| changed > started)
 }
 
-/// A host name is not resolved, so it counts as an address of this machine.
+/// Returns whether this machine has none of the addresses in `urls`. A host name is not resolved,
+/// so it counts as an address of this machine.
 fn lacks_every_address(urls: &[String]) -> bool {
     let address = |url: &String| HostPort::of_url(url)?.bare_host().parse().ok();
     !urls.is_empty() && urls.iter().all(|url| address(url).is_some_and(lacks_address))
 }
 
-/// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.
-fn etcdctl(node: &Node) -> Option<PathBuf> {
+/// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root
+/// of etcd's process.
+fn find_etcdctl(node: &Node) -> Option<PathBuf> {
     let in_image = || {
         let db =
             node.member_dir().join("snap/db").metadata().ok().filter(|_| node.unit.is_none())?;
@@ -228,19 +251,20 @@ fn etcdctl(node: &Node) -> Option<PathBuf> {
     in_image().into_iter().chain(beside).chain(installed).find(|file| file.is_file())
 }
 
-fn read_log(node: &Node, log: &str) -> EtcdLogFindings {
+/// Finds out from etcd's log why it has failed, and which file has a setting that it rejects.
+fn analyse_log(node: &Node, log: &str) -> EtcdLogFindings {
     let reason = reason(log);
-    let word = ["flag provided but not defined: ", "invalid value \""]
+    let setting = ["flag provided but not defined: ", "invalid value \""]
         .iter()
-        .find_map(|sign| reason.split_once(sign)?.1.split('"').next());
-    let rejected_setting = word.filter(|word| !word.is_empty()).and_then(|word| {
-        let has_word = |text: String| {
+        .find_map(|marker| reason.split_once(marker)?.1.split('"').next());
+    let rejected_setting = setting.filter(|setting| !setting.is_empty()).and_then(|setting| {
+        let has_setting = |text: String| {
             text.split(|it: char| it.is_whitespace() || "=\"'".contains(it))
-                .any(|it| it.trim_start_matches('-') == word.trim_start_matches('-'))
+                .any(|it| it.trim_start_matches('-') == setting.trim_start_matches('-'))
         };
         let config_file =
-            node.settings_files.iter().find(|file| read_text(file).is_ok_and(has_word))?;
-        Some(RejectedSetting { config_file: config_file.clone(), setting: word.to_owned() })
+            node.settings_files.iter().find(|file| settings_text(file).is_ok_and(has_setting))?;
+        Some(RejectedSetting { config_file: config_file.clone(), setting: setting.to_owned() })
     });
     EtcdLogFindings {
         lacks_entries: log.contains("is out of range [lastIndex"),

@@ -1,4 +1,5 @@
-//! Asks the other members. It calls only addresses that the user, the node's own files or a member have named, and the node's callers.
+//! Queries the other members. It connects only to addresses that the user, the node's own files or
+//! a member have named, and to machines that have connected to this node.
 
 use std::slice;
 
@@ -6,7 +7,7 @@ use etcdsnap_engine::internal::node::{Goal, Phase, Voter};
 
 use super::{
     callers::{callers, is_related},
-    comparison::{OldWrites, compare_present},
+    comparison::{OldWrites, compare_current_data},
     readings,
 };
 use crate::{
@@ -21,46 +22,72 @@ use crate::{
     },
 };
 
-pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
-    let (node, verb, local) = (&host.node, host.request.verb, seen.local_etcd.status().cloned());
-    if verb == Verb::Stop && seen.local_etcd.status_if_serving().is_none() {
+/// Finds and probes the peers from each source in [`PeerDiscovery`], and adds them to
+/// `observation`. For `doctor` and `node rejoin`, it also compares their data with this node's.
+pub(super) fn add(host: &Host<'_>, observation: &mut Observation, log: &str) {
+    let (node, verb, local) =
+        (&host.node, host.request.verb, observation.local_etcd.status().cloned());
+    if verb == Verb::Stop && observation.local_etcd.status_if_serving().is_none() {
         return;
     }
-    let voter = |it: &ListedMember| {
+
+    let to_voter = |it: &ListedMember| {
         Voter::new(Some(it.id), it.name.clone(), it.peer_urls.clone(), it.client_urls.clone())
     };
-    let at = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
-    let served = local.iter().filter_map(|it| it.voters()).flatten().map(voter);
-    let moved = seen.old_dirs_to_recover_from().into_iter().take(1).map(|it| &it.others);
-    let stored = seen.data.others.iter().chain(moved).chain([&node.listed]).flatten().cloned();
+    let at_client_url = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
+    let served_voters = local.iter().filter_map(|it| it.voters()).flatten().map(to_voter);
+    let old_dir_voters =
+        observation.old_dirs_to_recover_from().into_iter().take(1).map(|it| &it.others);
+    let stored_voters = observation
+        .data
+        .others
+        .iter()
+        .chain(old_dir_voters)
+        .chain([&node.listed])
+        .flatten()
+        .cloned();
     let voters = node.others(
-        served.chain(stored).collect(),
-        local.as_ref().map(|it| it.member).or(seen.data.member),
+        served_voters.chain(stored_voters).collect(),
+        local.as_ref().map(|it| it.member).or(observation.data.member),
     );
-    ask(host, seen, PeerDiscovery::LocalVoterList, voters);
-    if let Some(last) = seen.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
-        let of_peer = |url: &String| Voter::new(None, url.clone(), vec![url.clone()], Vec::new());
-        let others = last
-            .other_member_urls
-            .iter()
-            .map(|url| if last.goal == Goal::Rejoin { at(url) } else { of_peer(url) })
-            .collect();
-        ask(host, seen, PeerDiscovery::SwapJournal, others);
+    probe_new_peers(host, observation, PeerDiscovery::LocalVoterList, voters);
+
+    if let Some(journal) =
+        observation.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished)
+    {
+        let at_peer_url =
+            |url: &String| Voter::new(None, url.clone(), vec![url.clone()], Vec::new());
+        let others =
+            journal
+                .other_member_urls
+                .iter()
+                .map(|url| {
+                    if journal.goal == Goal::Rejoin { at_client_url(url) } else { at_peer_url(url) }
+                })
+                .collect();
+        probe_new_peers(host, observation, PeerDiscovery::SwapJournal, others);
     }
+
     let is_other = |url: &&String| !host.dialer.is_among(url, &node.client_urls);
-    let named = host.dialer.endpoints.iter().filter(is_other);
-    ask(host, seen, PeerDiscovery::EndpointsFlag, named.map(at).collect());
-    let is_alone = seen.serving_peers().next().is_none()
-        && seen.data.others.as_ref().is_none_or(Vec::is_empty);
+    let endpoints = host.dialer.endpoints.iter().filter(is_other);
+    probe_new_peers(
+        host,
+        observation,
+        PeerDiscovery::EndpointsFlag,
+        endpoints.map(at_client_url).collect(),
+    );
+
+    let is_alone = observation.serving_peers().next().is_none()
+        && observation.data.others.as_ref().is_none_or(Vec::is_empty);
     if is_alone && matches!(verb, Verb::Doctor | Verb::Restore | Verb::Recover) {
-        ask(
+        probe_new_peers(
             host,
-            seen,
+            observation,
             PeerDiscovery::IncomingConnection,
-            callers(host, log).iter().filter(is_other).map(at).collect(),
+            callers(host, log).iter().filter(is_other).map(at_client_url).collect(),
         );
-        let cluster = local.as_ref().map(|it| it.cluster).or(seen.data.cluster);
-        seen.peers.retain(|peer| {
+        let cluster = local.as_ref().map(|it| it.cluster).or(observation.data.cluster);
+        observation.peers.retain(|peer| {
             // A member without a leader answers nothing.
             let Some(caller) = peer
                 .reply
@@ -70,50 +97,61 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
                 return true;
             };
             let related = is_related(host, caller, cluster, log);
-            seen.unidentified_peer_urls.extend(related.is_none().then(|| peer.client_url.clone()));
+            observation
+                .unidentified_peer_urls
+                .extend(related.is_none().then(|| peer.client_url.clone()));
             related == Some(true)
         });
     }
+
     if !matches!(verb, Verb::Doctor | Verb::Rejoin) {
         return;
     }
-    // A caller may list any address, so those are not asked.
-    let lists = seen
+    // A caller may list any address, so its member list is not followed.
+    let lists = observation
         .serving_peers()
         .filter(|serving| serving.peer.discovered_via != PeerDiscovery::IncomingConnection)
         .filter_map(|serving| serving.status.members.as_ref());
-    let listed = node.others(lists.flatten().map(voter).collect(), None);
-    ask(host, seen, PeerDiscovery::PeerMemberList, listed);
+    let listed = node.others(lists.flatten().map(to_voter).collect(), None);
+    probe_new_peers(host, observation, PeerDiscovery::PeerMemberList, listed);
     if verb == Verb::Doctor {
-        seen.poll_rounds = readings::rounds(host, seen);
+        observation.poll_rounds = readings::rounds(host, observation);
     }
-    add_comparisons(host, seen);
+    add_comparisons(host, observation);
 }
 
-/// Adds those of `voters` that are new. They are asked at once, because each silent one takes seconds.
-fn ask(host: &Host<'_>, seen: &mut Observation, source: PeerDiscovery, mut voters: Vec<Voter>) {
+/// Adds those of `voters` that are not among the peers yet. They are probed in parallel, because
+/// each silent one takes seconds.
+fn probe_new_peers(
+    host: &Host<'_>,
+    observation: &mut Observation,
+    source: PeerDiscovery,
+    mut voters: Vec<Voter>,
+) {
     voters.retain(|it| {
-        !seen.peers.iter().any(|peer| {
+        !observation.peers.iter().any(|peer| {
             have_common_url(&peer.peer_urls, &it.peer_urls)
                 || (it.peer_urls.is_empty() && it.client_urls.contains(&peer.client_url))
         })
     });
     std::thread::scope(|scope| {
-        let asking = Vec::from_iter(
+        let probes = Vec::from_iter(
             voters.into_iter().map(|voter| scope.spawn(move || probe(host, source, voter))),
         );
-        seen.peers.extend(
-            asking
+        observation.peers.extend(
+            probes
                 .into_iter()
                 .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
         );
     });
 }
 
+/// Asks one peer for its status, and tests whether its peer port is open.
 fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
     let name = name_of(&voter);
     let Voter { peer_urls, mut client_urls, .. } = voter;
-    // Some members advertise localhost, and settings have no client URLs. Such a member is taken to listen as this node does.
+    // Some members advertise localhost, and settings have no client URLs. Such a member is taken to
+    // listen as this node does.
     client_urls.retain(|url| !host.node.client_urls.contains(url));
     if client_urls.is_empty() {
         client_urls.extend(
@@ -123,6 +161,7 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
                 .filter(|url| !is_loopback(url)),
         );
     }
+
     let listens = || peer_urls.iter().any(|url| host.dialer.is_listening(url));
     let whose =
         if source == PeerDiscovery::IncomingConnection { Whose::Guessed } else { Whose::Named };
@@ -141,7 +180,7 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
             .or(peer_urls.first())
             .cloned()
             .unwrap_or_default(),
-        // One that fails at its start listens for a moment.
+        // The port is tested twice, because an etcd that fails at its start listens for a moment.
         is_listening: was_listening && (reply.status().is_some() || listens()),
         name,
         discovered_via: source,
@@ -152,50 +191,56 @@ fn probe(host: &Host<'_>, source: PeerDiscovery, voter: Voter) -> Peer {
     }
 }
 
-/// This node's own etcd may listen there.
+/// Returns whether `url` leads to this machine, where this node's own etcd may listen.
 fn is_loopback(url: &str) -> bool {
     matches!(host_of(url), Some("localhost" | "127.0.0.1" | "[::1]"))
 }
 
-/// Asks each cluster once what a rejoin depends on.
-fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
-    let mut open = Vec::from_iter(
-        seen.serving_peers()
+/// Compares this node's data and old dirs with each cluster that the peers serve, and checks that
+/// the user may change its members. A rejoin depends on these results.
+fn add_comparisons(host: &Host<'_>, observation: &mut Observation) {
+    let mut remaining = Vec::from_iter(
+        observation
+            .serving_peers()
             .filter(|serving| serving.peer.discovered_via != PeerDiscovery::IncomingConnection)
             .map(|serving| serving.status.clone()),
     );
-    while let Some(cluster) = open.pop() {
-        open.retain(|it| !it.is_in_cluster_with(&cluster));
+    while let Some(cluster) = remaining.pop() {
+        remaining.retain(|it| !it.is_in_cluster_with(&cluster));
         let local =
-            seen.local_etcd.status_if_serving().filter(|it| it.is_in_cluster_with(&cluster));
-        let is_well = local.is_some_and(|it| {
+            observation.local_etcd.status_if_serving().filter(|it| it.is_in_cluster_with(&cluster));
+        let is_healthy = local.is_some_and(|it| {
             it.details.iter().all(|it| it.corrupt_alarm_members.is_empty() && !it.is_learner)
-        }) && seen.file_damage().is_none()
-            && seen.data.has_db;
+        }) && observation.file_damage().is_none()
+            && observation.data.has_db;
         // A member that differs from the others is to rejoin, and that plan needs its old dirs.
-        let has_difference = seen.poll_rounds.len() > 1;
-        if is_well && !has_difference && host.request.verb == Verb::Doctor {
+        let has_difference = observation.poll_rounds.len() > 1;
+        if is_healthy && !has_difference && host.request.verb == Verb::Doctor {
             continue;
         }
-        // This comes first, so that a member that is catching up is not ahead of the answer of the others.
+
+        // The local history is read first, so that a member that is catching up does not seem to be
+        // ahead of the cluster.
         let history = local.is_none().then(|| host.node.history(&host.reading, &host.context.ui));
-        let old_writes = OldWrites::read(host, seen);
-        let (mut comparison, mut dirs, mut denial) = (Probed::Skipped, Vec::new(), None);
+        let old_writes = OldWrites::read(host, observation);
+        let (mut comparison, mut dirs, mut permission_error) = (Probed::Skipped, Vec::new(), None);
         match host.member(slice::from_ref(&cluster.url), Whose::Named) {
             Ok(member) => {
                 if let Some(history) = history {
-                    comparison = Probed::Known(compare_present(seen, history, &member));
+                    comparison = Probed::Known(compare_current_data(observation, history, &member));
                 }
-                (dirs, denial) = (old_writes.in_cluster(seen, &member), member.denial());
+                (dirs, permission_error) =
+                    (old_writes.in_cluster(observation, &member), member.permission_error());
             }
             Err(_) => comparison = Probed::Unknown(format!("{} no longer answers", cluster.url)),
         }
-        for peer in &mut seen.peers {
+
+        for peer in &mut observation.peers {
             if let Reply::Status(status) = &mut peer.reply
                 && (status.is_in_cluster_with(&cluster) || status.url == cluster.url)
             {
                 (peer.local_data_comparison, status.permission_error) =
-                    (comparison.clone(), denial.clone());
+                    (comparison.clone(), permission_error.clone());
                 peer.old_dir_comparisons.clone_from(&dirs);
             }
         }

@@ -15,16 +15,17 @@ use crate::node::{
     plan::RESCUED_SNAPSHOT,
 };
 
-/// An older snapshot is taken for that of an earlier outage.
+/// A snapshot of this age is assumed to be from an earlier outage.
 const RECENT_SECONDS: u64 = 300;
 /// etcd exits if it cannot create its next WAL segment.
 const WAL_SEGMENT_BYTES: u64 = 64_000_000;
 const TMPFS_MAGIC: FsWord = 0x0102_1994;
 
-/// `db_link` is the link in `/proc` to the db that etcd uses.
-pub(super) fn find(host: &Host<'_>, seen: &Observation, db_link: Option<PathBuf>) -> Rescue {
+/// Finds a recent snapshot of the served db, or else a directory with room for one. `db_link` is
+/// the link in `/proc` to that db.
+pub(super) fn find(host: &Host<'_>, observation: &Observation, db_link: Option<PathBuf>) -> Rescue {
     let node = &host.node;
-    let details = seen.local_etcd.status().and_then(|local| local.details.as_ref());
+    let details = observation.local_etcd.status().and_then(|local| local.details.as_ref());
     let file_bytes = db_link.as_ref().and_then(|link| Some(link.metadata().ok()?.len()));
     let db_bytes = file_bytes.or(details.map(|it| it.db_bytes)).unwrap_or(node.quota_bytes);
 
@@ -39,43 +40,46 @@ pub(super) fn find(host: &Host<'_>, seen: &Observation, db_link: Option<PathBuf>
 
     let places = places(host);
     let saved = places.iter().find_map(|place| Some((place, recent_revision(host, place)?)));
-    let roomy = || places.iter().find(|place| has_room(&place.dir));
+    let first_with_room = || places.iter().find(|place| has_room(&place.dir));
     Rescue {
         db_link,
-        place: saved.map(|(place, _)| place).or_else(roomy).cloned(),
+        place: saved.map(|(place, _)| place).or_else(first_with_room).cloned(),
         snapshot_revision: saved.map(|(_, revision)| revision),
         is_data_dir_full: !has_room(&node.data_dir),
     }
 }
 
-/// The working directory comes first, and memory last.
+/// Lists the directories that could take a snapshot. The working directory comes first, and those
+/// in memory last.
 fn places(host: &Host<'_>) -> Vec<Place> {
-    const USUAL: [&str; 5] = [".", "/var/tmp", "/root", "/tmp", "/run"];
-    const OF_OTHER_PROGRAMS: [&str; 5] = ["/boot", "/etc", "/run", "/snap", "/var/lib"];
+    const USUAL_DIRS: [&str; 5] = [".", "/var/tmp", "/root", "/tmp", "/run"];
+    const SYSTEM_MOUNTS: [&str; 5] = ["/boot", "/etc", "/run", "/snap", "/var/lib"];
 
     let mounts = proc::mounts();
-    let points = mounts
+    let mount_points = mounts
         .iter()
         .filter(|mount| mount.mount_source.as_ref().is_some_and(|disk| disk.starts_with("/dev/")))
         .map(|mount| mount.mount_point.as_path())
-        .filter(|point| !OF_OTHER_PROGRAMS.iter().any(|other| point.starts_with(other)));
+        .filter(|point| !SYSTEM_MOUNTS.iter().any(|other| point.starts_with(other)));
 
     let is_usable = |dir: &&Path| {
         dir.canonicalize().is_ok_and(|it| it.is_dir() && !it.starts_with(host.node.member_dir()))
     };
-    let dirs = USUAL.iter().map(Path::new).chain(points).filter(is_usable);
+    let dirs = USUAL_DIRS.iter().map(Path::new).chain(mount_points).filter(is_usable);
     let mut places = Vec::from_iter(dirs.map(|dir| Place {
         dir: dir.to_owned(),
-        is_in_memory: statfs(dir).is_ok_and(|on| on.f_type == TMPFS_MAGIC),
+        is_in_memory: statfs(dir).is_ok_and(|file_system| file_system.f_type == TMPFS_MAGIC),
     }));
     places.sort_by_key(|place| place.is_in_memory);
     places
 }
 
+/// Returns the device of `path`, or of its nearest ancestor that exists.
 fn device_of(path: &Path) -> Option<u64> {
     path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev())
 }
 
+/// Returns the revision of the snapshot in `place`, if root has saved one there recently.
 fn recent_revision(host: &Host<'_>, place: &Place) -> Option<i64> {
     let snapshot = place.dir.join(RESCUED_SNAPSHOT);
     let file = fs::symlink_metadata(&snapshot).ok()?;

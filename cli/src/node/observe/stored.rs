@@ -64,6 +64,7 @@ impl std::fmt::Display for Unchecked {
 }
 
 impl Diagnosis {
+    /// Runs the engine's `doctor` on the node's files, and retries while etcd changes them.
     pub fn new(host: &Host<'_>, mut options: Options, words: &dyn Words) -> Result<Self> {
         let (node, data) = (&host.node, host.data()?);
         options.reading = host.reading.clone();
@@ -84,6 +85,7 @@ impl Diagnosis {
         ))
     }
 
+    /// Diagnoses the files with the default options and wording.
     pub(super) fn plain(host: &Host<'_>) -> Result<Self> {
         Self::new(host, Options::default(), &PlainWords)
     }
@@ -92,18 +94,20 @@ impl Diagnosis {
         self.0.iter().flat_map(|files| &files.members).flat_map(|member| &member.findings)
     }
 
+    /// Summarises the diagnosis for the planner. A warning counts as damage if it keeps a stopped
+    /// etcd from starting.
     pub(super) fn files(&self, host: &Host<'_>, data: &Data) -> Probed<FileDiagnosis> {
-        const HINDERING: [Code; 4] =
+        const BLOCKING_CODES: [Code; 4] =
             [Code::SnapshotAhead, Code::FileOwner, Code::RefusingRelease, Code::NextSegmentMissing];
-        let hinders = |it: &Finding| {
+        let blocks_start = |it: &Finding| {
             // The diagnosis can only guess which user etcd runs as.
             let applies = it.code != Code::FileOwner || host.node.missing_permission().is_some();
             applies
                 && !data.is_running
                 && it.severity == Severity::Warning
-                && HINDERING.contains(&it.code)
+                && BLOCKING_CODES.contains(&it.code)
         };
-        let damage = self.findings().find(|it| it.severity == Severity::Damage || hinders(it));
+        let damage = self.findings().find(|it| it.severity == Severity::Damage || blocks_start(it));
         let read_error = self.0.iter().find_map(|answer| answer.members.first()?.error.clone());
         if let Some(error) = read_error.filter(|_| damage.is_none()) {
             return Probed::Unknown(error);
@@ -125,39 +129,48 @@ impl Diagnosis {
     }
 }
 
-pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
+/// Adds what an unfinished swap has left, the old dirs, and the facts about the request's inputs.
+pub(super) fn add_journal_and_inputs(host: &Host<'_>, observation: &mut Observation) {
     let (node, request, verb) = (&host.node, &host.request, host.request.verb);
-    if let Some(last) = seen.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished) {
-        let now = request
+    if let Some(journal) =
+        observation.last_data_dir_swap.as_ref().filter(|it| it.phase != Phase::Finished)
+    {
+        let fingerprints = request
             .command_line
-            .command_to_resume(last)
+            .command_to_resume(journal)
             .operands
             .into_iter()
-            .map(|path| content(host, &path));
-        seen.unfinished_swap = UnfinishedSwap {
+            .map(|path| input_fingerprint(host, &path));
+        observation.unfinished_swap = UnfinishedSwap {
             staged_cluster_id: raft_identity(&node.staging_dir().join("member/wal"))
                 .map(|it| it.cluster),
             is_old_data_still_moved_away: ["member", "wal"]
                 .iter()
-                .any(|part| last.dir_for_old_data.join(part).try_exists().unwrap_or(true)),
-            has_input_file_changed: now
-                .zip(&last.contents)
-                .any(|(is, was)| is.is_some() && was.is_some() && is != *was),
+                .any(|part| journal.dir_for_old_data.join(part).try_exists().unwrap_or(true)),
+            has_input_file_changed: fingerprints.zip(&journal.contents).any(
+                |(current, recorded)| {
+                    current.is_some() && recorded.is_some() && current != *recorded
+                },
+            ),
         };
     }
-    if verb == Verb::Stop && seen.served_db == ServedDb::InDataDir {
+
+    if verb == Verb::Stop && observation.served_db == ServedDb::InDataDir {
         return;
     }
-    (seen.old_dirs, seen.ignored_dirs) = (node.old_dirs(&host.reading), dropped::read());
+    (observation.old_dirs, observation.ignored_dirs) =
+        (node.old_dirs(&host.reading), dropped::read());
     if matches!(verb, Verb::Doctor | Verb::Rejoin | Verb::Recover | Verb::Restore)
-        || !seen.old_dirs.is_empty()
+        || !observation.old_dirs.is_empty()
     {
-        seen.fresh_bootstrap = node.founding(&seen.old_dirs, &host.reading, &host.context.ui);
+        observation.fresh_bootstrap =
+            node.founding(&observation.old_dirs, &host.reading, &host.context.ui);
     }
+
     let modified =
         |path: &PathBuf| Some(Time::from(path.metadata().ok()?.modified().ok()?).seconds());
-    seen.inputs = InputFacts {
-        fingerprints: request.inputs.iter().map(|path| content(host, path)).collect(),
+    observation.inputs = InputFacts {
+        fingerprints: request.inputs.iter().map(|path| input_fingerprint(host, path)).collect(),
         includes_own_data_dir: request.inputs.iter().any(|path| node.is_own(path)),
         newest_write_time: request.inputs.iter().filter_map(modified).max(),
         ..InputFacts::default()
@@ -166,17 +179,19 @@ pub(super) fn add_journal_and_inputs(host: &Host<'_>, seen: &mut Observation) {
         let is_in_place = node.is_own(from)
             || from.starts_with(node.member_dir())
             || request.from_wal == Some(node.log_dir());
-        seen.inputs.source_dir = host
+        observation.inputs.source_dir = host
             .examine(from)
             .map(|(cluster_id, revision)| ClusterRevision { cluster_id, revision })
             .into();
-        seen.inputs.source_has_member_dir = from.join("member").exists();
-        seen.inputs.must_copy_to_staging_dir = is_in_place || !Staging::is_near(node, from);
+        observation.inputs.source_has_member_dir = from.join("member").exists();
+        observation.inputs.must_copy_to_staging_dir =
+            is_in_place || !Staging::is_on_same_mount(node, from);
     }
 }
 
-/// The node's own data changes by the exchange itself. A store is only asked if the user has named it now.
-fn content(host: &Host<'_>, path: &Path) -> Option<String> {
+/// Fingerprints an input, to detect a later change. It skips the node's own data, which the swap
+/// itself changes, and a URL that the current request does not name.
+fn input_fingerprint(host: &Host<'_>, path: &Path) -> Option<String> {
     let is_asked = !is_url(path) || host.request.inputs.iter().any(|it| it == path);
     (is_asked && !host.node.is_own(path)).then(|| content_of(path, &host.context.unpacking))?
 }

@@ -1,11 +1,12 @@
-//! What `doctor` says about a node: its state, the cause, and one next step.
+//! Defines what `doctor` says about a node: its state, the cause, and one next step.
 
 use serde::Serialize;
 
 use super::types::NextStep;
 use crate::node::observation::{Alternative, Fault};
 
-/// The playbook of 0.1.4 rejoins a node in any state that it does not list, so none may be added.
+/// The verdict on a node. No state may be added, because the playbook of 0.1.4 rejoins a node in
+/// any state that it does not list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
@@ -33,12 +34,13 @@ pub enum NodeState {
     ControlPlaneUnhealthy,
 }
 
+/// The state of a node, its cause, and the next step.
 #[derive(Debug)]
 pub struct NodeAdvice {
     pub state: NodeState,
     pub cause: String,
     pub step: NextStep,
-    /// What the user should ask first.
+    /// A question that the user should consider before the step.
     pub question: Option<&'static str>,
     /// The command for a user who has no backup for the step.
     pub without_backup: Option<String>,
@@ -46,6 +48,7 @@ pub struct NodeAdvice {
     pub choices: Vec<Alternative>,
 }
 
+/// The result of one health check.
 pub(super) enum CheckOutcome {
     Passed,
     Failed(NodeAdvice),
@@ -57,11 +60,12 @@ pub(super) enum CheckOutcome {
 }
 
 impl NodeState {
+    /// Returns the name that the JSON output has.
     pub fn name(self) -> String {
         serde_json::json!(self).as_str().unwrap_or_default().to_owned()
     }
 
-    /// The verdict for people. The released names stay in the JSON.
+    /// Returns the verdict for the text output. The JSON output keeps the released names.
     pub fn title(self) -> String {
         if self == Self::NoQuorum { "NO-QUORUM".to_owned() } else { self.name().to_uppercase() }
     }
@@ -79,6 +83,7 @@ impl NodeAdvice {
         }
     }
 
+    /// Creates advice whose next step is a `task` in words, and not a command.
     pub(super) fn manual(
         state: NodeState,
         cause: impl Into<String>,

@@ -21,22 +21,23 @@ use crate::{
 /// The user replaces this word of an advised command with a path.
 pub(super) const BACKUP_PLACEHOLDER: &str = "BACKUP";
 
+/// Runs the health checks on an observation, and finds the next step for a failed one.
 pub(super) struct NodeAdviser<'a> {
     pub node: &'a Observation,
     /// The `doctor` command, whose connection flags the advised command keeps.
     pub request: &'a NodeRequest,
 }
 
-/// Such a plan changes nothing that could remove the cause of the last failure.
+/// Returns whether `plan` changes nothing that could remove the cause of the last failure.
 fn only_retries_last_attempt(plan: &NodePlan, verb: Verb) -> bool {
-    let starts_etcd_on_same_data = verb == Verb::Start;
-    let waits_for_same_blocking_member =
-        plan.add_learner_blocker.is_some() && plan.members_to_remove.is_empty();
-    plan.is_resumed || starts_etcd_on_same_data || waits_for_same_blocking_member
+    let starts_on_same_data = verb == Verb::Start;
+    let has_same_blocker = plan.add_learner_blocker.is_some() && plan.members_to_remove.is_empty();
+    plan.is_resumed || starts_on_same_data || has_same_blocker
 }
 
 impl NodeAdviser<'_> {
-    /// Advises `command`, or else what its refusal asks for.
+    /// Advises `command` if the planner accepts it, and it has not just been refused or failed.
+    /// Otherwise, the advice is to remove that obstacle.
     pub fn advise_command(&self, state: NodeState, cause: &str, command: Request) -> NodeAdvice {
         let request = NodeRequest::from(command.clone());
         let plan = match plan_request(self.node, &request) {
@@ -74,6 +75,8 @@ impl NodeAdviser<'_> {
         NodeAdvice::new(state, cause, NextStep::Run(command))
     }
 
+    /// Turns the planner's refusal of a command into advice: a shell command that fixes a fault, a
+    /// `doctor` that can sign in, or else the refusal's message.
     pub fn advise_on_refusal(
         &self,
         state: NodeState,
@@ -98,11 +101,11 @@ impl NodeAdviser<'_> {
             }
 
             let doctor_as_typed = self.request.with_command("doctor");
-            let doctor_with_advised_endpoint = refused_command.with_command("doctor");
+            let doctor_with_endpoint = refused_command.with_command("doctor");
             // A peer that has only connected to this node gets the password once the user names it.
-            let must_name_peer_to_send_password = doctor_with_advised_endpoint != doctor_as_typed;
-            if must_name_peer_to_send_password {
-                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_advised_endpoint));
+            let must_name_peer = doctor_with_endpoint != doctor_as_typed;
+            if must_name_peer {
+                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_endpoint));
             }
         }
 
@@ -122,16 +125,17 @@ impl NodeAdviser<'_> {
         self.advise_command(
             state,
             cause,
-            self.request.command_line.with_command_and_apply_flag("recover", inputs),
+            self.request.command_line.with_apply_command("recover", inputs),
         )
     }
 
-    pub fn advise_recover_from_own_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
-        let inputs_besides_own_data_dir = Vec::new();
-        self.advise_recover(state, cause, inputs_besides_own_data_dir)
+    /// Advises `recover --apply` without inputs, which reads the node's own data dir.
+    pub fn advise_own_recovery(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        self.advise_recover(state, cause, Vec::new())
     }
 
-    /// Recovers damaged data with its copies on this node, and with a backup unless they suffice.
+    /// Advises recovering damaged data with its copies on this node, and with a backup unless they
+    /// suffice.
     pub fn advise_recover_with_copies(
         &self,
         state: NodeState,
@@ -144,7 +148,7 @@ impl NodeAdviser<'_> {
             return self.advise_recover(state, cause, inputs);
         }
 
-        let recover = self.request.command_line.with_command_and_apply_flag("recover", &inputs);
+        let recover = self.request.command_line.with_apply_command("recover", &inputs);
         let salvage = recover.with_switch("--salvage", inputs.is_empty()).to_string();
         inputs.insert(0, BACKUP_PLACEHOLDER.into());
         let advice = self.advise_recover(state, cause, inputs);
@@ -156,7 +160,7 @@ impl NodeAdviser<'_> {
         self.advise_command(
             state,
             cause,
-            self.request.command_line.with_command_and_apply_flag("restore", [backup]),
+            self.request.command_line.with_apply_command("restore", [backup]),
         )
     }
 
@@ -164,50 +168,53 @@ impl NodeAdviser<'_> {
         self.advise_command(state, cause, self.build_rejoin_command())
     }
 
-    /// For a member that serves, but must not go on with its data.
+    /// Advises a member that serves, but must not go on with its data. It rejoins its cluster, or
+    /// recovers if it is the only voter.
     pub fn advise_replacing_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
         if !self.node.is_only_voter() {
             return self.advise_rejoin(state, cause);
         }
 
-        // The earlier history is then only in a backup.
-        let may_have_bootstrapped_over_damaged_data = self.node.fresh_bootstrap.is_some();
+        // If etcd has bootstrapped over the damaged data, the earlier history is only in a backup.
+        let may_need_backup = self.node.fresh_bootstrap.is_some();
         if state == NodeState::Damaged {
-            self.advise_recover_with_copies(state, cause, may_have_bootstrapped_over_damaged_data)
+            self.advise_recover_with_copies(state, cause, may_need_backup)
         } else {
-            self.advise_recover_from_own_data(state, cause)
+            self.advise_own_recovery(state, cause)
         }
     }
 
-    pub fn peers_in_joinable_clusters(&self) -> impl Iterator<Item = ServingPeer<'_>> {
-        self.node.serving_peers().filter(|peer| !self.is_empty_single_member_cluster(peer.status))
+    /// Returns the serving peers whose cluster is worth joining.
+    pub fn joinable_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+        self.node.serving_peers().filter(|peer| !self.is_empty_lone_member(peer.status))
     }
 
-    /// A lone member that has just bootstrapped an empty cluster is not worth joining.
-    fn is_empty_single_member_cluster(&self, cluster: &MemberStatus) -> bool {
+    /// Returns whether `cluster` is a single member that has just bootstrapped, and so is not worth
+    /// joining.
+    fn is_empty_lone_member(&self, cluster: &MemberStatus) -> bool {
         let is_empty = cluster.revision <= EMPTY_CLUSTER_REVISION
             || (self.node.settings.is_kubeadm && cluster.lacks_kubeadm_config);
         is_empty && cluster.is_single_member_cluster()
     }
 
-    pub fn do_peers_serve_only_empty_single_member_clusters(&self) -> bool {
+    /// Returns whether some peers serve, but each only an empty cluster of its own.
+    pub fn are_all_peers_empty(&self) -> bool {
         self.node.has_serving_peer()
-            && self
-                .node
-                .serving_peers()
-                .all(|peer| self.is_empty_single_member_cluster(peer.status))
+            && self.node.serving_peers().all(|peer| self.is_empty_lone_member(peer.status))
     }
 
-    pub fn do_peers_serve_joinable_cluster(&self) -> bool {
-        self.peers_in_joinable_clusters().next().is_some()
+    pub fn has_joinable_cluster(&self) -> bool {
+        self.joinable_peers().next().is_some()
     }
 
+    /// Builds `node rejoin`, with the `--endpoints` and `--replace` that it needs. If several
+    /// clusters qualify, it chooses none of them.
     fn build_rejoin_command(&self) -> Request {
         let node = self.node;
         let mut command = self.request.with_command("node rejoin");
 
         // Of several clusters, only one that lists this node is a reason to leave a working one.
-        let mut candidates = Vec::from_iter(self.peers_in_joinable_clusters());
+        let mut candidates = Vec::from_iter(self.joinable_peers());
         let lists_node = |candidate: &ServingPeer<'_>| self.is_address_listed_in(candidate.status);
         let would_leave_working_cluster = node.local_etcd.status_if_serving().is_some();
         if would_leave_working_cluster && candidates.iter().any(lists_node) {
@@ -227,25 +234,23 @@ impl NodeAdviser<'_> {
         if !is_peer_found_by_default || could_choose_wrong_cluster {
             command = command.with("--endpoints", &cluster.url);
         }
-        if let Some(predecessor) = self.find_predecessor_at_other_address(cluster) {
+        if let Some(predecessor) = self.find_predecessor(cluster) {
             command = command.with("--replace", &predecessor.name);
         }
         command
     }
 
-    /// A rejoin recognises its member by the address or the id, so this one needs `--replace`.
-    fn find_predecessor_at_other_address<'c>(
-        &self,
-        cluster: &'c MemberStatus,
-    ) -> Option<&'c ListedMember> {
+    /// Finds the member that has this node's name, but another address and id. A rejoin recognises
+    /// its member by the address or the id, so this one needs `--replace`.
+    fn find_predecessor<'c>(&self, cluster: &'c MemberStatus) -> Option<&'c ListedMember> {
         let members = cluster.members.iter().flatten();
-        let members_with_same_name =
+        let namesakes =
             Vec::from_iter(members.filter(|member| member.name == self.node.settings.name));
-        let [predecessor] = members_with_same_name[..] else { return None };
+        let [predecessor] = namesakes[..] else { return None };
 
-        let is_listed_by_address_or_id =
+        let is_recognised =
             self.is_address_listed_in(cluster) || self.node.data.member == Some(predecessor.id);
-        if is_listed_by_address_or_id { None } else { Some(predecessor) }
+        if is_recognised { None } else { Some(predecessor) }
     }
 
     fn is_address_listed_in(&self, cluster: &MemberStatus) -> bool {

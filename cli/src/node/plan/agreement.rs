@@ -1,4 +1,4 @@
-//! The checks that the members which answer are one cluster, with the same data.
+//! Checks that the members which answer are one cluster, with the same data.
 
 use etcdsnap_engine::{
     ids::MemberId,
@@ -8,7 +8,7 @@ use etcdsnap_engine::{
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    facts::{VOTER_COUNT_BEYOND_ANY_QUORUM, is_quorum, join_with_commas},
+    facts::{UNKNOWN_VOTER_COUNT, is_quorum, join_with_commas},
 };
 use crate::node::observation::{MemberStatus, Peer, PeerDiscovery, PolledMember, host_of};
 
@@ -34,7 +34,8 @@ struct ReportedId<'o> {
 }
 
 impl NodeAdviser<'_> {
-    pub fn check_member_ids_are_distinct(&self, local: &MemberStatus) -> CheckOutcome {
+    /// Fails if two machines report the same member id in the same cluster.
+    pub fn check_distinct_ids(&self, local: &MemberStatus) -> CheckOutcome {
         let reports = self.collect_member_ids(local);
 
         for &ReportedId { member_id, .. } in &reports {
@@ -48,6 +49,8 @@ impl NodeAdviser<'_> {
         CheckOutcome::Passed
     }
 
+    /// Lists the member ids of this node, and of the peers in its cluster that are certainly other
+    /// servers.
     fn collect_member_ids(&self, local: &MemberStatus) -> Vec<ReportedId<'_>> {
         let mut reports =
             vec![ReportedId { node_name: &self.node.settings.name, member_id: local.member }];
@@ -55,8 +58,7 @@ impl NodeAdviser<'_> {
         for peer in &self.node.peers {
             if let Some(status) = peer.reply.status()
                 && status.cluster == local.cluster
-                && (is_known_to_be_separate_machine(peer, local)
-                    || status.is_other_server_with_same_id(local))
+                && (is_separate_machine(peer, local) || status.is_duplicate_of(local))
             {
                 reports.push(ReportedId { node_name: &peer.name, member_id: status.member });
             }
@@ -66,7 +68,7 @@ impl NodeAdviser<'_> {
 
     pub fn check_member_lists_match(&self, local: &MemberStatus) -> CheckOutcome {
         let differing_members =
-            self.peers_differing_in_poll_and_recheck(PolledMember::has_different_member_list);
+            self.persistently_differing(PolledMember::has_different_member_list);
         if differing_members.is_empty() {
             return self.pass_if_all_answered(local, |answer| answer.members.is_some());
         }
@@ -79,7 +81,9 @@ impl NodeAdviser<'_> {
         CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task))
     }
 
-    pub fn check_members_have_same_data(&self, local: &MemberStatus) -> CheckOutcome {
+    /// Fails if the revisions or the hashes of the members differ. The advice depends on which side
+    /// has a quorum.
+    pub fn check_same_data(&self, local: &MemberStatus) -> CheckOutcome {
         let mismatch = self.find_revision_mismatch(local).or_else(|| self.find_hash_mismatch());
         let Some(DataMismatch { differing_members, quorum_side }) = mismatch else {
             return self.pass_if_all_answered(local, |answer| answer.revision_at_index.is_some());
@@ -118,7 +122,7 @@ impl NodeAdviser<'_> {
         };
         let revisions = [&revisions_of(first_round)[..], &revisions_of(recheck_round)];
 
-        let voter_count = self.node.voter_count().unwrap_or(VOTER_COUNT_BEYOND_ANY_QUORUM);
+        let voter_count = self.node.voter_count().unwrap_or(UNKNOWN_VOTER_COUNT);
         let disagreement = Disagreement::find(local.member, voter_count, revisions)?;
 
         let quorum_side = if disagreement.is_outvoted() {
@@ -133,9 +137,9 @@ impl NodeAdviser<'_> {
         Some(DataMismatch { differing_members, quorum_side })
     }
 
+    /// Looks for members whose hash differs from this member's in both rounds.
     fn find_hash_mismatch(&self) -> Option<DataMismatch<'_>> {
-        let differing_members =
-            self.peers_differing_in_poll_and_recheck(PolledMember::has_different_hash);
+        let differing_members = self.persistently_differing(PolledMember::has_different_hash);
         if differing_members.is_empty() {
             return None;
         }
@@ -160,8 +164,9 @@ impl NodeAdviser<'_> {
         Some(DataMismatch { differing_members, quorum_side })
     }
 
-    /// A difference in a single round may be lag.
-    fn peers_differing_in_poll_and_recheck(
+    /// Returns the peers that differ from this member in both rounds. A difference in a single
+    /// round may be lag.
+    fn persistently_differing(
         &self,
         differs: fn(&PolledMember, &PolledMember) -> bool,
     ) -> Vec<&PolledMember> {
@@ -182,6 +187,8 @@ impl NodeAdviser<'_> {
             .collect()
     }
 
+    /// Concludes a check that has found no difference. It passes only if every running voter has
+    /// answered with the needed field, and otherwise counts as not checked.
     fn pass_if_all_answered(
         &self,
         local: &MemberStatus,
@@ -196,9 +203,8 @@ impl NodeAdviser<'_> {
         let has_answered = |name: &str| {
             last_round.iter().any(|answer| answer.name == name && has_needed_field(answer))
         };
-        let has_local_etcd_withheld_field =
-            !last_round.is_empty() && !has_answered(&node.settings.name);
-        if has_local_etcd_withheld_field {
+        let is_local_field_missing = !last_round.is_empty() && !has_answered(&node.settings.name);
+        if is_local_field_missing {
             return CheckOutcome::permission_denied();
         }
 
@@ -224,17 +230,17 @@ impl NodeAdviser<'_> {
     }
 }
 
-/// A client URL on another host than the peer URL may be that of a load balancer.
-fn is_known_to_be_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
+/// Returns whether the answer of `peer` certainly came from another machine. A client URL on
+/// another host than the peer URL may be that of a load balancer.
+fn is_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
     let is_from_member_list = matches!(
         peer.discovered_via,
         PeerDiscovery::LocalVoterList | PeerDiscovery::PeerMemberList
     );
-    let has_client_url_on_peer_host =
+    let is_on_peer_host =
         peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.client_url));
-    let may_be_load_balancer_of_own_cluster =
-        !has_client_url_on_peer_host && !local.is_single_member_cluster();
-    is_from_member_list && !may_be_load_balancer_of_own_cluster
+    let may_be_load_balancer = !is_on_peer_host && !local.is_single_member_cluster();
+    is_from_member_list && !may_be_load_balancer
 }
 
 fn advise_on_duplicate_id(local: &MemberStatus, id: MemberId, nodes: &str) -> NodeAdvice {

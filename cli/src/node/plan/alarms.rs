@@ -1,11 +1,11 @@
-//! The way out of the alarms NOSPACE and CORRUPT.
+//! Advises how to clear the alarms NOSPACE and CORRUPT.
 
 use etcdsnap_engine::internal::shell;
 
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    facts::{VOTER_COUNT_BEYOND_ANY_QUORUM, is_quorum},
+    facts::{UNKNOWN_VOTER_COUNT, is_quorum},
     types::NextStep,
 };
 use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails};
@@ -14,6 +14,7 @@ use crate::node::observation::{HashSinceCompaction, MemberStatus, StatusDetails}
 /// revisions would not help.
 const NEGLIGIBLE_REVISION_COUNT: i64 = 3;
 
+/// The shell variable that holds the path of etcdctl in an advised script.
 const ETCDCTL_VARIABLE: &str = "$e";
 
 /// Members with equal fingerprints have the same keys.
@@ -42,10 +43,12 @@ impl NodeAdviser<'_> {
         }
     }
 
+    /// Advises a recovery for a single member, and otherwise a compaction and a defragmentation,
+    /// unless those cannot free enough space.
     fn advise_on_nospace_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
         let cause = "a db has reached its quota, and the NOSPACE alarm blocks all writes";
         if self.node.is_only_voter() {
-            return self.advise_recover_from_own_data(NodeState::Alarm, cause);
+            return self.advise_own_recovery(NodeState::Alarm, cause);
         }
 
         let is_compacted =
@@ -70,9 +73,11 @@ impl NodeAdviser<'_> {
         NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&etcdctl_script))
     }
 
+    /// Compares the members' hashes to find whose data is wrong, and advises replacing that data.
+    /// If all members agree, the alarm only needs to be disarmed.
     fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &StatusDetails) -> NodeAdvice {
         let cause = "the CORRUPT alarm blocks all requests";
-        let voter_count = self.node.voter_count().unwrap_or(VOTER_COUNT_BEYOND_ANY_QUORUM);
+        let voter_count = self.node.voter_count().unwrap_or(UNKNOWN_VOTER_COUNT);
         let peers = Vec::from_iter(
             self.node.serving_peers().filter(|peer| peer.status.is_in_cluster_with(local)),
         );
@@ -90,7 +95,8 @@ impl NodeAdviser<'_> {
             && !matches_quorum(local)
             && peers.iter().any(|peer| matches_quorum(peer.status));
         let alarm_blames_only_local = details.corrupt_alarm_members == [local.member];
-        // A leader that is the odd one names the others, so the hashes count more than the alarm.
+        // If the leader itself is corrupt, it blames the others, so the hashes count more than the
+        // alarm.
         let is_local_corrupt =
             if can_compare_hashes { is_outvoted_by_peers } else { alarm_blames_only_local };
         let has_no_peer_to_blame = self.node.is_only_voter();
@@ -119,7 +125,8 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(NodeState::Alarm, cause, task)
     }
 
-    /// `script` calls etcdctl as [`ETCDCTL_VARIABLE`].
+    /// Wraps `script`, which calls etcdctl as [`ETCDCTL_VARIABLE`], in a subshell with the settings
+    /// for this node's etcd.
     fn step_to_run_etcdctl(&self, script: &str) -> NextStep {
         let client = &self.node.client;
         let Some(etcdctl_path) = &client.etcdctl else {

@@ -12,12 +12,13 @@ use crate::node::{
     observation::{Peer, PeerDiscovery},
 };
 
+/// Plans the swap of `restore --apply` or `recover --apply`. Refuses while another member may run.
 pub(super) fn plan_new_cluster(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
     // This program must be able to query etcd after its start.
-    if !node.will_get_certificates_from_backup()
+    if !node.gets_node_files()
         && let Some(tls_error) = node.local_etcd.certificate_error()
     {
         return Err(PlanRefusal::for_rejected_certificates(tls_error));
@@ -42,7 +43,7 @@ pub(super) fn plan_new_cluster(
     }
 
     let is_membership_unknown =
-        node.other_voters_in_data_dir().is_none() && node.local_etcd.status().is_none();
+        node.stored_other_voters().is_none() && node.local_etcd.status().is_none();
     if is_membership_unknown && !request.are_others_stopped {
         plan.add_warning("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead");
     }
@@ -52,8 +53,8 @@ pub(super) fn plan_new_cluster(
     Ok(plan)
 }
 
-/// Repeats the checks whose answers may have changed before the stop, and returns the line for that
-/// step.
+/// Repeats the checks whose answers may have changed before etcd stopped. Returns the line to
+/// report for that step.
 pub fn recheck_after_stop(
     node: &Observation,
     request: &NodeRequest,
@@ -62,8 +63,8 @@ pub fn recheck_after_stop(
     require_other_members_stopped(node, request)?;
     record_other_member_urls(node, journal);
 
-    let has_old_data_reached_bumped_revision = node.data.revision >= Some(journal.new_revision);
-    if has_old_data_reached_bumped_revision {
+    let has_reached_new_revision = node.data.revision >= Some(journal.new_revision);
+    if has_reached_new_revision {
         let message = "this node's data has changed since the plan was created";
         return Err(PlanRefusal::new(RefusalKind::DataLoss, message));
     }
@@ -73,6 +74,8 @@ pub fn recheck_after_stop(
     ))
 }
 
+/// Refuses if another member answers, or if the user has not confirmed that the silent voters are
+/// stopped.
 fn require_other_members_stopped(
     node: &Observation,
     request: &NodeRequest,
@@ -82,11 +85,11 @@ fn require_other_members_stopped(
     let voters =
         node.peers.iter().filter(|peer| peer.discovered_via == PeerDiscovery::LocalVoterList);
     let voter_names = Vec::from_iter(voters.map(|voter| voter.name.clone()));
-    let voters_listed_by = "this node";
-    require_others_stopped_flag(&voter_names, voters_listed_by, node, request)
+    require_others_stopped_flag(&voter_names, "this node", node, request)
 }
 
-/// After the swap, the node's files no longer show the other members.
+/// Adds the URLs of the other members to `journal`, because the node's files do not show them after
+/// the swap.
 fn record_other_member_urls(node: &Observation, journal: &mut Journal) {
     for peer in &node.peers {
         match peer.discovered_via {
@@ -129,7 +132,8 @@ fn is_running_member(peer: &Peer) -> bool {
     }
 }
 
-/// An unreachable voter may still run, so only the user can vouch for its stop.
+/// Requires `--others-stopped` if there are other voters. An unreachable voter may still run, so
+/// only the user can vouch for its stop. `listed_by` names the source of the list in the message.
 pub(super) fn require_others_stopped_flag(
     other_voters: &[String],
     listed_by: &str,
@@ -141,7 +145,7 @@ pub(super) fn require_others_stopped_flag(
     }
 
     let names = join_with_commas(other_voters);
-    let message = if node.has_lost_data() && node.old_dirs_not_ignored_by_user().next().is_none() {
+    let message = if node.has_lost_data() && node.relevant_old_dirs().next().is_none() {
         format!(
             "{listed_by} lists other voting members ({names}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )

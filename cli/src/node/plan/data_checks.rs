@@ -1,4 +1,4 @@
-//! The checks that a serving etcd uses the right files, and that they are intact.
+//! Checks that a serving etcd uses the right files, and that they are intact.
 
 use std::path::PathBuf;
 
@@ -10,14 +10,15 @@ use etcdsnap_engine::internal::{
 use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
-    old_dirs::{OldDirWarning, data_dir_of, was_idle_for_a_day_before},
-    only_copy::{may_snapshot_of_deleted_db_fail, step_to_save_live_data, warning_if_in_memory},
+    old_dirs::{OldDirWarning, data_dir_of, is_stale_at},
+    only_copy::{may_snapshot_fail, save_step, warning_if_in_memory},
     types::NextStep,
 };
 use crate::node::observation::{MemberStatus, Probed, ServedDb};
 
 impl NodeAdviser<'_> {
-    /// Whatever else is wrong, its repair may stop etcd, so data outside the data dir comes first.
+    /// Adjusts `advice` if etcd serves a db outside its data dir. Whatever else is wrong, its
+    /// repair may stop etcd, so saving that data comes first.
     pub fn put_unsaved_data_first(&self, advice: NodeAdvice) -> NodeAdvice {
         let node = self.node;
         if advice.state == NodeState::Busy || !node.serves_unsaved_db() {
@@ -49,16 +50,19 @@ impl NodeAdviser<'_> {
         self.advise_command(NodeState::Alarm, &cause, self.request.with_command("node stop"))
     }
 
+    /// Advises saving a snapshot of the data that etcd serves.
     fn advise_saving(&self, state: NodeState, cause: &str) -> NodeAdvice {
         let warning = self.node.rescue.place.as_ref().and_then(warning_if_in_memory);
         let cause = warning.map_or(cause.to_owned(), |warning| format!("{cause}; {warning}"));
-        match step_to_save_live_data(self.node, self.request) {
+        match save_step(self.node, self.request) {
             NextStep::Run(command) => self.advise_command(state, &cause, command),
             step => NodeAdvice::new(state, cause, step),
         }
     }
 
-    pub fn check_configured_dir_is_used(&self, local: &MemberStatus) -> CheckOutcome {
+    /// Fails if the running etcd does not use the files in its configured data dir, so that a
+    /// restart would change its data.
+    pub fn check_data_dir_in_use(&self, local: &MemberStatus) -> CheckOutcome {
         if self.node.serves_hidden_db() {
             return CheckOutcome::Failed(self.advise_on_hidden_db());
         }
@@ -69,7 +73,7 @@ impl NodeAdviser<'_> {
         let node = self.node;
         let configured_dir = node.settings.data_dir.display();
         let is_configured_dir_locked = node.data.is_running;
-        if !is_configured_dir_locked && let Some(dir) = node.other_dir_used_by_etcd() {
+        if !is_configured_dir_locked && let Some(dir) = node.other_dir_in_use() {
             let used_dir = data_dir_of(dir).display();
             let cause = format!(
                 "etcd is using {used_dir}, but after a restart it would use the configured data dir, {configured_dir}"
@@ -99,7 +103,7 @@ impl NodeAdviser<'_> {
         }
 
         if !node.served_db.is_in_data_dir() {
-            return CheckOutcome::Failed(self.advise_on_db_that_was_not_found());
+            return CheckOutcome::Failed(self.advise_on_unlocated_db());
         }
         if node.served_db == ServedDb::AheadOfFile {
             let cause = format!(
@@ -118,8 +122,9 @@ impl NodeAdviser<'_> {
         CheckOutcome::Passed
     }
 
-    /// etcd uses none of the files in its data dir, and its process shows nothing.
-    fn advise_on_db_that_was_not_found(&self) -> NodeAdvice {
+    /// Advises a node whose etcd uses a db that was found neither in the data dir nor through its
+    /// process. etcd may stop once a snapshot has all its writes.
+    fn advise_on_unlocated_db(&self) -> NodeAdvice {
         let (node, state) = (self.node, NodeState::Alarm);
         let cause = node.describe_unsaved_db();
         if node.rescue.snapshot_revision.is_none() {
@@ -140,10 +145,12 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(state, cause, task)
     }
 
+    /// Returns whether the db or the WAL was removed or replaced while etcd ran. A change of the
+    /// configured data dir does not count.
     fn have_files_vanished(&self) -> bool {
         let node = self.node;
         let runs_in_other_data_dir =
-            node.other_dir_used_by_etcd().is_some_and(OldDir::has_data_dir_layout);
+            node.other_dir_in_use().is_some_and(OldDir::has_data_dir_layout);
         let was_data_dir_reconfigured =
             node.settings_changed_since_etcd_start && runs_in_other_data_dir;
         if was_data_dir_reconfigured {
@@ -151,15 +158,16 @@ impl NodeAdviser<'_> {
         }
 
         let runs_in_configured_dir = node.data.is_running;
-        let was_db_replaced_under_etcd = runs_in_configured_dir && !node.served_db.is_in_data_dir();
-        !node.data.has_db || !node.data.has_log || was_db_replaced_under_etcd
+        let was_db_replaced = runs_in_configured_dir && !node.served_db.is_in_data_dir();
+        !node.data.has_db || !node.data.has_log || was_db_replaced
     }
 
-    /// A db that was only renamed can get its name back while etcd keeps serving.
+    /// Advises giving a db that was only renamed its name back, which works while etcd keeps
+    /// serving.
     fn advise_renaming_db_back(&self, state: NodeState) -> Option<NodeAdvice> {
         let node = self.node;
         let db = node.settings.data_dir.join("member/snap/db");
-        let renamed = node.other_dir_used_by_etcd().filter(|file| file.is_file)?;
+        let renamed = node.other_dir_in_use().filter(|file| file.is_file)?;
         if node.data.has_db || !node.data.is_running || renamed.path.parent() != db.parent() {
             return None;
         }
@@ -172,6 +180,8 @@ impl NodeAdviser<'_> {
         Some(NodeAdvice::new(state, cause, NextStep::Shell(command)))
     }
 
+    /// Advises a node whose etcd still serves from files that are gone. A member of a larger
+    /// cluster rejoins. A single voter saves its data first, and then recovers or restores from it.
     fn advise_on_vanished_files(&self) -> NodeAdvice {
         let node = self.node;
         let state = NodeState::NoData;
@@ -190,7 +200,7 @@ impl NodeAdviser<'_> {
         }
 
         if !node.has_deleted_db_open()
-            && let Some(moved_dir) = node.other_dir_used_by_etcd()
+            && let Some(moved_dir) = node.other_dir_in_use()
         {
             let cause = format!(
                 "etcd is still using {}, but will not use that directory after a restart. Stop etcd and run doctor again",
@@ -199,8 +209,8 @@ impl NodeAdviser<'_> {
             return self.advise_command(state, &cause, self.request.with_command("node stop"));
         }
 
-        if may_snapshot_of_deleted_db_fail(node) {
-            return self.advise_recover_from_own_data(state, cause);
+        if may_snapshot_fail(node) {
+            return self.advise_own_recovery(state, cause);
         }
 
         let Some(saved_revision) = node.rescue.snapshot_revision else {
@@ -208,11 +218,11 @@ impl NodeAdviser<'_> {
         };
 
         let snapshot = node.rescue_snapshot();
-        let can_read_writes_since_snapshot =
+        let can_read_later_writes =
             node.has_deleted_db_open() || node.data.has_db || node.data.is_running;
         let is_snapshot_current = node.revision() <= Some(saved_revision);
         // A recovery is refused if it cannot match the WAL with a compacted snapshot.
-        let recovery = can_read_writes_since_snapshot
+        let recovery = can_read_later_writes
             .then(|| self.advise_recover(state, cause, vec![snapshot.clone()]))
             .filter(|advice| !is_snapshot_current || !matches!(advice.step, NextStep::Manual(_)));
         if let Some(advice) = recovery {
@@ -247,18 +257,16 @@ impl NodeAdviser<'_> {
 
     /// Fails if etcd serves a copy of its data dir, and the original has acknowledged writes that
     /// the copy lacks.
-    pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
+    pub fn check_old_dirs(&self) -> CheckOutcome {
         let node = self.node;
-        let recently_diverged_dir = node.old_dirs_not_ignored_by_user().find(|dir| {
-            dir.relation == Relation::Forked
-                && !dir.is_unused
-                && !was_idle_for_a_day_before(dir, node.now)
+        let recently_diverged_dir = node.relevant_old_dirs().find(|dir| {
+            dir.relation == Relation::Forked && !dir.is_unused && !is_stale_at(dir, node.now)
         });
-        if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {
-            return CheckOutcome::Failed(self.advise_on_writes_left_in(dir));
+        if let Some(dir) = node.newer_old_dir().or(recently_diverged_dir) {
+            return CheckOutcome::Failed(self.advise_on_old_dir(dir));
         }
 
-        match self.find_recent_dir_that_could_not_be_compared() {
+        match self.find_uncompared_dir() {
             Some(path) => CheckOutcome::not_checked(format!(
                 "cannot determine whether {} contains newer writes",
                 path.display()
@@ -267,10 +275,11 @@ impl NodeAdviser<'_> {
         }
     }
 
-    fn find_recent_dir_that_could_not_be_compared(&self) -> Option<&PathBuf> {
+    /// Finds an old dir that may be recent and whose relation to the current data is unknown, or
+    /// else a directory that could not be listed.
+    fn find_uncompared_dir(&self) -> Option<&PathBuf> {
         for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
-            let may_be_recent =
-                !dir.is_last_write_known() || !was_idle_for_a_day_before(dir, self.node.now);
+            let may_be_recent = !dir.is_last_write_known() || !is_stale_at(dir, self.node.now);
             if dir.relation == Relation::Unknown && may_be_recent {
                 return Some(&dir.path);
             }
@@ -278,7 +287,9 @@ impl NodeAdviser<'_> {
         self.node.unlistable_dirs.first()
     }
 
-    fn advise_on_writes_left_in(&self, dir: &OldDir) -> NodeAdvice {
+    /// Advises a node whose old `dir` has writes that the served data lacks. Only a single voter
+    /// whose data has not diverged can recover them with a command.
+    fn advise_on_old_dir(&self, dir: &OldDir) -> NodeAdvice {
         let old_dir = data_dir_of(dir);
         let current_dir = self.node.settings.data_dir.display();
         let cause = format!(

@@ -1,4 +1,4 @@
-//! What follows from an observation, for more than one request.
+//! Derives the facts from an observation that more than one request needs.
 
 use etcdsnap_engine::{
     finding::counted,
@@ -16,7 +16,7 @@ use crate::node::observation::{
 pub(super) const EMPTY_CLUSTER_REVISION: i64 = 1;
 
 /// Stands in for an unknown number of voters, so that no group of members counts as a quorum.
-pub(super) const VOTER_COUNT_BEYOND_ANY_QUORUM: usize = usize::MAX;
+pub(super) const UNKNOWN_VOTER_COUNT: usize = usize::MAX;
 
 /// Another voter that has a leader.
 #[derive(Clone, Copy)]
@@ -28,8 +28,10 @@ pub struct ServingPeer<'o> {
 /// How close this member's cluster is to losing quorum.
 #[derive(Default)]
 pub struct QuorumMargin {
-    /// A voter that runs but could not be queried is not among them.
+    /// The names of the voters that are down. One that runs but could not be queried is not among
+    /// them.
     pub unreachable_voters: Vec<String>,
+    /// How many more voters can fail without a loss of quorum.
     pub tolerated_failures: usize,
 }
 
@@ -68,15 +70,17 @@ impl Observation {
         self.control_plane.trouble.as_ref().is_some_and(|trouble| trouble.kind == kind)
     }
 
+    /// Returns the fresh bootstrap, if clients have written to that cluster since.
     pub(in crate::node) fn bootstrap_with_client_writes(&self) -> Option<&Founding> {
         self.fresh_bootstrap.as_ref().filter(|bootstrap| bootstrap.is_used)
     }
 
-    pub(super) fn other_voters_in_data_dir(&self) -> Option<&[Voter]> {
+    /// Returns the other voters that the data dir lists, or `None` if no file shows them.
+    pub(super) fn stored_other_voters(&self) -> Option<&[Voter]> {
         self.data.others.as_deref()
     }
 
-    pub(super) fn will_get_certificates_from_backup(&self) -> bool {
+    pub(super) fn gets_node_files(&self) -> bool {
         self.settings.layout.gets_files
     }
 
@@ -84,79 +88,86 @@ impl Observation {
         self.settings.etcd_version.as_deref().and_then(Server::of_version)
     }
 
+    /// Returns whether etcd answers and is not held. It need not have a leader.
     pub(super) fn is_etcd_started(&self) -> bool {
         !self.is_kept_stopped
             && (self.local_etcd.status().is_some() || self.local_etcd.is_learner())
     }
 
+    /// Returns whether etcd is started and the kubelet is not down. etcd need not have a leader.
     pub fn is_serving(&self) -> bool {
         self.is_etcd_started() && !self.is_kubelet_down()
     }
 
+    /// Returns the cluster id that etcd reports, or else the one in the WAL.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.local_etcd.status().map(|local| local.cluster).or(self.data.cluster)
     }
 
+    /// Returns the revision from the best source: the running etcd, the diagnosis, or the db alone.
     pub fn revision(&self) -> Option<i64> {
         let served_revision = self.local_etcd.status().map(|local| local.revision);
         let diagnosed_revision = self.file_diagnosis.known().and_then(|files| files.revision);
         served_revision.or(diagnosed_revision).or(self.data.revision)
     }
 
+    /// Counts the voters, including this node, according to etcd or else the data dir.
     pub fn voter_count(&self) -> Option<usize> {
         match self.local_etcd.status().and_then(MemberStatus::voters) {
             Some(voters) => Some(voters.len()),
-            None => self.other_voters_in_data_dir().map(|other_voters| other_voters.len() + 1),
+            None => self.stored_other_voters().map(|other_voters| other_voters.len() + 1),
         }
     }
 
-    /// False if the voters are unknown.
+    /// Returns whether this node is the cluster's only voter, and false if the voters are unknown.
     pub fn is_only_voter(&self) -> bool {
         self.voter_count() == Some(1) && !self.local_etcd.is_learner()
     }
 
-    /// Whether etcd has bootstrapped its cluster because it found no data, and not because somebody
-    /// wanted one.
+    /// Returns whether etcd has bootstrapped its cluster because it found no data, and not because
+    /// somebody wanted a new one.
     pub fn was_bootstrapped_by_accident(&self) -> bool {
         let last_swap = self.last_data_dir_swap.as_ref().filter(|swap| !swap.was_abandoned());
-        let has_deliberately_installed_data = last_swap.is_some_and(|swap| {
+        let has_installed_data = last_swap.is_some_and(|swap| {
             swap.new_cluster_id == self.cluster() && Some(swap.new_revision) <= self.revision()
         });
-        if has_deliberately_installed_data {
+        if has_installed_data {
             return false;
         }
         if self.settings.is_kubeadm {
-            return self.lacks_config_stored_by_kubeadm_init() && self.is_only_voter();
+            return self.lacks_kubeadm_config() && self.is_only_voter();
         }
 
-        let Some(Founding { follows_old_dir: had_other_data_until_recently, .. }) =
-            &self.fresh_bootstrap
-        else {
+        let Some(Founding { follows_old_dir: had_recent_data, .. }) = &self.fresh_bootstrap else {
             return false;
         };
         let has_lost_installed_data =
             last_swap.is_some_and(|swap| self.revision() < Some(swap.new_revision));
-        *had_other_data_until_recently
-            || (has_lost_installed_data && self.is_new_cluster_without_client_writes())
+        *had_recent_data || (has_lost_installed_data && self.is_unused_bootstrap())
     }
 
-    fn lacks_config_stored_by_kubeadm_init(&self) -> bool {
+    /// Returns whether the data is known to lack the ConfigMap that `kubeadm init` stores.
+    fn lacks_kubeadm_config(&self) -> bool {
         self.local_etcd.status_if_serving().is_some_and(|local| local.lacks_kubeadm_config)
             || self.fresh_bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config)
     }
 
-    pub(super) fn is_new_cluster_without_client_writes(&self) -> bool {
+    /// Returns whether etcd has just bootstrapped its cluster, and no client has written to it.
+    pub(super) fn is_unused_bootstrap(&self) -> bool {
         self.fresh_bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_used)
     }
 
+    /// Returns whether there is no WAL, and no readable db with a write.
     pub fn has_no_data(&self) -> bool {
         !self.data.has_log && self.data.revision <= Some(EMPTY_CLUSTER_REVISION)
     }
 
+    /// Returns whether the node has no data, or only that of an accidental bootstrap.
     pub fn has_lost_data(&self) -> bool {
         self.has_no_data() || self.was_bootstrapped_by_accident()
     }
 
+    /// Returns the peers that are voters and have a leader, in whichever cluster.
     pub fn serving_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
         self.peers
             .iter()
@@ -172,12 +183,15 @@ impl Observation {
         self.serving_peers().next().is_some()
     }
 
-    pub fn serving_peers_of_own_cluster(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+    /// Returns the serving peers that have this node's cluster id, and are in its member list.
+    pub fn serving_cluster_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
         self.serving_peers().filter(|serving| {
             Some(serving.status.cluster) == self.cluster() && self.has_in_member_list(serving.peer)
         })
     }
 
+    /// Returns whether etcd lists `peer`. Without its member list, the node's files and settings
+    /// decide.
     pub(super) fn has_in_member_list(&self, peer: &Peer) -> bool {
         match self.local_etcd.status().and_then(|local| local.members.as_ref()) {
             Some(members) => {
@@ -195,18 +209,20 @@ impl Observation {
             .any(|voter| have_common_url(&voter.peer_urls, &peer.peer_urls))
     }
 
-    pub(super) fn is_peer_in_cluster_of_data_dir(&self, peer: &Peer) -> bool {
+    /// Returns whether `peer` has the cluster id of this node's data dir, or is a voter in it.
+    pub(super) fn is_in_stored_cluster(&self, peer: &Peer) -> bool {
         let has_same_cluster_id =
             peer.reply.status().is_some_and(|status| Some(status.cluster) == self.data.cluster);
         has_same_cluster_id || self.data_dir_lists_voter(peer)
     }
 
-    /// Goes by the ids in this node's data dir.
+    /// Returns whether `cluster` has the member whose ids are in this node's data dir.
     pub(super) fn is_member_of(&self, cluster: &MemberStatus) -> bool {
         cluster.has_member(self.data.cluster, self.data.member)
     }
 
-    /// When etcd was restored without a revision bump, if the kubelet has not been restarted since.
+    /// Returns when etcd was restored without a revision bump, if the kubelet has not been
+    /// restarted since.
     pub fn restore_unseen_by_kubelet(&self) -> Option<Time> {
         let restore = self.restore_after_kubelet.known()?.as_ref()?;
         let is_unseen = self.settings.serves_kubernetes && restore.is_bumped == Some(false);
@@ -224,10 +240,12 @@ impl Observation {
         }
     }
 
+    /// Returns whether this node advertises one of the peer URLs of `member`.
     pub fn has_address_of(&self, member: &ListedMember) -> bool {
         have_common_url(&member.peer_urls, &self.settings.peer_urls)
     }
 
+    /// Returns whether a peer answers as `member` of `cluster`, and has a leader.
     pub(super) fn sees_member_serving(
         &self,
         member: &ListedMember,
@@ -243,6 +261,8 @@ impl Observation {
         self.peers.iter().find(|peer| have_common_url(&peer.peer_urls, &member.peer_urls))
     }
 
+    /// Finds the unreachable voters of this node's cluster. Returns `None` if etcd has no leader,
+    /// or the voters are unknown.
     pub fn quorum_margin(&self) -> Option<QuorumMargin> {
         let local = self.local_etcd.status_if_serving()?;
 
@@ -250,7 +270,7 @@ impl Observation {
         let mut unreachable_voters = Vec::new();
         let mut count_voter = |name: String, peer_urls: &[String]| {
             other_voter_count += 1;
-            if !self.may_member_of_same_cluster_run_at(peer_urls, local) {
+            if !self.may_member_run_at(peer_urls, local) {
                 unreachable_voters.push(name);
             }
         };
@@ -260,7 +280,7 @@ impl Observation {
                 count_voter(voter.name.clone(), &voter.peer_urls);
             }
         } else {
-            for voter in self.other_voters_in_data_dir()? {
+            for voter in self.stored_other_voters()? {
                 count_voter(name_of(voter), &voter.peer_urls);
             }
         }
@@ -269,11 +289,9 @@ impl Observation {
         Some(QuorumMargin { unreachable_voters, tolerated_failures })
     }
 
-    fn may_member_of_same_cluster_run_at(
-        &self,
-        peer_urls: &[String],
-        local: &MemberStatus,
-    ) -> bool {
+    /// Returns whether a peer at `peer_urls` serves the cluster of `local`, or runs but could not
+    /// be queried.
+    fn may_member_run_at(&self, peer_urls: &[String], local: &MemberStatus) -> bool {
         let mut peers_at_urls =
             self.peers.iter().filter(|peer| have_common_url(&peer.peer_urls, peer_urls));
         peers_at_urls.any(|peer| {
@@ -320,9 +338,10 @@ impl Observation {
 }
 
 impl ServingPeer<'_> {
-    /// A peer that has only connected to this node is not examined fully. `doctor` advises a
-    /// command that names it with `--endpoints`, and that command makes the remaining checks.
-    pub(super) fn is_known_only_from_incoming_connection(&self) -> bool {
+    /// Returns whether this peer is known only because it has connected to this node. Such a peer
+    /// is not examined fully. `doctor` advises a command that names it with `--endpoints`, and that
+    /// command makes the remaining checks.
+    pub(super) fn is_only_caller(&self) -> bool {
         self.peer.discovered_via == PeerDiscovery::IncomingConnection
     }
 }
@@ -341,8 +360,8 @@ impl MemberStatus {
 impl ListedMember {
     pub(super) fn describe(&self) -> String {
         let urls = self.peer_urls.join(",");
-        let has_urls_in_place_of_name = self.name == urls;
-        if has_urls_in_place_of_name {
+        let is_unnamed = self.name == urls;
+        if is_unnamed {
             format!("a member at {urls} that has never started")
         } else {
             format!("{} at {urls}", self.name)
@@ -354,7 +373,7 @@ fn describe_key_count(count: Option<u64>) -> String {
     count.map_or("an unknown number of keys".to_owned(), |count| counted(count, "key", "keys"))
 }
 
-/// The leading numbers of a version. Unlike the text, they put 3.10 after 3.9.
+/// Parses the leading numbers of a version. Unlike the text, they put 3.10 after 3.9.
 pub(super) fn version_numbers(version: &str) -> Vec<u32> {
     version.split('.').map_while(|number| number.parse().ok()).collect()
 }

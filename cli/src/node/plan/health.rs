@@ -1,5 +1,5 @@
-//! The list of what HEALTHY means. `doctor` advises on the first check that fails, and says HEALTHY
-//! only if none does.
+//! Lists the checks behind the verdict HEALTHY. `doctor` advises on the first check that fails, and
+//! says HEALTHY only if none does.
 
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use crate::node::{NodeRequest, Observation, observation::MemberStatus};
 
 enum CheckFn {
     Always(fn(&NodeAdviser<'_>) -> CheckOutcome),
-    /// It needs the answer of a local member that has a leader.
+    /// The check needs the answer of a local member that has a leader.
     IfServing(fn(&NodeAdviser<'_>, &MemberStatus) -> CheckOutcome),
 }
 
@@ -24,7 +24,7 @@ struct HealthCheck {
     function: CheckFn,
 }
 
-/// The most basic comes first.
+/// The checks, with the most basic one first.
 const HEALTH_CHECKS: [HealthCheck; 15] = [
     HealthCheck {
         name: "machine",
@@ -39,12 +39,12 @@ const HEALTH_CHECKS: [HealthCheck; 15] = [
     HealthCheck {
         name: "member-ids",
         claim: "the members have distinct ids",
-        function: CheckFn::IfServing(|adviser, local| adviser.check_member_ids_are_distinct(local)),
+        function: CheckFn::IfServing(|adviser, local| adviser.check_distinct_ids(local)),
     },
     HealthCheck {
         name: "membership",
         claim: "the other members are not running a cluster that excludes this node",
-        function: CheckFn::Always(|adviser| adviser.check_node_is_in_running_cluster()),
+        function: CheckFn::Always(|adviser| adviser.check_membership()),
     },
     HealthCheck {
         name: "leader",
@@ -54,7 +54,7 @@ const HEALTH_CHECKS: [HealthCheck; 15] = [
     HealthCheck {
         name: "data-dir",
         claim: "etcd is using its configured data dir",
-        function: CheckFn::IfServing(|adviser, local| adviser.check_configured_dir_is_used(local)),
+        function: CheckFn::IfServing(|adviser, local| adviser.check_data_dir_in_use(local)),
     },
     HealthCheck {
         name: "files",
@@ -79,17 +79,17 @@ const HEALTH_CHECKS: [HealthCheck; 15] = [
     HealthCheck {
         name: "revisions",
         claim: "the members have the same revision at the same applied index",
-        function: CheckFn::IfServing(|adviser, local| adviser.check_members_have_same_data(local)),
+        function: CheckFn::IfServing(|adviser, local| adviser.check_same_data(local)),
     },
     HealthCheck {
         name: "old-dirs",
         claim: "etcd was not recently started from an outdated copy of its data dir",
-        function: CheckFn::IfServing(|adviser, _| adviser.check_no_writes_left_in_old_dirs()),
+        function: CheckFn::IfServing(|adviser, _| adviser.check_old_dirs()),
     },
     HealthCheck {
         name: "started",
         claim: "this node has no pending stop or start operation",
-        function: CheckFn::IfServing(|adviser, _| adviser.check_no_pending_stop_or_start()),
+        function: CheckFn::IfServing(|adviser, _| adviser.check_start_finished()),
     },
     HealthCheck {
         name: "control-plane",
@@ -121,6 +121,7 @@ pub enum CheckResult {
     NotChecked,
 }
 
+/// Returns the advice for the first check that fails, or HEALTHY if none does.
 pub fn advise(node: &Observation, request: &NodeRequest) -> NodeAdvice {
     let adviser = NodeAdviser { node, request };
     for check in &HEALTH_CHECKS {
@@ -132,6 +133,7 @@ pub fn advise(node: &Observation, request: &NodeRequest) -> NodeAdvice {
     NodeAdvice::new(NodeState::Healthy, describe_healthy_node(node), NextStep::Nothing)
 }
 
+/// Runs all checks, and reports each one that applies to this node.
 pub fn run_health_checks(node: &Observation, request: &NodeRequest) -> Vec<CheckReport> {
     let adviser = NodeAdviser { node, request };
     HEALTH_CHECKS.iter().filter_map(|check| check.report(check.run(&adviser))).collect()
@@ -163,6 +165,8 @@ impl HealthCheck {
     }
 }
 
+/// Describes a node that has passed all checks, and mentions an empty cluster or unreachable
+/// voters.
 fn describe_healthy_node(node: &Observation) -> String {
     let is_empty = node
         .local_etcd

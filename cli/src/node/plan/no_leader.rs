@@ -1,4 +1,4 @@
-//! The advice for a node whose etcd has no leader, or has lost its data.
+//! Advises a node whose etcd has no leader, or has lost its data.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ const ASK_FOR_OTHER_COPY: &str = "is there a copy of this data dir elsewhere, or
 impl NodeAdviser<'_> {
     pub fn check_leader(&self) -> CheckOutcome {
         let local = &self.node.local_etcd;
-        if local.is_learner() && self.do_peers_serve_joinable_cluster() {
+        if local.is_learner() && self.has_joinable_cluster() {
             let cause = "this member is a learner that has not been promoted";
             CheckOutcome::Failed(self.advise_rejoin(NodeState::Learner, cause))
         } else if local.is_learner() || local.status_if_serving().is_none() {
@@ -32,6 +32,8 @@ impl NodeAdviser<'_> {
         }
     }
 
+    /// Looks for the cause in this order: a rejected setting, lost data, damaged data, and anything
+    /// else.
     fn advise_on_missing_leader(&self) -> NodeAdvice {
         if !self.node.data.is_running
             && let Some(etcd_log) = self.node.etcd_log.known()
@@ -52,10 +54,11 @@ impl NodeAdviser<'_> {
 
         match self.describe_damage() {
             Some(damage) => self.advise_on_damage(&damage),
-            None => self.advise_on_intact_member_without_leader(),
+            None => self.advise_on_intact_member(),
         }
     }
 
+    /// Returns why etcd cannot go on with its data, or `None` if no reason is known.
     fn describe_damage(&self) -> Option<String> {
         if let Some(damage) = self.node.file_damage() {
             return Some(damage.clone());
@@ -64,7 +67,7 @@ impl NodeAdviser<'_> {
             return Some("this member has lost its WAL".to_owned());
         }
 
-        if let Some(dir) = self.node.old_dir_with_newer_writes() {
+        if let Some(dir) = self.node.newer_old_dir() {
             let newer_dir = data_dir_of(dir).display();
             let data_dir = self.node.settings.data_dir.display();
             return Some(format!(
@@ -84,11 +87,15 @@ impl NodeAdviser<'_> {
         self.node.etcd_log.known().is_some_and(|etcd_log| etcd_log.lacks_entries)
     }
 
+    /// Returns whether this node's cluster has other members. A leader's complaint about missing
+    /// entries shows that it has, even if the data lists none.
     fn has_other_members(&self) -> bool {
         !self.node.peers.is_empty()
             && (!self.node.is_only_voter() || self.has_lost_acknowledged_entries())
     }
 
+    /// Advises the mildest repair that works: a change of owner, a repair from the peers, or a
+    /// recovery.
     fn advise_on_damage(&self, cause: &str) -> NodeAdvice {
         let files = self.node.file_diagnosis.known();
 
@@ -107,8 +114,10 @@ impl NodeAdviser<'_> {
         self.advise_recover_with_copies(NodeState::Damaged, cause, needs_backup)
     }
 
+    /// Advises a rejoin if the peers serve a cluster, and otherwise a recovery of all members.
+    /// Returns `None` if there are no other members.
     fn advise_repair_from_peers(&self, state: NodeState, cause: &str) -> Option<NodeAdvice> {
-        if self.do_peers_serve_joinable_cluster() {
+        if self.has_joinable_cluster() {
             Some(self.advise_rejoin(state, cause))
         } else if self.has_other_members() {
             Some(self.advise_on_lost_quorum(state, cause))
@@ -117,9 +126,10 @@ impl NodeAdviser<'_> {
         }
     }
 
-    fn advise_on_intact_member_without_leader(&self) -> NodeAdvice {
+    /// Advises a node whose data is intact, but whose etcd has no leader.
+    fn advise_on_intact_member(&self) -> NodeAdvice {
         let node = self.node;
-        if self.has_other_members() && self.do_peers_serve_only_empty_single_member_clusters() {
+        if self.has_other_members() && self.are_all_peers_empty() {
             let cause = "one member has bootstrapped an empty cluster";
             return self.advise_on_lost_quorum(NodeState::Down, cause);
         }
@@ -132,13 +142,13 @@ impl NodeAdviser<'_> {
             Some(exit) if exit.was_killed() => format!(". Its last process {exit}"),
             _ => String::new(),
         };
-        if !node.data.is_running && node.other_dir_used_by_etcd().is_none() {
+        if !node.data.is_running && node.other_dir_in_use().is_none() {
             return self.advise_start(NodeState::Down, &format!("etcd is not running{kill_note}"));
         }
         if node.is_kubelet_down() {
             return self.advise_start(NodeState::Down, "the kubelet is not running");
         }
-        if self.has_other_members() && !self.do_peers_serve_joinable_cluster() {
+        if self.has_other_members() && !self.has_joinable_cluster() {
             return self.advise_on_lost_quorum(NodeState::Starting, "etcd is running on this node");
         }
 
@@ -150,7 +160,8 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(NodeState::Starting, cause, task)
     }
 
-    /// Only the data of all nodes shows whether a quorum can start.
+    /// Advises running the playbook on all members, because only the data of all nodes shows
+    /// whether a quorum can start.
     fn advise_on_lost_quorum(&self, local_state: NodeState, cause: &str) -> NodeAdvice {
         if let Err(refusal) = require_no_failed_query(&self.node.peers) {
             let cause = format!("another member could not be queried, and {cause}");
@@ -182,7 +193,8 @@ impl NodeAdviser<'_> {
         NodeAdvice::new(NodeState::NoQuorum, format!("{peer_problem}, and {cause}"), step)
     }
 
-    /// Members call each other at the URLs in the member list, which only a quorum can change.
+    /// Advises a node that lacks its listed address. Members call each other at the URLs in the
+    /// member list, which only a quorum can change.
     fn advise_on_changed_addresses(&self) -> NodeAdvice {
         let (node, state) = (self.node, NodeState::NoQuorum);
         let listed = join_with_commas(&node.data.peer_urls);
@@ -198,9 +210,10 @@ impl NodeAdviser<'_> {
             "the addresses have changed: the cluster lists this member at {listed}, not at {}, and no other member answers at its old address",
             join_with_commas(&node.settings.peer_urls)
         );
-        let moved = Vec::from_iter(node.peers.iter().filter(|it| !node.data_dir_lists_voter(it)));
-        let command = self.build_playbook_command(moved.iter().copied());
-        if Some(moved.len() + 1) >= node.voter_count() {
+        let moved_peers =
+            Vec::from_iter(node.peers.iter().filter(|it| !node.data_dir_lists_voter(it)));
+        let command = self.build_playbook_command(moved_peers.iter().copied());
+        if Some(moved_peers.len() + 1) >= node.voter_count() {
             return NodeAdvice::new(state, cause, NextStep::Playbook(command));
         }
         let task =
@@ -208,6 +221,7 @@ impl NodeAdviser<'_> {
         NodeAdvice::manual(state, cause, task)
     }
 
+    /// Builds the `ansible-playbook` command that recovers this node together with `peers`.
     fn build_playbook_command<'p>(&self, peers: impl IntoIterator<Item = &'p Peer>) -> String {
         let local_url = self.node.settings.peer_urls.first().map(String::as_str);
         let other_urls = Vec::from_iter(peers.into_iter().map(|peer| peer.client_url.as_str()));
@@ -234,9 +248,9 @@ impl NodeAdviser<'_> {
         shell::line(words)
     }
 
-    /// For a node that knows no member which still serves its data.
+    /// Advises a node that knows no member which still serves its data.
     pub fn advise_on_lost_data(&self, cause: &str) -> NodeAdvice {
-        // A restore beside this node's running cluster would give two.
+        // If this node's cluster still runs elsewhere, a restore would create a second one.
         if let Some(url) = self.node.unidentified_peer_urls.first() {
             let cause = format!(
                 "{cause}. Continue only if {url} belongs to this node's cluster. Otherwise, restore your newest backup"
@@ -247,7 +261,7 @@ impl NodeAdviser<'_> {
 
         // An earlier check has advised a rejoin if the peers serve another cluster than this node.
         let peers_share_accidental_cluster =
-            self.node.was_bootstrapped_by_accident() && self.do_peers_serve_joinable_cluster();
+            self.node.was_bootstrapped_by_accident() && self.has_joinable_cluster();
         if peers_share_accidental_cluster {
             let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
             return NodeAdvice::manual(NodeState::ConflictingClusters, cause, task);

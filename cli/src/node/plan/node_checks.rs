@@ -1,4 +1,4 @@
-//! The checks of what surrounds etcd: the machine, earlier commands, the cluster and Kubernetes.
+//! Checks what surrounds etcd: the machine, earlier commands, the cluster and Kubernetes.
 
 use etcdsnap_engine::internal::node::Goal;
 
@@ -6,7 +6,7 @@ use super::{
     advice::{CheckOutcome, NodeAdvice, NodeState},
     adviser::NodeAdviser,
     facts::ServingPeer,
-    journal_status::{JournalStatus, command_after_interrupted_swap, is_fully_started_on_new_data},
+    journal_status::{JournalStatus, command_to_continue, is_fully_started},
     types::NextStep,
 };
 use crate::node::{
@@ -56,33 +56,35 @@ impl NodeAdviser<'_> {
         }
 
         let cause = format!("the command started at {} has not finished", journal.began);
-        let command = command_after_interrupted_swap(self.node, journal, self.request);
+        let command = command_to_continue(self.node, journal, self.request);
         CheckOutcome::Failed(self.advise_command(NodeState::Unfinished, &cause, command))
     }
 
+    /// Returns whether resuming the swap would not help, so that the later checks should give the
+    /// advice.
     fn is_pointless_to_resume(&self, journal: &Journal) -> bool {
-        let has_no_cluster_to_join =
-            journal.goal == Goal::Rejoin && !self.do_peers_serve_joinable_cluster();
+        let has_no_cluster_to_join = journal.goal == Goal::Rejoin && !self.has_joinable_cluster();
         // The others may have been recovered without this node.
         let peers_run_other_cluster = journal.goal == Goal::NewCluster
             && self
-                .peers_in_joinable_clusters()
+                .joinable_peers()
                 .any(|peer| Some(peer.status.cluster) != journal.new_cluster_id);
-        let input_may_have_changed = self.node.unfinished_swap.has_input_file_changed
-            || journal.installs_user_supplied_dir();
+        let input_may_have_changed =
+            self.node.unfinished_swap.has_input_file_changed || journal.installs_given_dir();
         let should_start_over = journal.is_old_data_untouched() && input_may_have_changed;
 
-        is_fully_started_on_new_data(self.node, journal)
+        is_fully_started(self.node, journal)
             || has_no_cluster_to_join
             || peers_run_other_cluster
             || should_start_over
     }
 
-    pub fn check_node_is_in_running_cluster(&self) -> CheckOutcome {
-        let Some(first_peer) = self.peers_in_joinable_clusters().next() else {
+    /// Fails if the peers serve a cluster that is worth joining, and this node is not part of it.
+    pub fn check_membership(&self) -> CheckOutcome {
+        let Some(first_peer) = self.joinable_peers().next() else {
             return CheckOutcome::Passed;
         };
-        if self.peers_in_joinable_clusters().any(|peer| self.shares_cluster_with(peer)) {
+        if self.joinable_peers().any(|peer| self.shares_cluster_with(peer)) {
             return CheckOutcome::Passed;
         }
 
@@ -103,6 +105,8 @@ impl NodeAdviser<'_> {
         CheckOutcome::Failed(self.advise_rejoin(state, &cause))
     }
 
+    /// Returns whether this node is a member of the cluster of `other`, and has no write that the
+    /// cluster lacks.
     fn shares_cluster_with(&self, other: ServingPeer<'_>) -> bool {
         let ids_match = match self.node.local_etcd.status() {
             Some(local) => local.is_in_cluster_with(other.status),
@@ -121,7 +125,7 @@ impl NodeAdviser<'_> {
         ids_match && !lacks_local_writes
     }
 
-    pub fn check_no_pending_stop_or_start(&self) -> CheckOutcome {
+    pub fn check_start_finished(&self) -> CheckOutcome {
         if !self.node.is_kept_stopped && !self.node.has_pods_or_units_awaiting_start {
             return CheckOutcome::Passed;
         }
@@ -168,7 +172,7 @@ impl NodeAdviser<'_> {
                 NodeAdvice::new(state, cause, step)
             }
             ControlPlaneTroubleKind::ApiServerAheadOfEtcd if self.node.is_only_voter() => {
-                self.advise_revision_bump_as_single_member(&cause)
+                self.advise_revision_bump(&cause)
             }
             ControlPlaneTroubleKind::ApiServerAheadOfEtcd => {
                 let cause = format!("{cause}. Restart the kubelets on the worker nodes too");
@@ -178,16 +182,20 @@ impl NodeAdviser<'_> {
         }
     }
 
-    /// A recovery bumps the revision, which makes every client list again, also on other nodes.
-    fn advise_revision_bump_as_single_member(&self, cause: &str) -> NodeAdvice {
-        self.advise_recover_from_own_data(NodeState::ControlPlaneUnhealthy, cause)
+    /// Advises a single member to recover from its own data. That bumps the revision, which makes
+    /// every client list again, also on other nodes.
+    fn advise_revision_bump(&self, cause: &str) -> NodeAdvice {
+        self.advise_own_recovery(NodeState::ControlPlaneUnhealthy, cause)
     }
 
-    /// While etcd serves, `node start` restarts the kubelet, and etcd's clients if necessary.
+    /// Advises `node start`. While etcd serves, that restarts the kubelet, and etcd's clients if
+    /// necessary.
     fn advise_restarting_control_plane(&self, cause: &str) -> NodeAdvice {
         self.advise_start(NodeState::ControlPlaneUnhealthy, cause)
     }
 
+    /// Fails if the kubelet has run since before a restore without a revision bump, because it then
+    /// misses new Pods.
     pub fn check_kubelet_noticed_restore(&self) -> CheckOutcome {
         let node = self.node;
         if !node.settings.layout.has_kubelet || !node.settings.serves_kubernetes {

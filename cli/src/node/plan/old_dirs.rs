@@ -1,4 +1,4 @@
-//! The one rule for the other data dirs of this member: a plan names each that may hold writes
+//! Applies the one rule for the old dirs of this member: a plan names each one that may hold writes
 //! which its result lacks.
 
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub struct OldDirWarning<'o> {
 pub(super) struct OldDirRisk<'o> {
     pub dir: &'o OldDir,
     pub text: String,
-    /// If false, somebody has already chosen, and the plan only names the dir.
+    /// Whether the user must accept the loss. If not, the plan only names the dir.
     pub needs_consent: bool,
 }
 
@@ -36,17 +36,17 @@ pub(super) struct OldDirRisk<'o> {
 pub(super) struct ReplacementData<'d> {
     pub display_name: &'static str,
     pub revision: i64,
-    /// In Unix seconds.
+    /// When it was last written, in Unix seconds.
     pub last_write_time: i64,
     pub comparisons: &'d [DirComparison],
     /// Whether it has every write of the current data, or the plan lists those that it lacks.
-    pub keeps_or_reports_all_writes_in_data_dir: bool,
+    pub covers_current_data: bool,
     pub is_deliberate_rollback: bool,
     /// Whether it is a running cluster in which this node has served.
-    pub is_running_cluster_that_node_joined: bool,
+    pub is_joined_cluster: bool,
 }
 
-/// The path that people know: that of the data dir, unless `member` itself was renamed.
+/// Returns the path that people know: that of the data dir, unless `member` itself was renamed.
 pub(super) fn data_dir_of(dir: &OldDir) -> &Path {
     match dir.path.parent() {
         Some(parent) if dir.has_data_dir_layout() => parent,
@@ -54,37 +54,39 @@ pub(super) fn data_dir_of(dir: &OldDir) -> &Path {
     }
 }
 
-/// Once the cluster has gone on without a directory for a day, only writes that it is proven to
-/// lack still need a decision.
-pub(super) fn was_idle_for_a_day_before(dir: &OldDir, unix_time: i64) -> bool {
+/// Returns whether `dir` had been idle for more than a day at `unix_time`. Once the cluster has
+/// gone on without it for that long, only writes that are proven to be missing still need a
+/// decision.
+pub(super) fn is_stale_at(dir: &OldDir, unix_time: i64) -> bool {
     dir.modified + SECONDS_PER_DAY < unix_time
 }
 
 impl Observation {
-    /// The old dirs whose writes the user has not given up, the most promising first.
-    pub fn old_dirs_not_ignored_by_user(&self) -> impl Iterator<Item = &OldDir> {
+    /// Returns the old dirs whose writes the user has not given up, the most promising first.
+    pub fn relevant_old_dirs(&self) -> impl Iterator<Item = &OldDir> {
         self.old_dirs.iter().filter(|dir| !self.ignored_dirs.contains(&IgnoredDir::of(dir)))
     }
 
-    pub(super) fn other_dir_used_by_etcd(&self) -> Option<&OldDir> {
+    /// Returns the old dir to which the running etcd still writes.
+    pub(super) fn other_dir_in_use(&self) -> Option<&OldDir> {
         self.old_dirs.iter().find(|dir| dir.is_running)
     }
 
-    /// The old dir that continues the history of the current data, if that has taken no writes
-    /// since.
-    pub(super) fn old_dir_with_newer_writes(&self) -> Option<&OldDir> {
-        self.old_dirs_not_ignored_by_user().find(|dir| dir.relation == Relation::Ahead)
+    /// Returns the old dir that continues the history of the current data, if that has taken no
+    /// writes since.
+    pub(super) fn newer_old_dir(&self) -> Option<&OldDir> {
+        self.relevant_old_dirs().find(|dir| dir.relation == Relation::Ahead)
     }
 
-    /// The most promising comes first.
+    /// Returns the old dirs that a recovery should read, the most promising first. After a loss of
+    /// data, these are the best one, and further ones until one has a readable db.
     pub fn old_dirs_to_recover_from(&self) -> Vec<&OldDir> {
         if !self.has_lost_data() {
-            let dir =
-                self.old_dir_with_newer_writes().or_else(|| self.old_dir_with_db_for_current_wal());
+            let dir = self.newer_old_dir().or_else(|| self.old_db_for_wal());
             return Vec::from_iter(dir);
         }
 
-        let mut dirs_best_first = self.old_dirs_not_ignored_by_user();
+        let mut dirs_best_first = self.relevant_old_dirs();
         let Some(best_dir) = dirs_best_first.next() else { return Vec::new() };
         let mut inputs = vec![best_dir];
 
@@ -104,16 +106,17 @@ impl Observation {
         self.old_dirs_to_recover_from().into_iter().map(|dir| data_dir_of(dir).to_owned()).collect()
     }
 
-    /// The db may have been renamed or copied by a stop. If only the data dir was moved, the
-    /// separate WAL needs the db that has gone with it.
-    fn old_dir_with_db_for_current_wal(&self) -> Option<&OldDir> {
+    /// Finds an old db that completes the current WAL, if the node's files do not suffice. The db
+    /// may have been renamed, or copied by a stop. If only the data dir was moved, the separate WAL
+    /// needs the db that has gone with it.
+    fn old_db_for_wal(&self) -> Option<&OldDir> {
         let files = self.file_diagnosis.known()?;
         let needs_other_db = files.damage.is_some() && !files.is_recoverable_without_backup;
         if !needs_other_db {
             return None;
         }
 
-        self.old_dirs_not_ignored_by_user().find(|dir| {
+        self.relevant_old_dirs().find(|dir| {
             let has_db_without_wal = dir.has_readable_db() && !dir.has_readable_wal();
             has_db_without_wal && !dir.is_unused && dir.is_earlier_state_of_current_data()
         })
@@ -121,7 +124,7 @@ impl Observation {
 
     pub fn old_dir_warnings(&self) -> Vec<OldDirWarning<'_>> {
         let mut warnings = Vec::new();
-        for dir in self.old_dirs_not_ignored_by_user() {
+        for dir in self.relevant_old_dirs() {
             if let Some(extra_writes) = self.describe_writes_only_in(dir) {
                 let text = format!("{}, and {extra_writes}", describe_dir(dir));
                 warnings.push(OldDirWarning { dir, text });
@@ -130,6 +133,8 @@ impl Observation {
         warnings
     }
 
+    /// Returns the end of a sentence about the writes that only `dir` may have, or `None` if it has
+    /// none.
     fn describe_writes_only_in(&self, dir: &OldDir) -> Option<&'static str> {
         if dir.is_unused {
             return None;
@@ -152,21 +157,21 @@ impl Observation {
         }
     }
 
+    /// Returns whether the current cluster id shows a recovery that included every entry of `dir`.
     fn was_fully_recovered_from(&self, dir: &OldDir) -> bool {
         let Some(cluster_id) = self.data.cluster else { return false };
-        recovered_raft_index_encoded_in(cluster_id, dir, Time::from_seconds(self.now))
+        decode_recovered_index(cluster_id, dir, Time::from_seconds(self.now))
             .is_some_and(|recovered_index| recovered_index >= dir.last_index)
     }
 
+    /// Lists the old dirs that may have writes which `replacement` lacks.
     pub(super) fn old_dirs_at_risk(
         &self,
         replacement: &ReplacementData<'_>,
     ) -> Vec<OldDirRisk<'_>> {
         let mut risks = Vec::new();
-        for dir in self.old_dirs_not_ignored_by_user() {
-            if dir.is_earlier_state_of_current_data()
-                && replacement.keeps_or_reports_all_writes_in_data_dir
-            {
+        for dir in self.relevant_old_dirs() {
+            if dir.is_earlier_state_of_current_data() && replacement.covers_current_data {
                 continue;
             }
 
@@ -181,31 +186,35 @@ impl Observation {
         risks
     }
 
+    /// Returns whether the user must accept the loss of the writes in `dir`. That is so if it was
+    /// used recently or a loss is proven, unless somebody has already chosen to discard them.
     fn needs_consent_to_discard(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let comparison = replacement.comparison_with(dir);
-        let has_no_readable_writes_to_lose = dir.is_unused
+        let has_nothing_to_lose = dir.is_unused
             || comparison.is_some_and(|comparison| comparison.is_local_history_unreadable);
-        if has_no_readable_writes_to_lose || self.was_discarded_on_purpose(dir, replacement) {
+        if has_nothing_to_lose || self.was_discarded_on_purpose(dir, replacement) {
             return false;
         }
 
-        let was_recently_used = !was_idle_for_a_day_before(dir, replacement.last_write_time);
+        let was_recently_used = !is_stale_at(dir, replacement.last_write_time);
         let is_loss_proven =
             comparison.is_some_and(|comparison| comparison.local_only_key_count > 0);
-        let was_given_up_by_earlier_join = replacement.is_running_cluster_that_node_joined;
-        was_recently_used || (is_loss_proven && !was_given_up_by_earlier_join)
+        let was_given_up = replacement.is_joined_cluster;
+        was_recently_used || (is_loss_proven && !was_given_up)
     }
 
+    /// Returns whether this command or an earlier restore deliberately gives up the writes in
+    /// `dir`.
     fn was_discarded_on_purpose(&self, dir: &OldDir, replacement: &ReplacementData<'_>) -> bool {
         let was_replaced_by_current_data =
             dir.relation == Relation::Replaced && !self.has_lost_data();
         let was_replaced = was_replaced_by_current_data || dir.has_successor;
-        let was_recently_used = !was_idle_for_a_day_before(dir, replacement.last_write_time);
-        // Whoever has just replaced a damaged db did not want to go back.
-        let may_have_been_replaced_for_damage = !dir.has_readable_db() && was_recently_used;
+        let was_recently_used = !is_stale_at(dir, replacement.last_write_time);
+        // A user who has just replaced a damaged db did not intend a rollback.
+        let may_have_been_damaged = !dir.has_readable_db() && was_recently_used;
 
         replacement.is_deliberate_rollback
-            || (was_replaced && !may_have_been_replaced_for_damage)
+            || (was_replaced && !may_have_been_damaged)
             || replacement.is_presumed_rollback_of(dir)
     }
 }
@@ -260,49 +269,46 @@ impl ReplacementData<'_> {
         None
     }
 
+    /// Returns whether the replacement seems to be a deliberate rollback of the history in `dir`.
     fn is_presumed_rollback_of(&self, dir: &OldDir) -> bool {
         let Some(comparison) = self.comparison_with(dir) else { return false };
 
         match comparison.cluster_origin {
             ClusterOrigin::RestoredAfterLocalWrites => true,
-            ClusterOrigin::Unknown => self.may_be_rollback_by_other_tool(dir, comparison),
+            ClusterOrigin::Unknown => self.may_be_external_rollback(dir, comparison),
             ClusterOrigin::SameAsLocal
             | ClusterOrigin::RecoveredFromLocalCluster
             | ClusterOrigin::RestoredMaybeBeforeLocalWrites => false,
         }
     }
 
-    /// Another tool's restore does not show in the cluster id.
-    fn may_be_rollback_by_other_tool(&self, dir: &OldDir, comparison: &WriteComparison) -> bool {
-        let compaction_may_hide_shared_writes = comparison.compacted_key_count > 0;
-        let may_share_history_with_dir =
-            comparison.cluster_has_some_local_write || compaction_may_hide_shared_writes;
+    /// Guesses whether another tool has restored this cluster from the history in `dir`. Such a
+    /// restore does not show in the cluster id.
+    fn may_be_external_rollback(&self, dir: &OldDir, comparison: &WriteComparison) -> bool {
+        let may_hide_shared_writes = comparison.compacted_key_count > 0;
+        let may_share_history = comparison.cluster_has_some_local_write || may_hide_shared_writes;
 
-        let dir_may_be_restore_of_this_cluster = dir.is_restored;
-        let has_node_left_dir_for_this_cluster =
-            self.is_running_cluster_that_node_joined && !dir_may_be_restore_of_this_cluster;
-        may_share_history_with_dir && has_node_left_dir_for_this_cluster
+        let dir_may_be_restore = dir.is_restored;
+        let has_left_dir_for_cluster = self.is_joined_cluster && !dir_may_be_restore;
+        may_share_history && has_left_dir_for_cluster
     }
 }
 
-/// A recovery encodes in the new cluster id which cluster it recovered, and up to which raft index.
-/// It has room only for the low bits of that index, so the end of the old log supplies the rest.
-fn recovered_raft_index_encoded_in(
-    new_cluster_id: ClusterId,
-    old_dir: &OldDir,
-    now: Time,
-) -> Option<u64> {
+/// Returns the raft index up to which `new_cluster_id` was recovered from the cluster of `old_dir`,
+/// if it was. The id has room only for the low bits of that index, so the end of the old WAL
+/// supplies the rest.
+fn decode_recovered_index(new_cluster_id: ClusterId, old_dir: &OldDir, now: Time) -> Option<u64> {
+    const UNKNOWN_TERM: u64 = 0;
+
     let old_cluster_id = old_dir.cluster?;
-    let can_be_matched_to_old_cluster = Mark::names_old_cluster(new_cluster_id);
-    if !can_be_matched_to_old_cluster {
+    if !Mark::names_old_cluster(new_cluster_id) {
         return None;
     }
 
-    let unknown_term = 0;
-    let end_of_old_wal = (unknown_term, old_dir.last_index);
+    let end_of_old_wal = (UNKNOWN_TERM, old_dir.last_index);
     // `now` only completes the time of a restore, which does not matter here.
-    let origin_encoded_in_id = Mark::of(new_cluster_id, Some(old_cluster_id), end_of_old_wal, now)?;
-    match origin_encoded_in_id {
+    let mark = Mark::of(new_cluster_id, Some(old_cluster_id), end_of_old_wal, now)?;
+    match mark {
         Mark::Recovered { index, .. } => Some(index),
         _ => None,
     }

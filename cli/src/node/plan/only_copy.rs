@@ -1,4 +1,4 @@
-//! The guard against a stop of etcd that would lose data which is not in the data dir.
+//! Guards against a stop of etcd that would lose data which is not in the data dir.
 //!
 //! etcd keeps serving from a db that was deleted, replaced or hidden by a mount. The kernel frees a
 //! deleted db when etcd exits, and a WAL that has been purged cannot rebuild it. Other members do
@@ -17,7 +17,7 @@ use crate::node::{
     observation::{Place, ServedDb},
 };
 
-/// The snapshot of an etcd that serves from deleted files.
+/// The file name for the snapshot of an etcd that serves from deleted files.
 pub const RESCUED_SNAPSHOT: &str = "rescued.db";
 
 impl Observation {
@@ -25,12 +25,13 @@ impl Observation {
         self.served_db == ServedDb::Deleted
     }
 
-    /// Whether no known path leads to the db that etcd uses.
+    /// Returns whether the db that etcd uses is *unsaved*, which means that no known path leads to
+    /// it.
     pub fn serves_unsaved_db(&self) -> bool {
         match self.served_db {
             ServedDb::InDataDir | ServedDb::AheadOfFile => false,
             ServedDb::Deleted => true,
-            ServedDb::Hidden | ServedDb::NotFound => self.other_dir_used_by_etcd().is_none(),
+            ServedDb::Hidden | ServedDb::NotFound => self.other_dir_in_use().is_none(),
         }
     }
 
@@ -54,7 +55,7 @@ impl Observation {
         }
     }
 
-    /// The snapshot that `doctor` advises, or has found.
+    /// Returns the path of the snapshot that `doctor` advises, or has found.
     pub(super) fn rescue_snapshot(&self) -> PathBuf {
         match &self.rescue.place {
             Some(place) if place.dir != *"." => place.dir.join(RESCUED_SNAPSHOT),
@@ -62,7 +63,7 @@ impl Observation {
         }
     }
 
-    /// Whether the snapshot and the WAL together have every write that etcd serves.
+    /// Returns whether the snapshot and the WAL together have every write that etcd serves.
     pub(super) fn is_saved_in_snapshot(&self) -> bool {
         let is_wal_in_use = self.data.has_log && self.data.is_running;
         let saved_revision = self.rescue.snapshot_revision;
@@ -91,9 +92,9 @@ pub(super) fn protect_served_db(
     // `staged::assess_losses` reports the writes that only the running etcd has.
     let will_compare_new_data =
         begins_swap && matches!(request.verb, Verb::Restore | Verb::Recover);
-    if !will_compare_new_data && must_user_save_before_stop(node, plan) {
+    if !will_compare_new_data && must_save_first(node, plan) {
         if !request.accepts_loss {
-            return Err(refuse_to_lose_served_db(node, request));
+            return Err(unsaved_db_refusal(node, request));
         }
         plan.add_loss(node.describe_unsaved_db());
         return Ok(());
@@ -105,16 +106,18 @@ pub(super) fn protect_served_db(
     Ok(())
 }
 
-fn must_user_save_before_stop(node: &Observation, plan: &NodePlan) -> bool {
+/// Returns whether the user must save the data before `plan` stops etcd, because an automatic copy
+/// of the db is impossible or not enough.
+fn must_save_first(node: &Observation, plan: &NodePlan) -> bool {
     let has_no_room = node.rescue.is_data_dir_full && node.rescue.place.is_none();
     match node.served_db {
         ServedDb::NotFound => !node.is_saved_in_snapshot(),
         ServedDb::Deleted if is_responding_sole_voter(node) => {
             // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-            let should_take_snapshot_first =
-                node.rescue.snapshot_revision.is_none() && !may_snapshot_of_deleted_db_fail(node);
-            let would_leave_node_without_db = plan.data_dir_swap.is_none();
-            should_take_snapshot_first || would_leave_node_without_db || has_no_room
+            let needs_snapshot =
+                node.rescue.snapshot_revision.is_none() && !may_snapshot_fail(node);
+            let would_leave_no_db = plan.data_dir_swap.is_none();
+            needs_snapshot || would_leave_no_db || has_no_room
         }
         _ => has_no_room,
     }
@@ -124,6 +127,7 @@ fn is_responding_sole_voter(node: &Observation) -> bool {
     node.is_only_voter() && node.local_etcd.status().is_some()
 }
 
+/// Makes `plan` copy the db that etcd has open, to another disk if the data dir is full.
 fn add_copy_of_open_db(node: &Observation, plan: &mut NodePlan) {
     let what = if node.has_deleted_db_open() { "deleted" } else { "hidden" };
     let name = format!("{what}-{}.db", node.now);
@@ -144,14 +148,15 @@ pub(super) fn warning_if_in_memory(place: &Place) -> Option<String> {
     })
 }
 
-fn refuse_to_lose_served_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
+/// Builds the refusal of a stop that would lose the db, with the step that saves it.
+fn unsaved_db_refusal(node: &Observation, request: &NodeRequest) -> PlanRefusal {
     let is_saved = node.rescue.snapshot_revision.is_some() && is_responding_sole_voter(node);
     let (advice, next_step) = if is_saved {
         let snapshot = node.rescue_snapshot();
         let advice = format!("doctor prints the command that uses {}", snapshot.display());
         (advice, NextStep::Run(request.with_command("doctor")))
     } else {
-        match step_to_save_live_data(node, request) {
+        match save_step(node, request) {
             NextStep::Manual(task) => (task, NextStep::Nothing),
             step => ("save the data first".to_owned(), step),
         }
@@ -160,29 +165,32 @@ fn refuse_to_lose_served_db(node: &Observation, request: &NodeRequest) -> PlanRe
     PlanRefusal { next_step: Some(next_step), ..PlanRefusal::new(RefusalKind::DataLoss, message) }
 }
 
-/// Whether the data must come from the deleted file, because etcd cannot send a snapshot of it.
+/// Returns whether the data must come from the deleted file, because etcd cannot send a snapshot of
+/// it.
 ///
 /// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
 /// nothing, or the pages of the file that has replaced it.
-pub(super) fn may_snapshot_of_deleted_db_fail(node: &Observation) -> bool {
-    const OLDEST_VERSION_KNOWN_TO_WORK: &[u32] = &[3, 6, 16];
+pub(super) fn may_snapshot_fail(node: &Observation) -> bool {
+    const MIN_SAFE_VERSION: &[u32] = &[3, 6, 16];
 
     let details = node.local_etcd.status().and_then(|local| local.details.as_ref());
     let version = details.map_or("", |details| &details.version);
-    let is_known_to_work = version_numbers(version).as_slice() >= OLDEST_VERSION_KNOWN_TO_WORK;
+    let is_known_to_work = version_numbers(version).as_slice() >= MIN_SAFE_VERSION;
 
     node.has_deleted_db_open() && !is_known_to_work
 }
 
-pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) -> NextStep {
+/// Returns the step that saves the data of the running etcd: a snapshot, or a read of the deleted
+/// file if etcd cannot send one.
+pub(super) fn save_step(node: &Observation, request: &NodeRequest) -> NextStep {
     if node.rescue.place.is_none() {
         let task = "no disk has room for a copy of the db, so free some space before etcd stops";
         return NextStep::Manual(task.to_owned());
     }
 
     let snapshot = shell::quote(node.rescue_snapshot());
-    if may_snapshot_of_deleted_db_fail(node) {
-        // A recovery reads the file after etcd has stopped, but it needs a sound machine.
+    if may_snapshot_fail(node) {
+        // A recovery reads the file after etcd has stopped, but it needs a machine without faults.
         let can_recover = node.faults.is_empty() && is_responding_sole_voter(node);
         return match node.rescue.db_link.as_ref().filter(|_| !can_recover) {
             Some(link) => NextStep::Shell(format!("etcdsnap save {} {snapshot}", link.display())),

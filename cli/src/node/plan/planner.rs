@@ -13,7 +13,8 @@ use crate::node::{
     observation::{ControlPlaneTroubleKind, FaultKind, Peer},
 };
 
-/// For a new `--apply`, `staged::assess_losses` completes the plan.
+/// Plans `request`, or resumes the unfinished swap that it repeats. For a new `--apply`,
+/// `staged::assess_losses` completes the plan once the new data is known.
 pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePlan, PlanRefusal> {
     let journal_status = JournalStatus::of(node);
     let mut plan = match journal_status.journal_to_resume(node, request)? {
@@ -39,13 +40,14 @@ pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePla
     only_copy::protect_served_db(node, request, &mut plan)?;
     require_no_blocking_fault(node, &plan)?;
 
-    if must_end_with_healthy_control_plane(node, &plan) {
+    if must_check_control_plane(node, &plan) {
         plan.actions.push(Action::CheckControlPlane);
     }
     Ok(plan)
 }
 
-fn must_end_with_healthy_control_plane(node: &Observation, plan: &NodePlan) -> bool {
+/// Returns whether the plan must end by checking that the control plane works.
+fn must_check_control_plane(node: &Observation, plan: &NodePlan) -> bool {
     let has_api_server_manifest = node.settings.layout.has_api_server;
     let is_control_plane_node = node.settings.serves_kubernetes || has_api_server_manifest;
     if plan.only_stops_node || !is_control_plane_node {
@@ -54,17 +56,18 @@ fn must_end_with_healthy_control_plane(node: &Observation, plan: &NodePlan) -> b
 
     let installs_restored_data =
         plan.data_dir_swap.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
-    // Whoever only starts a node may have put manifests away.
-    let may_control_plane_be_off_on_purpose = !has_api_server_manifest
+    // A user who only starts a node may have moved manifests away deliberately.
+    let may_be_off_on_purpose = !has_api_server_manifest
         || node.has_control_plane_trouble(ControlPlaneTroubleKind::BadManifest);
-    installs_restored_data || !may_control_plane_be_off_on_purpose
+    installs_restored_data || !may_be_off_on_purpose
 }
 
+/// Plans the rest of the swap in `journal`.
 fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRefusal> {
     let is_new_data_installed = journal.is_new_data_installed();
     let serves_new_data = is_new_data_installed && node.is_serving();
     if !serves_new_data {
-        require_no_split_brain_on_resume(node, journal)?;
+        require_no_split_brain(node, journal)?;
     }
 
     let mut plan = start::plan_data_dir_swap(node, journal.clone());
@@ -93,19 +96,16 @@ fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRe
     Ok(plan)
 }
 
-/// A rejoin needs no check, because it starts no cluster.
-fn require_no_split_brain_on_resume(
-    node: &Observation,
-    journal: &Journal,
-) -> Result<(), PlanRefusal> {
+/// Refuses to resume a swap that would start a second cluster. A rejoin needs no check, because it
+/// starts no cluster.
+fn require_no_split_brain(node: &Observation, journal: &Journal) -> Result<(), PlanRefusal> {
     if journal.goal == Goal::NewCluster {
-        let has_joined_new_cluster = |peer: &Peer| {
-            journal.is_new_data_installed() && node.is_peer_in_cluster_of_data_dir(peer)
-        };
+        let has_joined_new_cluster =
+            |peer: &Peer| journal.is_new_data_installed() && node.is_in_stored_cluster(peer);
         let old_members = node.peers.iter().filter(|peer| !has_joined_new_cluster(peer));
         apply::require_old_cluster_stopped(old_members)?;
-    } else if journal.installs_user_supplied_dir() {
-        start::require_peers_serve_only_cluster(node, journal.new_cluster_id)?;
+    } else if journal.installs_given_dir() {
+        start::require_no_other_cluster(node, journal.new_cluster_id)?;
     }
     Ok(())
 }
@@ -122,6 +122,7 @@ fn require_no_blocking_fault(node: &Observation, plan: &NodePlan) -> Result<(), 
     Ok(())
 }
 
+/// Returns whether `fault` would fail an action of `plan`, or keep the node from coming back.
 fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> bool {
     if plan.only_stops_node {
         return fault == FaultKind::ContainerRuntime;
@@ -146,12 +147,11 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
         FaultKind::Certificate => {
             // `node start --from` requires a stopped node, so a refusal would prevent no outage.
             let only_starts_stopped_node =
-                plan.data_dir_swap.as_ref().is_some_and(Journal::installs_user_supplied_dir);
+                plan.data_dir_swap.as_ref().is_some_and(Journal::installs_given_dir);
             begins_data_swap && !only_starts_stopped_node
         }
         FaultKind::DataDirUnmovable => {
-            let recheck_before_moving_data = Action::Confirm;
-            let has_yet_to_move_data = has_action(recheck_before_moving_data);
+            let has_yet_to_move_data = has_action(Action::Confirm);
             begins_data_swap || has_yet_to_move_data
         }
         FaultKind::UnitCannotStart => plan
@@ -161,8 +161,8 @@ fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> b
         FaultKind::BrokenControlPlaneManifest => {
             let stops_control_plane =
                 has_action(Action::StopContainers) || has_action(Action::RestartClients);
-            let only_brings_stopped_node_back = node.is_kept_stopped && !begins_data_swap;
-            stops_control_plane && !only_brings_stopped_node_back
+            let only_ends_stop = node.is_kept_stopped && !begins_data_swap;
+            stops_control_plane && !only_ends_stop
         }
     }
 }

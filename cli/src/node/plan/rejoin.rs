@@ -7,10 +7,8 @@ use etcdsnap_engine::{
 
 use super::{
     facts::{ServingPeer, is_quorum, join_with_commas, version_numbers},
-    rejoin_losses::{
-        add_losses_if_accepted, find_losses_in_current_data, find_losses_in_old_data_dirs,
-    },
-    start::{plan_data_dir_swap, warning_if_stop_breaks_quorum},
+    rejoin_losses::{add_losses_if_accepted, current_data_losses, old_dir_losses},
+    start::{plan_data_dir_swap, quorum_warning},
     types::{MemberToRemove, NodePlan, PlanRefusal, RefusalKind},
 };
 use crate::node::{
@@ -23,10 +21,12 @@ struct MemberGroups<'m> {
     replaced_by_this_node: Vec<&'m ListedMember>,
     serving_voters: Vec<&'m ListedMember>,
     unreachable_or_learners: Vec<&'m ListedMember>,
-    /// Before the removals.
+    /// The number of voters before the removals.
     voter_count: usize,
 }
 
+/// Plans to replace this node's member with a new learner. Refuses if that loses writes which the
+/// user has not given up, or if the cluster could not take the node back.
 pub(super) fn plan_rejoin(
     node: &Observation,
     request: &NodeRequest,
@@ -49,18 +49,17 @@ pub(super) fn plan_rejoin(
     plan.add_note("moves away: ", node.describe_data());
 
     let mut losses = Vec::new();
-    let is_current_data_replicated_in_cluster = now_serving == Serving::SameCluster;
-    if !is_current_data_replicated_in_cluster {
-        losses = find_losses_in_current_data(node, request, contact, &mut plan)?;
+    let is_replicated = now_serving == Serving::SameCluster;
+    if !is_replicated {
+        losses = current_data_losses(node, request, contact, &mut plan)?;
     }
-    losses.extend(find_losses_in_old_data_dirs(node, contact, &mut plan));
+    losses.extend(old_dir_losses(node, contact, &mut plan));
     add_losses_if_accepted(node, request, cluster, losses, &mut plan)?;
 
     let groups = group_members(node, request, cluster, members)?;
     // The command that `doctor` advises names the peer, and makes the remaining checks.
-    let are_checks_deferred_until_user_names_peer =
-        contact.is_known_only_from_incoming_connection();
-    if are_checks_deferred_until_user_names_peer {
+    let are_checks_deferred = contact.is_only_caller();
+    if are_checks_deferred {
         return Ok(plan);
     }
 
@@ -68,7 +67,7 @@ pub(super) fn plan_rejoin(
     require_compatible_version(node, cluster)?;
     require_reachable_peer_url(node, contact.peer, &groups.serving_voters)?;
     if let Some(obstacle) = describe_add_learner_blocker(request, &groups.unreachable_or_learners) {
-        if !is_safe_to_begin_and_wait_for_other_members(node, &groups, now_serving) {
+        if !is_safe_to_wait(node, &groups, now_serving) {
             return Err(PlanRefusal::new(RefusalKind::CannotJoin, obstacle));
         }
         plan.add_warning(&obstacle);
@@ -80,7 +79,7 @@ pub(super) fn plan_rejoin(
     }
     plan.actions = node.settings.layout.rejoin(now_serving);
     if now_serving == Serving::OtherCluster {
-        plan.warnings.extend(warning_if_stop_breaks_quorum(node));
+        plan.warnings.extend(quorum_warning(node));
     }
     Ok(plan)
 }
@@ -101,7 +100,8 @@ fn new_rejoin_journal(
     journal
 }
 
-/// The members that the user or this node names must serve exactly one cluster.
+/// Chooses a serving peer among those that the user names, or else those that this node knows. They
+/// must serve exactly one cluster.
 fn choose_peer_to_join<'o>(
     node: &'o Observation,
     request: &NodeRequest,
@@ -149,7 +149,7 @@ fn choose_peer_to_join<'o>(
     Ok(chosen)
 }
 
-/// A member that could not be queried may well have a leader.
+/// Refuses if one of `peers` runs but could not be queried, because it may well have a leader.
 pub(super) fn require_no_failed_query<'p>(
     peers: impl IntoIterator<Item = &'p Peer>,
 ) -> Result<(), PlanRefusal> {
@@ -165,6 +165,7 @@ pub(super) fn require_no_failed_query<'p>(
     Ok(())
 }
 
+/// Returns the member list of `cluster`, or refuses if this user may not read or change it.
 fn require_member_list<'c>(
     node: &Observation,
     cluster: &'c MemberStatus,
@@ -202,7 +203,7 @@ fn group_members<'m>(
     Ok(MemberGroups { replaced_by_this_node, serving_voters, unreachable_or_learners, voter_count })
 }
 
-/// This node's own member, and the stopped ones that `--replace` names.
+/// Returns this node's own member, and the stopped ones that `--replace` names.
 fn choose_members_to_remove<'m>(
     node: &Observation,
     request: &NodeRequest,
@@ -249,12 +250,13 @@ fn contains_member(members: &[&ListedMember], wanted: &ListedMember) -> bool {
     members.iter().any(|member| member.id == wanted.id)
 }
 
+/// Returns whether `member` was probed at its address, and does not run.
 fn is_member_down(node: &Observation, cluster: &MemberStatus, member: &ListedMember) -> bool {
     !node.sees_member_serving(member, cluster)
         && node.peer_at_address_of(member).is_some_and(|peer| !peer.is_running())
 }
 
-/// Recognises this node even if its address has changed.
+/// Returns whether `member` is this node's stopped member, even if its address has changed.
 ///
 /// The ids are not enough, because a copy of another node's data has that node's id.
 fn is_own_stopped_member(
@@ -285,6 +287,7 @@ fn require_quorum_without_node(
     Err(PlanRefusal::new(RefusalKind::NoQuorum, message))
 }
 
+/// Explains why etcd would refuse to add a learner, or returns `None` if no member is in the way.
 fn describe_add_learner_blocker(
     request: &NodeRequest,
     blocking_members: &[&ListedMember],
@@ -303,31 +306,29 @@ fn describe_add_learner_blocker(
     ))
 }
 
-fn is_safe_to_begin_and_wait_for_other_members(
-    node: &Observation,
-    groups: &MemberGroups<'_>,
-    now_serving: Serving,
-) -> bool {
-    let would_take_down_working_voter =
+/// Returns whether the rejoin may begin although another member blocks it, and then wait for that
+/// member.
+fn is_safe_to_wait(node: &Observation, groups: &MemberGroups<'_>, now_serving: Serving) -> bool {
+    let would_stop_working_voter =
         now_serving == Serving::SameCluster && !node.local_etcd.is_learner();
-    if would_take_down_working_voter {
+    if would_stop_working_voter {
         return false;
     }
 
     // A broken member may go at once, so that two of them do not block each other.
-    let removal_may_unblock_other_rejoins = !groups.replaced_by_this_node.is_empty();
-    if removal_may_unblock_other_rejoins {
+    let removal_may_unblock = !groups.replaced_by_this_node.is_empty();
+    if removal_may_unblock {
         return true;
     }
 
-    let keeps_quorum_with_one_more_voter =
-        is_quorum(groups.serving_voters.len(), groups.voter_count + 1);
+    let keeps_quorum = is_quorum(groups.serving_voters.len(), groups.voter_count + 1);
     let is_name_taken =
         groups.unreachable_or_learners.iter().any(|member| member.name == node.settings.name);
-    keeps_quorum_with_one_more_voter && !is_name_taken
+    keeps_quorum && !is_name_taken
 }
 
-/// A restore with etcdutl's defaults leaves a member that no other machine can reach.
+/// Refuses a cluster whose only voter has the peer URL on localhost that a restore with etcdutl's
+/// defaults leaves. No other machine can reach that member.
 fn require_reachable_peer_url(
     node: &Observation,
     peer: &Peer,
@@ -352,6 +353,8 @@ fn require_reachable_peer_url(
     Err(PlanRefusal::new(RefusalKind::CannotJoin, message))
 }
 
+/// Refuses if the cluster is too old for learners, or this node's etcd is older than its oldest
+/// member.
 fn require_compatible_version(
     node: &Observation,
     cluster: &MemberStatus,

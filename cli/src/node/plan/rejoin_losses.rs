@@ -12,8 +12,8 @@ use crate::node::{
     observation::{ClusterOrigin, MemberStatus, Probed, WriteComparison},
 };
 
-/// Names the writes that only the current data has, unless somebody has chosen to drop them.
-pub(super) fn find_losses_in_current_data(
+/// Describes the writes that only the current data has, unless somebody has chosen to drop them.
+pub(super) fn current_data_losses(
     node: &Observation,
     request: &NodeRequest,
     contact: ServingPeer<'_>,
@@ -30,7 +30,7 @@ pub(super) fn find_losses_in_current_data(
     if (db_may_have_writes || node.data.has_log) && is_history_unreadable {
         plan.add_warning("no write history could be read from this node's files, so etcdsnap cannot tell whether this node has writes that the cluster is missing");
     }
-    if node.has_no_data() || node.is_new_cluster_without_client_writes() {
+    if node.has_no_data() || node.is_unused_bootstrap() {
         return Ok(Vec::new());
     }
 
@@ -50,6 +50,8 @@ pub(super) fn find_losses_in_current_data(
     Ok(losses)
 }
 
+/// Describes the writes that the cluster lacks. If a restore has discarded them on purpose, `plan`
+/// only gets a warning.
 fn find_known_losses(
     node: &Observation,
     cluster: &MemberStatus,
@@ -71,12 +73,12 @@ fn find_known_losses(
         }
     }
 
-    let may_be_unrelated_to_cluster = !comparison.cluster_has_some_local_write;
-    let are_lost_keys_already_listed = !losses.is_empty();
+    let may_be_unrelated = !comparison.cluster_has_some_local_write;
+    let is_already_listed = !losses.is_empty();
     if let Some(bootstrap) = node.bootstrap_with_client_writes()
         && node.was_bootstrapped_by_accident()
-        && may_be_unrelated_to_cluster
-        && !are_lost_keys_already_listed
+        && may_be_unrelated
+        && !is_already_listed
     {
         let loss = format!(
             "clients have written to the new cluster that etcd bootstrapped on this node. The keys include: {}",
@@ -96,6 +98,8 @@ fn find_known_losses(
     losses
 }
 
+/// Describes the writes that could not be compared. If the cluster's origin accounts for them,
+/// `plan` only gets a warning or a note.
 fn find_possible_losses(comparison: &WriteComparison, plan: &mut NodePlan) -> Vec<String> {
     let mut losses = Vec::new();
 
@@ -103,11 +107,11 @@ fn find_possible_losses(comparison: &WriteComparison, plan: &mut NodePlan) -> Ve
         let text = format!(
             "this node's writes could not be compared with the cluster's data: {read_error}"
         );
-        let are_local_writes_kept_or_rolled_back = matches!(
+        let is_kept_or_rolled_back = matches!(
             comparison.cluster_origin,
             ClusterOrigin::SameAsLocal | ClusterOrigin::RestoredAfterLocalWrites
         );
-        if comparison.is_local_log_ahead || !are_local_writes_kept_or_rolled_back {
+        if comparison.is_local_log_ahead || !is_kept_or_rolled_back {
             losses.push(text);
         } else {
             plan.add_warning(text);
@@ -138,14 +142,16 @@ fn find_possible_losses(comparison: &WriteComparison, plan: &mut NodePlan) -> Ve
     losses
 }
 
-pub(super) fn find_losses_in_old_data_dirs(
+/// Describes the old dirs whose loss the user must accept, and warns in `plan` about the others
+/// that are at risk.
+pub(super) fn old_dir_losses(
     node: &Observation,
     contact: ServingPeer<'_>,
     plan: &mut NodePlan,
 ) -> Vec<String> {
-    let is_comparison_deferred_until_user_names_peer =
-        contact.is_known_only_from_incoming_connection();
-    if is_comparison_deferred_until_user_names_peer {
+    // The command that `doctor` advises names the peer, and makes the comparison.
+    let is_comparison_deferred = contact.is_only_caller();
+    if is_comparison_deferred {
         return Vec::new();
     }
 
@@ -156,10 +162,9 @@ pub(super) fn find_losses_in_old_data_dirs(
         revision: contact.status.revision,
         last_write_time: node.now,
         comparisons: &contact.peer.old_dir_comparisons,
-        keeps_or_reports_all_writes_in_data_dir: true,
+        covers_current_data: true,
         is_deliberate_rollback: false,
-        is_running_cluster_that_node_joined: started_members
-            .any(|member| node.has_address_of(member)),
+        is_joined_cluster: started_members.any(|member| node.has_address_of(member)),
     };
 
     let mut losses = Vec::new();
@@ -174,6 +179,7 @@ pub(super) fn find_losses_in_old_data_dirs(
     losses
 }
 
+/// Adds `losses` to `plan`, or refuses unless the request has `--accept-loss`.
 pub(super) fn add_losses_if_accepted(
     node: &Observation,
     request: &NodeRequest,

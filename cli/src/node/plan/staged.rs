@@ -7,18 +7,19 @@ use etcdsnap_engine::{internal::node::Relation, jobs::doctor::Server};
 use super::{
     apply::require_others_stopped_flag,
     old_dirs::{OldDirRisk, ReplacementData, data_dir_of},
-    only_copy::step_to_save_live_data,
+    only_copy::save_step,
     types::{PlanRefusal, RefusalKind},
 };
 use crate::node::{IgnoredDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
 pub const KEY_FILE_MISMATCH: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 
+/// What the engine has found out about the new data of `--apply`.
 #[derive(Clone, Debug, Default)]
 pub struct NewDataFacts {
     /// The newest revision of its inputs.
     pub revision: i64,
-    /// The names that an input lists.
+    /// The names of the other voters that an input lists.
     pub other_voters: Vec<String>,
     pub has_kubernetes: bool,
     /// Whether the current data has a Kubernetes cluster, whose API servers may run elsewhere.
@@ -26,7 +27,7 @@ pub struct NewDataFacts {
     /// What the v2 store of the input holds, in words.
     pub v2_content: Option<String>,
     pub release: Option<Server>,
-    /// What the engine has found.
+    /// The losses that the engine has found.
     pub losses: Vec<DataLoss>,
     pub old_dir_comparisons: Vec<DirComparison>,
 }
@@ -48,11 +49,14 @@ impl DataLoss {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LossKind {
     IncompleteRecovery(String),
-    /// A data dir has no WAL that reaches its db, and perhaps no later write. No flag is needed for that, but the exit code is 1.
+    /// A data dir has no WAL that reaches its db, and perhaps no later write. No flag is needed for
+    /// that, but the exit code is 1.
     MissingWal,
     KeyFileMismatch,
     NoKubernetes,
+    /// The input has keys of the v2 API, which the new data lacks.
     V2,
+    /// The running etcd has later writes in a db that is not in its data dir.
     UnsavedWrites,
     WritesSinceBootstrap,
     /// An old dir or a copy of a db that `recover` can take as an input.
@@ -61,6 +65,7 @@ pub enum LossKind {
     ForkedDir,
 }
 
+/// What starting on the new data would lose.
 #[derive(Debug, Default)]
 pub struct LossAssessment {
     pub losses: Vec<DataLoss>,
@@ -69,18 +74,20 @@ pub struct LossAssessment {
     pub dirs_to_ignore_after_consent: Vec<IgnoredDir>,
 }
 
-/// A restore on a node without data is no rollback.
+/// Returns whether the user asks to go back to an earlier state. A restore on a node without data
+/// is no rollback.
 pub fn is_deliberate_rollback(node: &Observation, request: &NodeRequest) -> bool {
-    let has_data = !node.has_lost_data() && !node.is_new_cluster_without_client_writes();
+    let has_data = !node.has_lost_data() && !node.is_unused_bootstrap();
     let restores_backup = request.verb == Verb::Restore && !node.inputs.includes_own_data_dir;
     request.selects_past_or_partial_state || (restores_backup && has_data)
 }
 
-/// Whether `recover` reads the deleted db of the running etcd once that has stopped.
+/// Returns whether `recover` reads the deleted db of the running etcd once that has stopped.
 pub fn reads_deleted_db_through_etcd_process(node: &Observation, request: &NodeRequest) -> bool {
     request.verb == Verb::Recover && node.has_deleted_db_open()
 }
 
+/// Returns whether the node's own data dir is an input of the new data.
 pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
     if request.verb != Verb::Recover {
         return node.inputs.includes_own_data_dir;
@@ -91,16 +98,18 @@ pub fn reads_own_data_dir(node: &Observation, request: &NodeRequest) -> bool {
         return false;
     }
 
-    // A cluster that etcd has bootstrapped by itself is no rival of the other inputs.
+    // A cluster that etcd has bootstrapped by itself must not compete with the other inputs.
     let has_other_inputs = request.inputs.len() > usize::from(node.inputs.includes_own_data_dir);
     let is_unwanted_cluster = node.fresh_bootstrap.is_some()
-        && (node.is_new_cluster_without_client_writes() || node.was_bootstrapped_by_accident());
+        && (node.is_unused_bootstrap() || node.was_bootstrapped_by_accident());
     if has_other_inputs && is_unwanted_cluster {
         return false;
     }
     node.data.has_db || node.data.has_log
 }
 
+/// Collects all that the node would lose by starting on `new_data`. Refuses if other voters of the
+/// inputs may still run.
 pub fn assess_losses(
     node: &Observation,
     request: &NodeRequest,
@@ -108,18 +117,17 @@ pub fn assess_losses(
 ) -> Result<LossAssessment, PlanRefusal> {
     // Data without Kubernetes is probably the backup of another etcd. The user should hear of that
     // before being asked to stop its members.
-    let loss_of_all_kubernetes_objects = loss_if_new_data_lacks_kubernetes(node, new_data);
-    let must_report_wrong_backup_first =
-        loss_of_all_kubernetes_objects.is_some() && !request.accepts_loss;
-    if !must_report_wrong_backup_first {
+    let kubernetes_loss = find_kubernetes_loss(node, new_data);
+    let reports_wrong_backup_first = kubernetes_loss.is_some() && !request.accepts_loss;
+    if !reports_wrong_backup_first {
         require_voters_of_inputs_stopped(node, request, new_data)?;
     }
 
     let mut losses = new_data.losses.clone();
-    losses.extend(loss_of_all_kubernetes_objects);
+    losses.extend(kubernetes_loss);
     losses.extend(find_v2_loss(new_data));
     losses.extend(find_unsaved_writes(node, request, new_data));
-    losses.extend(find_lost_writes_since_bootstrap(node, request));
+    losses.extend(find_bootstrap_loss(node, request));
 
     let mut assessment = LossAssessment { losses, ..LossAssessment::default() };
     assessment.add_old_dirs_at_risk(node, request, new_data);
@@ -137,14 +145,10 @@ pub fn require_voters_of_inputs_stopped(
     request: &NodeRequest,
     new_data: &NewDataFacts,
 ) -> Result<(), PlanRefusal> {
-    let voters_listed_by = "an input";
-    require_others_stopped_flag(&new_data.other_voters, voters_listed_by, node, request)
+    require_others_stopped_flag(&new_data.other_voters, "an input", node, request)
 }
 
-fn loss_if_new_data_lacks_kubernetes(
-    node: &Observation,
-    new_data: &NewDataFacts,
-) -> Option<DataLoss> {
+fn find_kubernetes_loss(node: &Observation, new_data: &NewDataFacts) -> Option<DataLoss> {
     let is_used_by_kubernetes =
         node.settings.serves_kubernetes || new_data.current_data_has_kubernetes;
     if new_data.has_kubernetes || !is_used_by_kubernetes {
@@ -163,6 +167,8 @@ fn find_v2_loss(new_data: &NewDataFacts) -> Option<DataLoss> {
     Some(DataLoss { kind: LossKind::V2, text })
 }
 
+/// Finds the writes that the new data lacks, and that the running etcd has only in a db outside its
+/// data dir.
 fn find_unsaved_writes(
     node: &Observation,
     request: &NodeRequest,
@@ -188,7 +194,9 @@ fn find_unsaved_writes(
     Some(DataLoss { kind: LossKind::UnsavedWrites, text })
 }
 
-fn find_lost_writes_since_bootstrap(node: &Observation, request: &NodeRequest) -> Option<DataLoss> {
+/// Finds the client writes to a freshly bootstrapped cluster, if a recovery does not read that
+/// cluster's data.
+fn find_bootstrap_loss(node: &Observation, request: &NodeRequest) -> Option<DataLoss> {
     let bootstrap = node.bootstrap_with_client_writes()?;
     let keeps_current_writes =
         reads_deleted_db_through_etcd_process(node, request) || reads_own_data_dir(node, request);
@@ -220,14 +228,16 @@ impl NewDataFacts {
             last_write_time: if includes_own_data { node.now } else { newest_input_time },
             comparisons: &self.old_dir_comparisons,
             // If a part of the current data cannot be recovered, an earlier copy may still have it.
-            keeps_or_reports_all_writes_in_data_dir: includes_own_data && !is_recovery_incomplete,
+            covers_current_data: includes_own_data && !is_recovery_incomplete,
             is_deliberate_rollback: is_deliberate_rollback(node, request),
-            is_running_cluster_that_node_joined: false,
+            is_joined_cluster: false,
         }
     }
 }
 
 impl LossAssessment {
+    /// Adds each old dir that may have writes which the new data lacks. Only for `recover`, which
+    /// promises to keep all writes, can that be a loss. Otherwise, it is a warning.
     fn add_old_dirs_at_risk(
         &mut self,
         node: &Observation,
@@ -238,16 +248,16 @@ impl LossAssessment {
 
         for OldDirRisk { dir, text, needs_consent } in node.old_dirs_at_risk(&replacement) {
             // The recovery itself accounts for every write of its inputs.
-            let is_read_through_etcd_process =
+            let is_read_via_proc =
                 dir.is_running && reads_deleted_db_through_etcd_process(node, request);
             let is_input = request.inputs.iter().any(|input| dir.path.starts_with(input));
-            let is_covered_by_recovery = is_read_through_etcd_process || is_input;
+            let is_covered_by_recovery = is_read_via_proc || is_input;
             if is_covered_by_recovery {
                 continue;
             }
 
-            let promises_to_keep_all_writes = request.verb == Verb::Recover;
-            let is_loss = needs_consent && promises_to_keep_all_writes;
+            let must_keep_all_writes = request.verb == Verb::Recover;
+            let is_loss = needs_consent && must_keep_all_writes;
             if is_loss || replacement.is_deliberate_rollback {
                 self.dirs_to_ignore_after_consent.push(IgnoredDir::of(dir));
             }
@@ -265,7 +275,8 @@ impl LossAssessment {
         }
     }
 
-    /// A dry run only shows the losses.
+    /// Refuses if there are losses and the request lacks `--accept-loss`. If an old dir has the
+    /// missing writes, it suggests that dir as a further input. A dry run only shows the losses.
     pub fn require_accepted(
         &self,
         node: &Observation,
@@ -293,7 +304,7 @@ impl LossAssessment {
 
         let mut refusal = PlanRefusal::new(RefusalKind::DataLoss, self.refusal_message());
         if self.has_loss(&LossKind::UnsavedWrites) {
-            refusal.next_step = Some(step_to_save_live_data(node, request));
+            refusal.next_step = Some(save_step(node, request));
         }
         Err(refusal)
     }
@@ -302,6 +313,7 @@ impl LossAssessment {
         self.losses.iter().any(|loss| loss.kind == *kind)
     }
 
+    /// Returns the message for the most important kind of loss.
     fn refusal_message(&self) -> &'static str {
         if self.has_loss(&LossKind::NoKubernetes) {
             "this command would replace Kubernetes data with non-Kubernetes data, so nothing was changed: select a different etcd instance with --unit or --manifest, or add --accept-loss"
@@ -331,9 +343,8 @@ impl LossAssessment {
 
         let is_of_known_kind =
             |loss: &DataLoss| known_losses.iter().any(|known| known.kind == loss.kind);
-        let preview_omitted_kind_of_loss =
-            previewed_losses.is_some() && !self.losses.iter().all(is_of_known_kind);
-        let is_accepted_by_flag = request.accepts_loss && !preview_omitted_kind_of_loss;
+        let has_new_kind = previewed_losses.is_some() && !self.losses.iter().all(is_of_known_kind);
+        let is_accepted_by_flag = request.accepts_loss && !has_new_kind;
         if request.skips_prompt && !is_accepted_by_flag {
             return Err(PlanRefusal::new(
                 RefusalKind::DataLoss,

@@ -19,18 +19,19 @@ pub(super) fn plan_stop(node: &Observation) -> NodePlan {
     NodePlan {
         actions: node.settings.layout.stop(),
         only_stops_node: true,
-        warnings: Vec::from_iter(warning_if_stop_breaks_quorum(node)),
+        warnings: Vec::from_iter(quorum_warning(node)),
         ..NodePlan::default()
     }
 }
 
-/// Stops etcd, swaps its data and starts it, from the phase that `journal` has reached.
+/// Plans to stop etcd, swap its data and start it, from the phase that `journal` has reached.
 pub(super) fn plan_data_dir_swap(node: &Observation, journal: Journal) -> NodePlan {
     let actions = node.settings.layout.exchange(journal.goal, journal.phase, node.is_serving());
     NodePlan { actions, data_dir_swap: Some(journal), ..NodePlan::default() }
 }
 
-pub(super) fn warning_if_stop_breaks_quorum(node: &Observation) -> Option<String> {
+/// Returns a warning if stopping this member would cost its cluster the quorum.
+pub(super) fn quorum_warning(node: &Observation) -> Option<String> {
     let margin = node.quorum_margin()?;
     if margin.tolerated_failures > 0 || node.is_only_voter() || node.local_etcd.is_learner() {
         return None;
@@ -46,19 +47,21 @@ pub(super) fn warning_if_stop_breaks_quorum(node: &Observation) -> Option<String
     ))
 }
 
+/// Plans `node start` on the current data. If etcd already runs, the plan repairs the control plane
+/// and starts what is still stopped.
 pub(super) fn plan_start(
     node: &Observation,
     request: &NodeRequest,
 ) -> Result<NodePlan, PlanRefusal> {
     require_wal(node, request)?;
-    require_membership_in_running_cluster(node, request)?;
+    require_membership(node, request)?;
     if !node.is_etcd_started() && !request.accepts_loss {
         require_no_newer_data_dir(node, request)?;
     }
 
     let mut plan = NodePlan::default();
     if node.is_etcd_started() {
-        plan.actions = actions_to_repair_control_plane(node);
+        plan.actions = control_plane_repairs(node);
     }
     plan.actions.extend(actions_to_start(node, node.is_etcd_started()));
 
@@ -76,13 +79,14 @@ pub(super) fn plan_start(
     Ok(plan)
 }
 
-/// A start is the rest of a swap whose data is already in place.
+/// Returns the actions of a start, which is the rest of a swap whose data is already in place.
 fn actions_to_start(node: &Observation, is_etcd_started: bool) -> Vec<Action> {
     node.settings.layout.exchange(Goal::GivenData, Phase::Exchanged, is_etcd_started)
 }
 
-/// A start normally begins with a stop, because somebody may have started a part of the node.
-fn actions_to_start_after_clean_stop(node: &Observation) -> Vec<Action> {
+/// Returns the actions of a start for a node that has just been stopped. A start normally begins
+/// with a stop, because somebody may have started a part of the node.
+fn start_without_stop(node: &Observation) -> Vec<Action> {
     let is_etcd_started = false;
     let mut full_restart = actions_to_start(node, is_etcd_started);
     let precautionary_stop = node.settings.layout.stop();
@@ -101,16 +105,13 @@ fn require_wal(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefu
     Err(PlanRefusal::new(RefusalKind::NoData, message).suggest(request.with_command("doctor")))
 }
 
-fn require_membership_in_running_cluster(
-    node: &Observation,
-    request: &NodeRequest,
-) -> Result<(), PlanRefusal> {
+/// Refuses if the peers that the user or the data dir names serve a cluster without this member.
+fn require_membership(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
     // The settings may still list the members of an earlier cluster.
     let expected_peers = Vec::from_iter(node.serving_peers().filter(|serving| {
         let is_named_by_user = serving.peer.discovered_via == PeerDiscovery::EndpointsFlag;
-        let is_voter_in_data_about_to_start =
-            !node.is_etcd_started() && node.data_dir_lists_voter(serving.peer);
-        is_named_by_user || is_voter_in_data_about_to_start
+        let is_stored_voter = !node.is_etcd_started() && node.data_dir_lists_voter(serving.peer);
+        is_named_by_user || is_stored_voter
     }));
     let Some(first_peer) = expected_peers.first() else { return Ok(()) };
     if expected_peers.iter().any(|serving| node.is_member_of(serving.status)) {
@@ -126,7 +127,7 @@ fn require_membership_in_running_cluster(
 }
 
 fn require_no_newer_data_dir(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
-    let Some(newer_dir) = node.old_dir_with_newer_writes() else { return Ok(()) };
+    let Some(newer_dir) = node.newer_old_dir() else { return Ok(()) };
 
     let message = format!(
         "{} was used more recently than {} and contains newer writes. etcd would start without these writes. Add --accept-loss to discard them",
@@ -136,7 +137,8 @@ fn require_no_newer_data_dir(node: &Observation, request: &NodeRequest) -> Resul
     Err(PlanRefusal::new(RefusalKind::DataLoss, message).suggest(request.with_command("doctor")))
 }
 
-fn actions_to_repair_control_plane(node: &Observation) -> Vec<Action> {
+/// Returns the restarts that the control plane needs while etcd keeps running.
+fn control_plane_repairs(node: &Observation) -> Vec<Action> {
     let clients_have_stale_caches = node
         .has_control_plane_trouble(ControlPlaneTroubleKind::ApiServerAheadOfEtcd)
         || node.restore_unseen_by_kubelet().is_some();
@@ -144,21 +146,20 @@ fn actions_to_repair_control_plane(node: &Observation) -> Vec<Action> {
         return vec![Action::RestartClients];
     }
 
-    let may_have_pod_in_crash_backoff = node
-        .has_control_plane_trouble(ControlPlaneTroubleKind::ComponentDown)
+    let may_be_in_backoff = node.has_control_plane_trouble(ControlPlaneTroubleKind::ComponentDown)
         && !node.has_pods_or_units_awaiting_start;
-    if node.is_kubelet_down() || may_have_pod_in_crash_backoff {
+    if node.is_kubelet_down() || may_be_in_backoff {
         return actions_to_restart_unit("kubelet");
     }
     Vec::new()
 }
 
 fn actions_to_restart_unit(systemd_unit: &str) -> Vec<Action> {
-    let stop_until_next_start = Action::Hold(systemd_unit.to_owned());
-    vec![stop_until_next_start, Action::Start(systemd_unit.to_owned())]
+    vec![Action::Hold(systemd_unit.to_owned()), Action::Start(systemd_unit.to_owned())]
 }
 
-/// The dir is examined whenever the request names one with `--from`.
+/// Builds the refusal for an observation that has skipped the dir of `--from`. That dir is examined
+/// whenever the observed request names one.
 fn refuse_unexamined_source_dir(request: &NodeRequest) -> PlanRefusal {
     let message = format!(
         "run `{}` again, or run `node start` to start etcd on the old data",
@@ -167,6 +168,7 @@ fn refuse_unexamined_source_dir(request: &NodeRequest) -> PlanRefusal {
     PlanRefusal::new(RefusalKind::NoData, message)
 }
 
+/// Plans `node start --from`, which swaps in a data dir that the user has prepared.
 pub(super) fn plan_start_from_dir(
     node: &Observation,
     request: &NodeRequest,
@@ -183,7 +185,7 @@ pub(super) fn plan_start_from_dir(
         Probed::Unknown(error) => return Err(PlanRefusal::new(RefusalKind::NoData, error)),
         Probed::Skipped => return Err(refuse_unexamined_source_dir(request)),
     };
-    require_peers_serve_only_cluster(node, Some(cluster_id))?;
+    require_no_other_cluster(node, Some(cluster_id))?;
 
     let mut journal = Journal::new(node, Goal::GivenData, request);
     journal.new_cluster_id = Some(cluster_id);
@@ -191,8 +193,8 @@ pub(super) fn plan_start_from_dir(
     if let Some(dir_for_old_data) = &request.dir_for_old_data {
         journal.dir_for_old_data.clone_from(dir_for_old_data);
     }
-    let can_move_source_into_place = !node.inputs.must_copy_to_staging_dir;
-    if can_move_source_into_place {
+    let can_move_source = !node.inputs.must_copy_to_staging_dir;
+    if can_move_source {
         journal.new_data_dir.clone_from(&source_dir);
         journal.new_wal_dir.clone_from(&request.from_wal);
     }
@@ -220,7 +222,8 @@ pub(super) fn plan_start_from_dir(
     Ok(plan)
 }
 
-pub(super) fn require_peers_serve_only_cluster(
+/// Refuses if a peer serves any cluster but `expected_cluster`.
+pub(super) fn require_no_other_cluster(
     node: &Observation,
     expected_cluster: Option<ClusterId>,
 ) -> Result<(), PlanRefusal> {
@@ -236,14 +239,15 @@ pub(super) fn require_peers_serve_only_cluster(
     Ok(())
 }
 
-/// Starts what a swap has stopped before it changed anything.
+/// Returns the actions that start the node again if a swap fails before it has changed any data.
+/// There are none if the node was already stopped, or could not start on the same data.
 pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec<Action> {
-    let cannot_restart_on_same_data = !before_stop.data.has_log || before_stop.serves_unsaved_db();
-    if journal.was_already_stopped || cannot_restart_on_same_data {
+    let cannot_restart = !before_stop.data.has_log || before_stop.serves_unsaved_db();
+    if journal.was_already_stopped || cannot_restart {
         return Vec::new();
     }
 
-    let mut start_actions = actions_to_start_after_clean_stop(before_stop);
+    let mut start_actions = start_without_stop(before_stop);
     let would_fail_health_checks = before_stop.local_etcd.status_if_serving().is_none();
     if would_fail_health_checks {
         start_actions.retain(|action| matches!(action, Action::Start(_) | Action::StartDependents));

@@ -1,4 +1,4 @@
-//! What the planner returns: a plan, or a refusal.
+//! Defines what the planner returns: a plan, or a refusal.
 
 use std::path::{Path, PathBuf};
 
@@ -10,13 +10,14 @@ use crate::{
     suggest::Next,
 };
 
+/// The actions for one request, with all that the user must read before agreeing to them.
 #[derive(Clone, Debug, Default)]
 pub struct NodePlan {
     pub actions: Vec<Action>,
-    /// `None` for a plain stop or start.
+    /// The journal of the swap, or `None` for a plain stop or start.
     pub data_dir_swap: Option<Journal>,
     pub is_resumed: bool,
-    /// A plain stop goes on even if the hold cannot be written.
+    /// Whether this is a plain stop, which goes on even if the hold cannot be written.
     pub only_stops_node: bool,
     /// The unfinished journal of an earlier command, if this plan does not resume it.
     pub abandoned_journal: Option<Journal>,
@@ -24,7 +25,7 @@ pub struct NodePlan {
     /// The writes that the plan gives up. Each is among the notes too.
     pub losses: Vec<String>,
     pub warnings: Vec<String>,
-    /// For [`Action::RemoveMember`].
+    /// The members for [`Action::RemoveMember`].
     pub members_to_remove: Vec<MemberToRemove>,
     /// Why [`Action::AddLearner`] may have to wait.
     pub add_learner_blocker: Option<String>,
@@ -53,11 +54,13 @@ pub struct DbCopy {
     pub path: PathBuf,
     /// The place of the copy if the data dir is full. `path` is then a link to it.
     pub on_other_disk: Option<PathBuf>,
+    /// The action that stops etcd, after which the db is copied again.
     pub etcd_stop: Action,
 }
 
 impl DbCopy {
-    pub fn is_named_like_one(path: &Path) -> bool {
+    /// Returns whether `path` is named `deleted-TIME.db` or `hidden-TIME.db`.
+    pub fn has_copy_name(path: &Path) -> bool {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let parts = name.strip_suffix(".db").and_then(|stem| stem.split_once('-'));
         matches!(parts, Some(("deleted" | "hidden", time)) if time.parse::<u64>().is_ok())
@@ -70,7 +73,7 @@ pub struct PlanRefusal {
     pub kind: RefusalKind,
     pub message: String,
     pub next_step: Option<NextStep>,
-    /// What the plan had found until then.
+    /// The notes that the plan had collected before the refusal.
     pub notes: Box<[PlanNote]>,
 }
 
@@ -93,13 +96,16 @@ pub enum RefusalKind {
     IncompatibleVersion,
 }
 
+/// What the user should do next.
 #[derive(Clone, Debug)]
 pub enum NextStep {
     Nothing,
+    /// A command of this program.
     Run(Request),
     Shell(String),
     /// A line for the machine that has Ansible.
     Playbook(String),
+    /// A task that no command can do, in words.
     Manual(String),
 }
 
@@ -154,6 +160,7 @@ impl NextStep {
         }
     }
 
+    /// Returns the command line of this step, if it has one.
     pub fn command(&self) -> Option<String> {
         match self {
             Self::Run(request) => Some(request.to_string()),
