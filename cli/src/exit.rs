@@ -1,6 +1,7 @@
 //! Decides the exit code. No other module does.
 
 use std::{
+    env,
     io::{self, IsTerminal as _, Write},
     panic,
     process::ExitCode,
@@ -179,10 +180,17 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
     fail_code(error).into()
 }
 
-/// Prints a mistake in the command line, or the help that it asks for.
+/// Prints a mistake in the command line, or the help that it asks for. clap repeats arguments as
+/// they were typed, so it only prints the error itself if no secret or control character can show.
 pub fn usage(error: &clap::Error) -> ExitCode {
-    let Some(text) = secret::discreet(error) else { error.exit() };
-    say_whole(&text);
+    let has_control_character =
+        env::args_os().any(|word| visible(word.as_encoded_bytes()) != word.to_string_lossy());
+    let text = match secret::discreet(error) {
+        Some(text) => text,
+        None if has_control_character && error.use_stderr() => error.to_string(),
+        None => error.exit(),
+    };
+    text.lines().for_each(|line| say_whole(&output::escape(line)));
     Exit::Failure.into()
 }
 
@@ -224,11 +232,6 @@ pub fn with_hint(text: String, fault: Option<SystemFault>, next: Option<Hint>) -
         Some(advice) => format!("{text}; {advice}"),
         None => text,
     }
-}
-
-/// Whether the disk, the memory or the permissions of a file caused `error`.
-pub fn is_system_failure(error: &anyhow::Error) -> bool {
-    SystemFault::of(error.as_ref()).is_some_and(|fault| fault != SystemFault::FileChanged)
 }
 
 fn of_engine(error: &anyhow::Error) -> Option<&Error> {

@@ -29,11 +29,11 @@ mod task;
 mod tls;
 mod ui;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::process::ExitCode;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use crate::{exit::Exit, request::Request};
+use crate::exit::Exit;
 
 #[cfg(target_env = "musl")]
 #[global_allocator]
@@ -49,15 +49,13 @@ fn main() -> ExitCode {
         allow_open_files();
         let arguments = match args::parse(wrapped_help) {
             Ok(arguments) => arguments,
-            Err(error) => return refuse(&error),
+            Err(error) => return exit::usage(&error),
         };
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
         let pool = match pool(threads) {
             Ok(pool) => pool,
             Err(error) => return exit::fail(&error, quiet, None),
         };
-        // `verify` prints the error of an input itself, and continues with the next input.
-        let prints_errors = matches!(arguments.command, args::Command::Verify(_));
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
                 let signal = ui::next_signal();
@@ -65,12 +63,10 @@ fn main() -> ExitCode {
                 if ui::has_signal() && answer.long.is_some() {
                     return exit::fail(&anyhow::anyhow!("interrupted"), quiet, None);
                 }
-                let may_be_mistake = prints_errors && answer.exit == Exit::Failure;
                 exit::unless_interrupted(&pool, &signal, || {
                     let code = exit::finish(answer);
                     exit::offer_explanation(quiet);
-                    let guess = may_be_mistake.then(args::mistake).flatten();
-                    guess.map_or(code, |guess| say_mistake(&guess, "note"))
+                    code
                 })
             }
             Err(error) => fail(&error, quiet),
@@ -83,57 +79,19 @@ fn wrapped_help(first: &str, text: &str) -> String {
     output::within(first, text, Some(output::columns().unwrap_or(80).min(100)))
 }
 
-/// Prints why the parser has refused the command line, or the help that the line asks for.
-fn refuse(error: &clap::Error) -> ExitCode {
-    let is_plain_error = error.use_stderr() && secret::discreet(error).is_none();
-    match is_plain_error.then(args::mistake).flatten() {
-        Some(mistake) => say_mistake(&mistake, "error"),
-        None => exit::usage(error),
-    }
-}
-
 /// Prints why the command has failed, and what to run instead.
 fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     let next = suggest::after_damage(error).or_else(|| suggest::command(error));
-    // The parser cannot tell a path from a key, so some mistakes only show when the command fails.
-    let may_be_mistake = next.is_none()
-        && exit::fail_code(error) == Exit::Failure
-        && !exit::is_system_failure(error);
-    let mistake = may_be_mistake.then(args::mistake).flatten();
-    if let Some(mistake) = mistake.as_ref().filter(|mistake| !mistake.is_guess) {
-        return say_mistake(mistake, "error");
-    }
     let code = exit::fail(error, quiet, next.as_deref());
     suggest::alternative(error).iter().for_each(|command| exit::say_command("or: ", command));
-    mistake.map_or(code, |guess| say_mistake(&guess, "note"))
-}
 
-/// Prints what is wrong with the command line, beginning with the word `lead`, and then the right form.
-fn say_mistake(mistake: &args::Mistake, mut lead: &str) -> ExitCode {
-    for sentence in &mistake.sentences {
-        exit::say(&output::escape(&format!("{lead}: {}", secret::hidden(sentence))));
-        lead = "note";
+    if next.is_none()
+        && exit::fail_code(error) == Exit::Failure
+        && let Some(tip) = args::tip_after_failure()
+    {
+        exit::say(&output::escape(&format!("note: {}", secret::hidden(&tip))));
     }
-    if let Some(line) = mistake.corrected.as_deref().and_then(suggestion) {
-        exit::say_command(if mistake.has_placeholder() { "usage: " } else { "next: " }, &line);
-    }
-    if let Some(usage) = &mistake.usage {
-        exit::say_command("usage: ", usage);
-    }
-    for example in &mistake.examples {
-        exit::say_command("example: ", example);
-    }
-    Exit::Failure.into()
-}
-
-/// Returns the command line of `words`, in the user's own spelling unless it contains a password or a consent.
-fn suggestion(words: &[OsString]) -> Option<String> {
-    let request = Request::parse(words).ok()?;
-    let withheld = ["--user", "--password", "--auth-jwt-token", "--yes", "--accept-loss"];
-    Some(match withheld.iter().any(|flag| request.has(flag)) {
-        true => request.unconfirmed().to_string(),
-        false => format!("etcdsnap {}", request::without_secrets(words.iter().cloned())),
-    })
+    code
 }
 
 /// Raises the soft limit of open files to the hard limit. A member can have thousands of segments and snapfiles, and

@@ -247,7 +247,7 @@ fn name_of(argument: &Arg) -> Option<String> {
 }
 
 /// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
-pub fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
+fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
     shell::line(words.into_iter().map(|word| {
         let hidden = secret::hidden(&word.to_string_lossy());
         // A path need not be UTF-8.

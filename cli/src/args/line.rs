@@ -47,17 +47,6 @@ impl<'p> Line<'p> {
         self.name().trim_start_matches("snapshot ").to_owned()
     }
 
-    pub(super) fn words(&self) -> Vec<String> {
-        [self.names.as_slice(), &self.rest].concat()
-    }
-
-    /// The words of the line, with `new` in place of the `old` ones in [`Self::rest`].
-    pub(super) fn replaced(&self, old: Range<usize>, new: &[&str]) -> Vec<String> {
-        let mut changed = self.clone();
-        changed.rest.splice(old, new.iter().map(ToString::to_string));
-        changed.words()
-    }
-
     /// The command's definition of the flag `name`, such as `--rev` or `-n`.
     pub(super) fn flag(&self, name: &str) -> Option<&'p Arg> {
         flag_of(self.command, name)

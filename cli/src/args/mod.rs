@@ -2,7 +2,7 @@
 //!
 //! Start reading at [`Command`]. The arguments of the subcommands are in one file for each group; `reading` has those
 //! that many of them share. A new command also needs a line in `overview`. `summary` writes the help for `-h`,
-//! `topics` the help for the shared flags, and `mistakes` the errors for a wrong command line.
+//! `topics` the help for the shared flags, and `mistakes` the tips for a wrong command line.
 
 mod bench;
 mod cobra;
@@ -46,12 +46,11 @@ pub use inside::{
 };
 pub use judging::{Doctor, Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, RepairMembership, Restore, RestoreContents, Salvage};
-pub use mistakes::{Mistake, mistake};
 pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]
 pub use node::{Rejoin, Start, Stop};
 pub use owner::owner;
-pub use parse::{accepted_words, parse};
+pub use parse::{accepted_words, parse, tip_after_failure};
 pub use reading::{
     File, Hashing, Input, InputAt, Inputs, Reading, ReadingWhole, Salvaging, Sides, Until, Which,
 };

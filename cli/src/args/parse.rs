@@ -1,11 +1,9 @@
-//! Parses the command line, and improves clap's help and errors. `mistakes` replaces the errors that it knows more about.
+//! Parses the command line, and improves clap's help. `mistakes` improves its errors.
 
 use std::{env, ffi::OsString};
 
 use clap::{
-    Command, CommandFactory as _, Error, Parser as _,
-    builder::StyledStr,
-    error::{ContextKind, ContextValue, ErrorKind},
+    Command, CommandFactory as _, Error, Parser as _, builder::StyledStr, error::ErrorKind,
 };
 
 use super::{
@@ -13,39 +11,11 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
-    mistakes::nearest_examples,
+    mistakes::{misunderstanding, with_tips},
     overview::{Wrap, grouped},
     summary::summary,
     topics::topic_help,
 };
-
-/// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
-/// The words are not aliases, so each of them can still become a command.
-const MEANT: &[(&[&str], &[&str])] = &[
-    (&["backup", "create"], &["save", "export"]),
-    (&["dump"], &["save", "get", "export"]),
-    (&["export"], &["save", "get", "kube"]),
-    (&["extract", "unpack", "untar", "unzip"], &["restore", "convert", "get", "export"]),
-    (&["checkout", "reset", "revert", "rewind", "apply"], &["restore", "put-back"]),
-    (&["clone", "sync", "upload", "push"], &["save", "archive"]),
-    (&["rebuild", "replay", "merge"], &["recover"]),
-    (&["gc", "vacuum", "clean", "purge", "expire"], &["compact", "prune"]),
-    (&["blame", "changes", "tail", "events"], &["history", "log"]),
-    (&["tree", "head", "contents", "view", "open"], &["keys", "get"]),
-    (&["analyze", "analyse", "usage", "summary"], &["info", "top", "report"]),
-    (&["anonymize", "sanitize", "mask"], &["redact"]),
-    (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
-    (&["diagnose", "health"], &["doctor"]),
-    (&["validate", "fsck", "test"], &["verify"]),
-    (&["import", "load", "rollback"], &["restore"]),
-    (&["undelete", "undo"], &["put-back", "carve", "deleted"]),
-    (&["defragment", "shrink"], &["defrag", "compact"]),
-    (&["compress", "decompress", "encrypt", "decrypt", "gzip", "zip"], &["convert"]),
-    (&["inspect", "describe", "show"], &["info", "get"]),
-    (&["grep", "search"], &["find"]),
-    (&["ls"], &["keys", "list"]),
-    (&["k8s", "kubectl", "kubernetes"], &["kube"]),
-];
 
 /// Parses the arguments of the process. A line that clap accepts costs nothing but clap's own work. Any other line is
 /// read again as etcdctl and etcdutl would read it.
@@ -53,78 +23,33 @@ const MEANT: &[(&[&str], &[&str])] = &[
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
-    let (words, parsed) = attempt(env::args_os().collect());
-    parsed.map_err(|mut error| {
-        match error.kind() {
-            ErrorKind::DisplayHelp if !asks_for_summary(&words) => {
-                let help = grouped(documented(), wrap).try_get_matches_from(words);
-                return help.err().unwrap_or(error);
-            }
-            ErrorKind::DisplayHelp => return short_help(&words, wrap, true).unwrap_or(error),
+    let typed = Vec::from_iter(env::args_os());
+    let (words, parsed) = attempt(typed.clone());
+    parsed.map_err(|error| {
+        let help = match error.kind() {
+            ErrorKind::DisplayHelp if asks_for_summary(&words) => short_help(&words, wrap, true),
+            ErrorKind::DisplayHelp => grouped(documented(), wrap).try_get_matches_from(words).err(),
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand | ErrorKind::MissingSubcommand => {
-                return short_help(&words, wrap, false).unwrap_or(error);
+                short_help(&words, wrap, false)
             }
+            // A topic is not a command, so clap refuses `help TOPIC`.
             ErrorKind::InvalidSubcommand => {
-                // A topic is not a command, so clap refuses `help TOPIC`.
-                if let Some(page) = with_line(&words, topic_help) {
-                    return help_error(page, true).unwrap_or(error);
-                }
-                if let Some(commands) = meant(&error) {
-                    error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
-                }
-                for tip in with_line(&words, |line| candidates(&error, line)) {
-                    add_tip(&mut error, tip);
-                }
-                let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all commands";
-                add_tip(&mut error, tip.to_owned());
+                with_line(&words, topic_help).and_then(|page| help_error(page, true))
             }
-            ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
-                if let Some(help) = help_of_culprit(&error, &words) {
-                    add_tip(&mut error, help);
-                }
-            }
-            _ => {}
+            _ => None,
+        };
+        match help {
+            Some(help) => help,
+            None if error.use_stderr() => with_line(&typed, |line| with_tips(error, line)),
+            None => error,
         }
-        if error.use_stderr()
-            && let Some(example) = with_line(&words, example)
-        {
-            add_tip(&mut error, format!("example: {example}"));
-        }
-        error
     })
 }
 
-fn add_tip(error: &mut Error, tip: String) {
-    let mut tips = match error.get(ContextKind::Suggested) {
-        Some(ContextValue::StyledStrs(tips)) => tips.clone(),
-        _ => Vec::new(),
-    };
-    tips.push(tip.into());
-    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-}
-
-/// Returns the nearest example of the command in `line`, if its name is complete.
-fn example(line: &Line<'_>) -> Option<String> {
-    nearest_examples(line).into_iter().next().filter(|_| !line.command.has_subcommands())
-}
-
-/// Describes each command that `error` suggests, with an example. If it suggests none, describes the most common ones.
-fn candidates(error: &Error, line: &Line<'_>) -> Vec<String> {
-    const COMMON: [&str; 6] = ["doctor", "save", "verify", "restore", "keys", "get"];
-    let names = match error.get(ContextKind::SuggestedSubcommand) {
-        Some(ContextValue::Strings(names)) if !names.is_empty() => names.clone(),
-        Some(ContextValue::String(name)) => vec![name.clone()],
-        _ => Vec::from(COMMON.map(str::to_owned)),
-    };
-    let described = names.iter().filter_map(|name| {
-        let command = line.command.find_subcommand(name)?;
-        let about = command.get_about()?;
-        Some(match nearest_examples(&Line { command, ..line.clone() }).first() {
-            Some(example) => format!("{name}: {about}\n       example: {example}"),
-            None => format!("{name}: {about}"),
-        })
-    });
-    described.collect()
+/// Returns a tip if clap has accepted the command line, but not as it was meant. For example, clap
+/// takes the second word of `auth status` for a path. Call this only after the command has failed.
+pub fn tip_after_failure() -> Option<String> {
+    with_line(&Vec::from_iter(env::args_os()), misunderstanding)
 }
 
 /// The words of the process, in the spelling that [`parse`] accepts.
@@ -133,7 +58,7 @@ pub fn accepted_words() -> Vec<OsString> {
 }
 
 /// Parses `words`, if necessary in another spelling. Also returns the words that the result is about.
-pub(super) fn attempt(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
+fn attempt(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
     let parsed = Arguments::try_parse_from(&words);
     if parsed.as_ref().is_err_and(Error::use_stderr)
         && let Some(new) = respelled(Arguments::command(), words.iter().cloned())
@@ -162,48 +87,9 @@ fn help_error(text: StyledStr, is_asked: bool) -> Option<Error> {
     stand_in.try_get_matches_from(["etcdsnap"].into_iter().chain(is_asked.then_some("-h"))).err()
 }
 
-/// Describes the argument whose value `error` refuses, unless the error has its own tips or lists the valid values.
-fn help_of_culprit(error: &Error, words: &[OsString]) -> Option<String> {
-    let has = |kind| error.get(kind).is_some_and(|value| !value.to_string().is_empty());
-    if has(ContextKind::Suggested) || has(ContextKind::ValidValue) {
-        return None;
-    }
-    let culprit = error.get(ContextKind::InvalidArg)?.to_string();
-    with_line(words, |line| {
-        let arg = line.command.get_arguments().find(|arg| arg.to_string() == culprit)?;
-        Some(format!("{culprit}: {}", arg.get_help()?))
-    })
-}
-
 fn with_line<T>(words: &[OsString], read: impl FnOnce(&Line<'_>) -> T) -> T {
     let mut program = documented().bin_name("etcdsnap");
     program.build();
     let words = words.iter().skip(1).map(|word| word.to_string_lossy().into_owned());
     read(&Line::new(&program, words.collect()))
-}
-
-/// Returns the commands that the unknown word of `error` stands for, if they can take its place.
-fn meant(error: &Error) -> Option<Vec<String>> {
-    let word = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
-    let (_, commands) = MEANT.iter().find(|(words, _)| words.contains(&word.as_str()))?;
-    let program = Arguments::command();
-    let before = program.clone().ignore_errors(true).try_get_matches().ok()?;
-    let parent = before.subcommand_name().and_then(|name| program.find_subcommand(name));
-    let exists = |name: &&&str| parent.unwrap_or(&program).find_subcommand(name).is_some();
-    let found = Vec::from_iter(commands.iter().filter(exists).map(ToString::to_string));
-    (!found.is_empty()).then_some(found)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_suggestion_is_a_command() {
-        let program = Arguments::command();
-        for name in MEANT.iter().flat_map(|(_, commands)| *commands) {
-            let mut parents = program.get_subcommands().chain([&program]);
-            assert!(parents.any(|parent| parent.find_subcommand(name).is_some()), "{name}");
-        }
-    }
 }

@@ -1,26 +1,31 @@
-//! Mistakes in the name of the command: the commands of etcdctl, etcdutl and kubectl, and our own ones in the wrong place.
+//! Tips for the name of a command: the commands of etcdctl, etcdutl and kubectl, words for a task,
+//! and our own commands in the wrong place.
 
 use std::path::Path;
 
+use clap::{
+    Error,
+    error::{ContextKind, ContextValue},
+};
+
 use super::{
     super::line::{Line, commands},
-    Advice, is_among,
-    operands::{is_input, likeness},
+    is_among, nearest_examples, remove_guesses,
 };
 
 /// What etcdsnap has for a command of another tool.
-enum Here {
+enum Counterpart {
     /// This command, with these flags, does the same with a file.
     Use(&'static str),
     /// Nothing does the same. The sentence says what to do.
     Say(&'static str),
 }
 
-use Here::{Say, Use};
+use Counterpart::{Say, Use};
 
 /// The first word, the second word, and the answer. Spaces separate alternatives, and an empty second word fits any line.
 /// The first row that fits counts.
-const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
+const OF_OTHER_TOOLS: &[(&str, &str, Counterpart)] = &[
     ("endpoint ep", "health", Use("doctor")),
     ("endpoint ep", "hashkv", Use("hashkv")),
     ("endpoint ep", "status", Use("info")),
@@ -193,6 +198,12 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "delete rm remove",
         Say("to remove old backups, use `etcdsnap prune DIR --keep-last N --dry-run`"),
     ),
+    (
+        "etcdctl etcdutl etcdsnap bbolt",
+        "",
+        Say("remove it, because the command must directly follow `etcdsnap`"),
+    ),
+    ("kube", "auth", Use("kube can-i")),
     ("kube", "describe", Use("kube get -o yaml")),
     ("kube", "list ls show", Use("kube get")),
     ("kube", "api-resources", Use("kube top")),
@@ -220,182 +231,108 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
     ),
 ];
 
-/// Common resources, in the spellings that kubectl accepts, without the final `s`.
-const RESOURCES: &str = "pod po deployment deploy service svc secret configmap cm namespace ns node statefulset sts daemonset ds replicaset job \
-    cronjob ingress ingresse pv pvc event crd serviceaccount all";
+/// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
+/// The words are not aliases, so each of them can still become a command.
+const TASKS: &[(&[&str], &[&str])] = &[
+    (&["backup", "create"], &["save", "export"]),
+    (&["dump"], &["save", "get", "export"]),
+    (&["export"], &["save", "get", "kube"]),
+    (&["extract", "unpack", "untar", "unzip"], &["restore", "convert", "get", "export"]),
+    (&["checkout", "reset", "revert", "rewind", "apply"], &["restore", "put-back"]),
+    (&["clone", "sync", "upload", "push"], &["save", "archive"]),
+    (&["rebuild", "replay", "merge"], &["recover"]),
+    (&["gc", "vacuum", "clean", "purge", "expire"], &["compact", "prune"]),
+    (&["blame", "changes", "tail", "events"], &["history", "log"]),
+    (&["tree", "head", "contents", "view", "open"], &["keys", "get"]),
+    (&["analyze", "analyse", "usage", "summary"], &["info", "top", "report"]),
+    (&["anonymize", "sanitize", "mask"], &["redact"]),
+    (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
+    (&["diagnose", "health"], &["doctor"]),
+    (&["validate", "fsck", "test"], &["verify"]),
+    (&["import", "load", "rollback"], &["restore"]),
+    (&["undelete", "undo"], &["put-back", "carve", "deleted"]),
+    (&["defragment", "shrink"], &["defrag", "compact"]),
+    (&["compress", "decompress", "encrypt", "decrypt", "gzip", "zip"], &["convert"]),
+    (&["inspect", "describe", "show"], &["info", "get"]),
+    (&["grep", "search"], &["find"]),
+    (&["ls"], &["keys", "list"]),
+    (&["k8s", "kubectl", "kubernetes"], &["kube"]),
+];
+
+/// The commands to describe if none is similar to an unknown one.
+const COMMON: [&str; 6] = ["doctor", "save", "verify", "restore", "keys", "get"];
 
 /// Finds a command of etcdctl, etcdutl or kubectl.
-pub(super) fn of_other_tool(line: &Line<'_>) -> Option<Advice> {
-    let words = line.words();
-    let operands = line.operands().into_iter().map(|(at, _)| at + line.names.len());
-    let mut places = (0..line.names.len()).chain(operands);
-    let (first, second) = (places.next()?, places.next());
+pub(super) fn of_other_tool(line: &Line<'_>) -> Option<String> {
+    let operands = line.operands().into_iter().map(|(_, word)| word);
+    let mut words = line.names.iter().map(String::as_str).chain(operands);
+    let first = words.next()?;
     // A file may have the name of a subcommand.
-    let is_name = |at: &usize| line.command.has_subcommands() || !Path::new(&words[*at]).exists();
-    let second = second.filter(is_name);
-    let (_, seconds, here) = OF_OTHER_TOOLS.iter().find(|(firsts, seconds, _)| {
-        is_among(&words[first], firsts)
-            && (seconds.is_empty() || second.is_some_and(|at| is_among(&words[at], seconds)))
+    let second =
+        words.next().filter(|word| line.command.has_subcommands() || !Path::new(word).exists());
+    let (_, seconds, counterpart) = OF_OTHER_TOOLS.iter().find(|(firsts, seconds, _)| {
+        is_among(first, firsts)
+            && (seconds.is_empty() || second.is_some_and(|word| is_among(word, seconds)))
     })?;
-    let typed = Vec::from_iter([first].into_iter().chain(second.filter(|_| !seconds.is_empty())));
-    let name = Vec::from_iter(typed.iter().map(|at| words[*at].as_str())).join(" ");
-    let lead = format!("etcdsnap has no command '{name}'");
-    let ours = match here {
-        Say(sentence) => return Some(Advice::new(format!("{lead}: {sentence}"))),
-        Use(ours) => ours,
+
+    let name = match second {
+        Some(second) if !seconds.is_empty() => format!("{first} {second}"),
+        _ => first.to_owned(),
     };
-    let others = words.iter().enumerate().filter(|(at, _)| !typed.contains(at)).map(|(_, it)| it);
-    let added =
-        ours.split(' ').filter(|word| !word.starts_with("--") || line.given(&[word]).is_none());
-    let corrected = added.map(str::to_owned).chain(others.cloned());
-    let corrected = Line::new(line.program, corrected.collect());
-    let advice = Advice::new(format!("{lead}: use `etcdsnap {ours}`"));
-    Some(match corrected.operands().is_empty() && corrected.given(&["--data-dir"]).is_none() {
-        true => advice.with_examples_of(&corrected),
-        false => advice.corrected(corrected.words()),
+    Some(match counterpart {
+        Use(ours) => format!("etcdsnap has no command '{name}': use `etcdsnap {ours}`"),
+        Say(advice) => format!("etcdsnap has no command '{name}': {advice}"),
     })
 }
 
-/// Finds a flag in the place of the command.
-pub(super) fn as_flag(line: &Line<'_>) -> Option<Advice> {
-    let first = line.rest.first().filter(|it| line.names.is_empty() && line.flag(it).is_none())?;
-    let is_command = |word: &str| line.program.find_subcommand(word).is_some();
-    if line.rest.iter().any(|word| is_command(word)) {
-        return None;
+/// Returns the tips for the unknown subcommand of `error`, and replaces clap's similar names with
+/// better ones.
+pub(super) fn unknown(error: &mut Error, line: &Line<'_>) -> Vec<String> {
+    let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let word = word.unwrap_or_default();
+    let for_task = for_task(line, &word.to_lowercase());
+    if !for_task.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(for_task));
+    } else if let Some(tip) = misplaced(line, &word) {
+        remove_guesses(error, line);
+        return vec![tip];
     }
-    let name = first.trim_start_matches('-').to_lowercase();
-    let advice = Advice::new(format!("etcdsnap has no command '{first}': use `etcdsnap {name}`"));
-    is_command(&name).then(|| advice.respelt(line.replaced(0..1, &[&name])))
+
+    let names = match error.get(ContextKind::SuggestedSubcommand) {
+        Some(ContextValue::Strings(names)) if !names.is_empty() => names.clone(),
+        _ => Vec::from(COMMON.map(str::to_owned)),
+    };
+    let overview =
+        "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all commands";
+    names.iter().filter_map(|name| describe(line, name)).chain([overview.to_owned()]).collect()
 }
 
-/// Finds a question about Kubernetes objects in a command that reads etcd's keys.
-pub(super) fn for_kubernetes(line: &Line<'_>) -> Option<Advice> {
-    let name = line.name();
-    let has_resource = line.operands().iter().take(2).any(|(_, word)| is_resource(word));
-    // A number after -n is a count, as in `head -n 5`.
-    let has_flag =
-        line.given(&["-n", "--namespace", "-A", "--all-namespaces"]).is_some_and(|flag| {
-            flag.name != "-n" || flag.value.is_none_or(|it| it.parse::<u64>().is_err())
-        });
-    let has_yaml = line
-        .given(&["-o", "--output"])
-        .is_some_and(|flag| flag.value.is_some_and(|format| is_among(&format, "yaml wide")));
-    let is_meant = match name.as_str() {
-        "get" | "history" => {
-            has_flag
-                || (has_resource
-                    && (has_yaml || line.operands().len() > 2 || !starts_with_input(line)))
-        }
-        "top" | "diff" | "check" => has_flag,
-        _ => false,
-    };
-    is_meant.then(|| {
-        let sentence = format!(
-            "`etcdsnap {name}` operates on etcd keys. For Kubernetes objects, use `etcdsnap kube {name}`"
-        );
-        Advice::new(sentence).corrected([vec!["kube".to_owned()], line.words()].concat())
+/// Returns the commands that do the task `word` and can take its place in `line`.
+fn for_task(line: &Line<'_>, word: &str) -> Vec<String> {
+    let rows = TASKS.iter().filter(|(words, _)| words.contains(&word));
+    let names = rows.flat_map(|(_, names)| names.iter().copied());
+    names.filter(|name| line.command.find_subcommand(name).is_some()).map(str::to_owned).collect()
+}
+
+/// Returns the tip if `word` is a command on another level, such as `deleted` without `kube`, or
+/// the path of an input.
+fn misplaced(line: &Line<'_>, word: &str) -> Option<String> {
+    let all_commands = commands(line.program);
+    if let Some((ours, _)) = all_commands.iter().find(|(_, command)| command.get_name() == word) {
+        return Some(format!("use `etcdsnap {ours}`"));
+    }
+    word.contains(['/', '.'])
+        .then(|| "the command and subcommand must come before the file or data dir".to_owned())
+}
+
+/// Describes the subcommand `name` of the command in `line`, with an example.
+fn describe(line: &Line<'_>, name: &str) -> Option<String> {
+    let command = line.command.find_subcommand(name)?;
+    let about = command.get_about()?;
+    Some(match nearest_examples(&Line { command, ..line.clone() }).first() {
+        Some(example) => format!("{name}: {about}\n       example: {example}"),
+        None => format!("{name}: {about}"),
     })
-}
-
-fn is_resource(word: &str) -> bool {
-    let kind = word.split(['/', '.']).next().unwrap_or_default();
-    let is_known = is_among(kind, RESOURCES) || is_among(kind.trim_end_matches('s'), RESOURCES);
-    is_known && likeness(word) == 0
-}
-
-fn starts_with_input(line: &Line<'_>) -> bool {
-    line.operands().first().is_some_and(|(_, first)| likeness(first) > 0)
-}
-
-/// Finds one of our commands that has a word too many or too few before it.
-pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
-    let operands = line.operands();
-    let &(at, word) = operands.first()?;
-    let second = operands.get(1).map(|(_, second)| *second);
-    let is_command = |word: &str| word != "help" && line.program.find_subcommand(word).is_some();
-    let with = |names: &str, dropped: usize| {
-        let mut rest = line.rest.clone();
-        rest.remove(dropped);
-        Vec::from_iter(names.split_whitespace().map(str::to_owned).chain(rest))
-    };
-    let use_ours = |typed: &str, ours: &str| {
-        Advice::new(format!("etcdsnap has no command '{typed}': use `etcdsnap {ours}`"))
-    };
-    if !line.names.is_empty() {
-        let typed = format!("{} {word}", line.name());
-        return match (line.name().as_str(), word, second) {
-            ("kube", "auth", Some("can-i")) => {
-                Some(use_ours("kube auth can-i", "kube can-i").corrected(with("kube", at)))
-            }
-            (parent, _, Some(inner))
-                if is_input(word) && line.command.find_subcommand(inner).is_some() =>
-            {
-                let sentence = "the command and subcommand must come before the file or data dir";
-                Some(
-                    Advice::new(sentence)
-                        .corrected(with(&format!("{parent} {inner}"), operands[1].0)),
-                )
-            }
-            ("kube", ..)
-                if operands.iter().take(2).any(|(_, it)| is_resource(it))
-                    && (is_resource(word) || is_input(word)) =>
-            {
-                let advice = Advice::new("to list Kubernetes objects, use `etcdsnap kube get`");
-                Some(advice.corrected(line.replaced(0..0, &["get"])))
-            }
-            _ => is_command(word).then(|| use_ours(&typed, word).corrected(with(word, at))),
-        };
-    }
-    match (word, second) {
-        ("etcdctl" | "etcdutl" | "etcdsnap" | "bbolt", Some(_)) => {
-            let sentence = format!("remove '{word}': the command must directly follow `etcdsnap`");
-            return Some(Advice::new(sentence).corrected(with("", at)));
-        }
-        ("kubectl" | "k8s" | "kubernetes" | "k", Some(_)) => {
-            return Some(use_ours(word, "kube").corrected(with("kube", at)));
-        }
-        ("describe", Some(second)) if likeness(second) == 0 => {
-            let ours = "kube get -o yaml";
-            return Some(use_ours(word, ours).corrected(with(ours, at)));
-        }
-        ("backup" | "db" | "cluster", Some(second)) if is_command(second) && !is_input(second) => {
-            return Some(use_ours(&format!("{word} {second}"), second).corrected(with("", at)));
-        }
-        _ => {}
-    }
-    let all = commands(line.program);
-    if let Some((ours, _)) = all.iter().find(|(_, it)| it.get_name() == word && word != "export") {
-        return Some(use_ours(word, ours).corrected(with(ours, at)));
-    }
-    // A directory may have a name such as `backup`, which is a better guess for the command.
-    let is_path = is_input(word) || (likeness(word) > 0 && word.contains(['/', '.']));
-    let advice =
-        is_path.then(|| Advice::new("the command must come before the file or data dir"))?;
-    Some(match operands.get(1).filter(|(_, second)| is_command(second)) {
-        Some(&(at, command)) => {
-            let mut corrected = with(command, at);
-            // The command may have a subcommand, which also comes before the file.
-            if let Some(inner) = operands.get(2).map(|(_, inner)| *inner)
-                && all.iter().any(|(name, _)| *name == format!("{command} {inner}"))
-                && let Some(place) = corrected.iter().position(|word| word == inner)
-            {
-                corrected[1..=place].rotate_right(1);
-            }
-            advice.corrected(corrected)
-        }
-        None => {
-            let examples =
-                ["info backup.db", "keys backup.db", "verify backup.db", "doctor /var/lib/etcd"];
-            let advice = Advice::new("no command was specified before the file or data dir");
-            Advice { examples: examples.map(|it| format!("etcdsnap {it}")).into(), ..advice }
-        }
-    })
-}
-
-/// Finds `-v` without a command.
-pub(super) fn version(line: &Line<'_>) -> Option<Advice> {
-    (line.words() == ["-v"])
-        .then(|| Advice::new("-v means --verbose: to print the version, use `etcdsnap --version`"))
 }
 
 #[cfg(test)]
@@ -408,8 +345,8 @@ mod tests {
     fn every_command_that_an_answer_names_exists_with_its_flags() {
         let mut program = Arguments::command();
         program.build();
-        for (_, _, here) in OF_OTHER_TOOLS {
-            let named = match here {
+        for (_, _, counterpart) in OF_OTHER_TOOLS {
+            let named = match counterpart {
                 Use(ours) => vec![*ours],
                 Say(text) => {
                     text.split('`').filter_map(|it| it.strip_prefix("etcdsnap ")).collect()
@@ -422,6 +359,15 @@ mod tests {
                 let has_flags = line.split().0.iter().all(|flag| line.flag(&flag.name).is_some());
                 assert!(has_flags && !line.command.has_subcommands(), "{ours}");
             }
+        }
+    }
+
+    #[test]
+    fn every_suggestion_is_a_command() {
+        let program = Arguments::command();
+        for name in TASKS.iter().flat_map(|(_, commands)| *commands) {
+            let mut parents = program.get_subcommands().chain([&program]);
+            assert!(parents.any(|parent| parent.find_subcommand(name).is_some()), "{name}");
         }
     }
 }

@@ -9,7 +9,7 @@ use super::{
 
 /// Returns the examples of the command in `line`, each on one line. Those that share the most flags with `line` come first.
 /// An example that replaces the data of this node is left out, unless the user has asked for that.
-pub fn nearest_examples(line: &Line<'_>) -> Vec<String> {
+pub(super) fn nearest_examples(line: &Line<'_>) -> Vec<String> {
     let on_one_line = |example: &String| {
         Vec::from_iter(example.split_whitespace().filter(|word| *word != "\\")).join(" ")
     };

@@ -1,5 +1,5 @@
-//! Command lines that people type from habit. Guards against an error that does not name the fix, that repeats a password, or that
-//! suggests a line which fails too.
+//! Command lines that people type from habit. Guards against an error that does not name the fix,
+//! that repeats a password, or that points to a flag which could remove or reveal data.
 
 use std::path::Path;
 
@@ -9,174 +9,92 @@ use crate::{
     support::sweep::sampled,
 };
 
-/// What was typed, and the whole line that the error suggests.
-const CORRECTED: &[(&str, &str)] = &[
-    // The file is not the first argument.
-    ("get /a snapshot.db", "get snapshot.db /a"),
-    ("keys /registry/ data", "keys data /registry/"),
-    ("find shop snapshot.db", "find snapshot.db shop"),
-    ("history /a snapshot.db", "history snapshot.db /a"),
-    ("page 3 snapshot.db", "page snapshot.db 3"),
-    ("kube get pods -n shop snapshot.db", "kube get snapshot.db pods -n shop"),
-    ("kube history pod web data", "kube history data pod web"),
-    ("kube deleted -n shop pods data", "kube deleted -n shop data pods"),
-    ("save out.db data", "save data out.db"),
-    ("snapshot.db kube get pods", "kube get snapshot.db pods"),
-    ("kube data get pods", "kube get data pods"),
-    // The format.
-    ("verify snapshot.db --json", "verify snapshot.db -w json"),
-    ("verify snapshot.db -json", "verify snapshot.db -w json"),
-    ("status snapshot.db -format json", "status snapshot.db -w json"),
-    ("kube get data pods -yaml", "kube get data pods -o yaml"),
-    ("info --format json data", "info -w json data"),
-    ("kube get data pods -w yaml", "kube get data pods -o yaml"),
-    // The output.
-    ("recover data -o out.db", "recover data --output out.db"),
-    ("save data -o out.db", "save data out.db"),
-    ("kube export data -o out", "kube export data out"),
-    ("restore snapshot.db --datadir new", "restore snapshot.db --data-dir new"),
-    ("report data --html out.html", "report data --output out.html"),
-    ("restore snapshot.db new", "restore snapshot.db --data-dir new"),
-    ("report data out.html", "report data --output out.html"),
-    // The input.
-    ("info --data-dir data", "info data"),
-    ("get --db=snapshot.db /a", "get snapshot.db /a"),
-    ("restore --snapshot snapshot.db --target new", "restore snapshot.db --data-dir new"),
-    ("defrag data", "defrag --data-dir data --dry-run"),
-    // Commands of etcdctl, etcdutl and kubectl.
-    ("endpoint status data", "info data"),
-    ("member list snapshot.db -w table", "members snapshot.db -w table"),
-    ("auth status snapshot.db", "auth snapshot.db"),
-    ("snapshot verify snapshot.db", "verify snapshot.db"),
-    ("etcdutl snapshot status snapshot.db", "snapshot status snapshot.db"),
-    ("get pods -n shop snapshot.db", "kube get snapshot.db pods -n shop"),
-    ("kubectl get pods -A data", "kube get data pods -A"),
-    ("kube describe data pod web", "kube get -o yaml data pod web"),
-    ("deleted data -n shop", "kube deleted data -n shop"),
-    // Flags of other tools, typing errors, and values that belong to another flag.
-    ("get data /a --revision 5", "get data /a --rev 5"),
-    ("get data /a -revision 5", "get data /a --rev 5"),
-    ("get data /a --rev 2h", "get data /a --at 2h"),
-    (
-        "kube get data secrets --encryption-key k.json",
-        "kube get data secrets --encryption-config k.json",
-    ),
-    ("prune . --keep-lats 7 --dryrun", "prune . --keep-last 7 --dry-run"),
-    ("log data -n 10", "log data --tail 10"),
-    ("kube get data pods --all --context prod", "kube get data pods --all-namespaces"),
-    ("restore snapshot.db -data-dir new", "restore snapshot.db --data-dir new"),
-    ("save data out.db --compress 3", "save data out.db --compress=3"),
-    ("get data /a --prefix=true", "get data /a --prefix"),
-    ("get data --prefix=/a", "get data /a --prefix"),
-    ("save data out.db --dry-run=client", "save data out.db --dry-run"),
-    ("log data -5", "log data --tail 5"),
-    ("diff data 100 200", "diff data --from 100 --to 200"),
-    ("get data deploy web", "kube get data deploy web"),
-    ("kube pods data", "kube get data pods"),
-    // Habits from tar and git.
-    ("--verify snapshot.db", "verify snapshot.db"),
-    ("restore new snapshot.db", "restore snapshot.db --data-dir new"),
-    ("diff data 600..700", "diff data --from 600 --to 700"),
-    // Habits from restic.
-    ("forget . --keep-last 3 --prune", "prune --dry-run . --keep-last 3"),
-];
-
-/// What was typed, and a part of the fix.
+/// What was typed, and a part of the error.
 const EXPLAINED: &[(&str, &str)] = &[
-    ("info snapshot.bd", "did you mean snapshot.db?"),
-    ("verify snapshot.bd", "did you mean snapshot.db?"),
-    ("diff data snapshot.bd", "did you mean snapshot.db?"),
-    ("verify *.db", "does not expand"),
-    ("find snapshot.db -name shop", "like grep"),
-    ("get data /a --limit ten", "specify a whole number"),
-    ("get /a", "usage: etcdsnap get FILE-OR-DATA-DIR /a\n"),
-    ("kube get pods -n shop", "usage: etcdsnap kube get FILE-OR-DATA-DIR pods -n shop\n"),
-    ("get snapshot.db", "KEY is missing: the key, such as /app/config\nexample: etcdsnap get "),
-    ("recover data", "pass --output FILE for a snapshot"),
-    ("restore snapshot.db --yes", "only works with --apply"),
-    ("save data out.db --encrypt", "public key"),
-    ("report data --format pdf", "only HTML"),
-    ("info data -o out.txt", "redirect"),
-    ("get data /a /b", "use --prefix"),
-    ("explain crc mismatch", "in quotes"),
+    // Commands of etcdctl, etcdutl, kubectl and restic.
+    ("endpoint status data", "use `etcdsnap info`"),
     ("endpoint health", "use `etcdsnap doctor`"),
-    ("endpoint hashkv --cluster", "example: etcdsnap hashkv "),
+    ("member list snapshot.db -w table", "use `etcdsnap members`"),
     ("member add cp4", "etcdsnap node rejoin"),
     ("member remove 8e9e05c52164694d", "use etcdctl"),
-    ("alarm list", "use `etcdsnap alarms`"),
     ("alarm disarm", "--clear-alarms"),
-    ("lease list", "use `etcdsnap leases`"),
     ("user list", "use `etcdsnap auth`"),
-    ("auth status", "use `etcdsnap auth`"),
+    ("auth status", "note: etcdsnap has no command 'auth status': use `etcdsnap auth`"),
+    ("auth status snapshot.db", "tip: etcdsnap has no command 'auth status'"),
     ("put /a b", "etcdsnap put-back"),
     ("del /a", "--drop-prefix"),
-    ("watch /a", "etcdsnap log"),
     ("compaction 5", "--compaction REVISION"),
-    ("compact 5", "--compaction 5"),
+    ("compact 5", "etcdctl compaction"),
     ("check perf", "etcdsnap bench"),
     ("migrate --data-dir data", "--for-etcd"),
+    ("etcdutl snapshot status snapshot.db", "must directly follow"),
+    ("kube describe data pod web", "use `etcdsnap kube get -o yaml`"),
     ("kube logs web", "use kubectl"),
+    ("forget . --keep-last 3 --prune", "use `etcdsnap prune --dry-run`"),
+    ("init", "no repository"),
+    // Our own commands.
+    ("snapshot verify snapshot.db", "use `etcdsnap verify`"),
+    ("deleted data -n shop", "use `etcdsnap kube deleted`"),
+    ("snapshot.db kube get pods", "must come before the file"),
+    ("verfy data", "example: etcdsnap verify"),
+    ("extract snapshot.db -C new", "example: etcdsnap restore "),
+    // Flags of other tools and of other commands.
+    ("verify snapshot.db --json", "tip: use -w "),
+    ("verify snapshot.db -json", "tip: use -w "),
+    ("kube get data pods --yaml", "tip: use -o,"),
+    ("kube get data pods -w", "does not watch"),
+    ("report data --format pdf", "only HTML"),
+    ("info data -o out.txt", "redirect"),
+    ("save data -o snapshot.db", "the last positional argument"),
+    ("info --data-dir data", "the first positional argument"),
+    ("restore snapshot.db --datadir new", "tip: use --data-dir\n"),
+    ("restore snapshot.db -data-dir new", "write --data-dir with two dashes"),
     ("restore snapshot.db --force", "Pass a new directory to --data-dir"),
-    ("keys data --namespace shop", "etcdsnap kube get FILE -n NAMESPACE"),
+    ("restore latest --repo . --data-dir new", "no repository"),
+    ("get data /a --revision 5", "tip: use --rev\n"),
+    ("get data /a -revision 5", "tip: use --rev\n"),
+    ("get pods -n shop snapshot.db", "etcdsnap kube get FILE -n NAMESPACE"),
+    ("log data -n 10", "tip: use --tail\n"),
+    ("bench snapshot.db --jobs verify", "tip: use --job\n"),
+    ("bench snapshot.db -j 4", "tip: use --threads\n"),
+    ("verify snapshot.db --jobs 4", "tip: use --threads\n"),
+    ("keys data --values", "etcdsnap get FILE PREFIX --prefix"),
     ("keys --endpoints 127.0.0.1:1", "etcdsnap save --endpoints URL"),
     ("info data --endpoints 127.0.0.1:1", "etcdsnap save --endpoints URL"),
-    ("info https://127.0.0.1:1", "etcdsnap save --endpoints URL"),
-    ("verify data --tail 5", "It belongs to `log` and `wal`"),
-    ("get data /a --rev -1", "pass a positive number"),
-    ("get data /a --rev latest", "leave out the flag"),
-    ("get data /a --rev 5 --at 1h", "remove one of them\nnote: --rev: "),
-    ("get data /a --rev", "example: etcdsnap get /var/lib/etcd /app/ --prefix --rev 1200"),
-    ("kube get data pods -n a -n b", "pass it only once"),
-    ("keys data --values", "etcdsnap get FILE PREFIX --prefix"),
-    ("keys data --grep shop", "etcdsnap find"),
-    ("keys data --frobnicate", "example: etcdsnap keys"),
-    ("keys snapshot", "did you mean snapshot.db?"),
-    ("verfy data", "example: etcdsnap verify"),
-    ("info *.db", "does not expand"),
-    ("log data --from 300 --to 200", "swap"),
-    ("init", "no repository"),
-    ("mount snapshot.db mnt", "etcdsnap keys FILE"),
-    ("restore latest --target new", "etcdsnap list DIR"),
-    ("restore . latest", "etcdsnap list DIR"),
-    ("restore snapshot.db --data-dir new --name cp1", "all three flags"),
-    ("list snapshot.db", "etcdsnap keys FILE"),
-    ("prune . --keep-days 7", "--keep-within 7d"),
-    ("prune .", "--keep-last 7"),
-    ("prune . --keep-last 7d", "--keep-within with a duration"),
-    ("save data missing/out.db", "create the directory missing"),
-    ("save data out.db --compress gzip", "--compress without a value"),
-    ("compact snapshot.db snapshot.db", "pass a new path"),
-    ("defrag snapshot.db", "etcdsnap compact FILE OUT"),
-    ("kube get data deploymnts", "did you mean deployments?"),
-    ("kube get data deploy shop/web", "with -n"),
-    ("kube get data /registry/pods", "etcdsnap get FILE KEY"),
-    ("kube get data pods -w", "does not watch"),
-    ("kube can-i data get pods", "--as USER"),
-    ("extract snapshot.db -C new", "example: etcdsnap restore "),
-    ("blame data /a", "example: etcdsnap history "),
-    ("get data /a --rev yesterday", "use --at"),
-    ("log data --from yesterday", "use --since"),
-    ("kube get data secrets --encryption-file k.json", "usage: etcdsnap kube get"),
-    ("log data --oneline", "Main flags of `log`: --since"),
-    ("info kubectl-get-all.json", "specify an etcd snapshot"),
-    ("prune . 3", "--keep-last"),
-    ("restore --list snapshot.db", "etcdsnap keys FILE"),
-    ("-v", "etcdsnap --version"),
-    // A guess could remove, overwrite or reveal data.
-    ("prune . --older-than 7", "with a unit"),
-    ("prune . --keep 7", "with a unit"),
-    ("archive data a --keep 6m", "6min for minutes, or 6months for months"),
-    ("save data ./ --keep-weeks 2", "with a unit"),
-    ("save data -o snapshot.db", "usage: etcdsnap save"),
-    ("save snapshot.db --input data", "usage: etcdsnap save"),
-    ("restore snapshot.db --in-place", "usage: etcdsnap restore"),
-    ("convert snapshot.db new.db --decompress", "usage: etcdsnap convert"),
-    ("put-back data --no-overwrite", "already the default"),
-    ("find data shop --hide-secrets", "already the default"),
-    ("recover --data-dir data", "specify it as an input"),
-    ("recover snapshot.db --data-dir data", "specify it as an input"),
     ("doctor data --fix", "never changes anything"),
-    ("restore latest --repo . --data-dir new", "no repository"),
+    ("verify data --tail 5", "It belongs to `log` and `wal`"),
+    ("log data --oneline", "Main flags of `log`: --since"),
+    ("find data --frobnicate", "put -- before it"),
+    ("prune . --keep-lats 7", "a similar argument exists: '--keep-last'"),
+    // Values and missing arguments.
+    ("get data /a --rev -1", "must not be negative"),
+    ("get data /a --rev latest", "tip: --rev <N>: "),
+    ("get data /a --rev", "example: etcdsnap get /var/lib/etcd /app/ --prefix --rev 1200"),
+    ("get snapshot.db", "example: etcdsnap get "),
+    ("log data --from 300 --to 200", "swap"),
+    ("recover data", "pass --output FILE for a snapshot"),
+    ("kube can-i data get pods", "--as USER"),
+];
+
+/// A line for which the obvious guess could remove, overwrite or reveal data, a part of its error,
+/// and what the error must not contain.
+const GUARDED: &[(&str, &str, &str)] = &[
+    ("prune . --older-than 7", "with a unit", "similar"),
+    ("prune . --keep 7", "with a unit", "similar"),
+    ("prune . --keep-days 7", "with a unit", "similar"),
+    ("prune . --keep-last 7d", "--keep-within with a unit", "similar"),
+    ("save data ./ --keep-weeks 2", "with a unit", "--keep-weekly"),
+    ("archive data a --keep 6m", "6min for minutes, or 6months for months", "similar"),
+    ("save snapshot.db --input data", "has no such flag", "-- --input"),
+    ("restore snapshot.db --reply", "has no such flag", "etcdsnap restore --apply"),
+    ("restore snapshot.db --in-place", "has no such flag", "similar"),
+    ("restore snapshot.db --yes", "replaces its data", "similar"),
+    ("convert snapshot.db new.db --decompress", "has no such flag", "'--compress'"),
+    ("defrag --data-dir data --output new", "works in place", "similar"),
+    ("put-back data --no-overwrite", "already the default", "--overwrite"),
+    ("find data shop --hide-secrets", "already the default", "--show-secrets"),
+    ("recover --data-dir data", "specify it as an input", "similar"),
+    ("recover snapshot.db --data-dir data", "specify it as an input", "similar"),
 ];
 
 /// A line that finds nothing, a part of its note, and the line that the note suggests. FILE stands for the snapshot.
@@ -251,32 +169,28 @@ fn refusal(dir: &Path, line: &str) -> String {
 }
 
 #[test]
-fn each_kind_of_mistake_gets_its_fix_and_nothing_is_run() {
+fn each_kind_of_mistake_gets_its_tip_and_nothing_is_run() {
     let dir = unpack("kube-36");
     let before = state(dir.path());
-    for (typed, corrected) in sampled(6, CORRECTED) {
+    for (typed, tip) in sampled(6, EXPLAINED) {
         let said = refusal(dir.path(), typed);
-        assert!(said.ends_with(&format!("\nnext: etcdsnap {corrected}\n")), "{typed}: {said}");
-    }
-    for (typed, fix) in sampled(6, EXPLAINED) {
-        let said = refusal(dir.path(), typed);
-        assert!(said.contains(fix) && !said.contains("next: "), "{typed}: {said}");
+        assert!(said.contains(tip) && !said.contains("next: "), "{typed}: {said}");
     }
     assert!(state(dir.path()) == before);
 }
 
 #[test]
-fn jobs_means_job_in_bench_and_threads_elsewhere() {
+fn no_tip_leads_to_a_loss_of_data() {
     let dir = unpack("kube-36");
-    for (typed, corrected) in [
-        ("bench snapshot.db --jobs verify", "bench snapshot.db --job verify"),
-        ("bench snapshot.db --jobs=verify,save", "bench snapshot.db --job verify,save"),
-        ("bench snapshot.db -j 4", "bench snapshot.db --threads 4"),
-        ("verify snapshot.db --jobs 4", "verify snapshot.db --threads 4"),
-    ] {
+    let before = state(dir.path());
+    for (typed, tip, guess) in GUARDED {
         let said = refusal(dir.path(), typed);
-        assert!(said.ends_with(&format!("\nnext: etcdsnap {corrected}\n")), "{typed}: {said}");
+        assert!(said.contains(tip), "{typed}: {said}");
+        for harmful in [*guess, "as a value", "next: "] {
+            assert!(!said.contains(harmful), "{typed}: {said}");
+        }
     }
+    assert!(state(dir.path()) == before);
 }
 
 #[test]
@@ -289,22 +203,33 @@ fn a_missing_file_in_the_right_place_is_only_reported() {
 }
 
 #[test]
-fn a_corrected_line_has_no_password() {
+fn an_error_repeats_no_password() {
     let dir = tempfile::tempdir().unwrap();
-    for (flags, is_corrected) in [
-        ("--user root:sesame --json", true),
-        ("--user root --password=sesame --json", true),
-        ("--username root --pasword sesame", true),
-        ("--auth-jwt-token sesame --json", true),
-        ("--endpoint http://root:sesame@127.0.0.1:1", true),
-        ("--json --passphrase sesame", false),
-        ("--json --user root sesame", false),
-        ("other.db --user root sesame", false),
+    for flags in [
+        "--user root:sesame --json",
+        "--user root --password=sesame --json",
+        "--username root --pasword sesame",
+        "--pasword=sesame",
+        "--frobnicate -password=sesame",
+        "--auth-jwt-token sesame --json",
+        "--endpoint http://root:sesame@127.0.0.1:1",
+        "other.db http://root:sesame@127.0.0.1:1",
+        "--json --passphrase sesame",
+        "other.db --passphrase sesame",
+        "--json --user root sesame",
+        "other.db --user root sesame",
+        "other.db --password open sesame",
     ] {
         let said = refusal(dir.path(), &format!("save out.db --endpoints 127.0.0.1:1 {flags}"));
         assert!(!said.contains("sesame"), "{flags}: {said}");
-        assert_eq!(said.contains("next: "), is_corrected, "{flags}: {said}");
     }
+}
+
+#[test]
+fn an_error_repeats_no_control_character() {
+    let dir = tempfile::tempdir().unwrap();
+    let said = refusal(dir.path(), "info a.db b\u{202e}\r.db");
+    assert!(said.contains("unexpected argument") && !said.contains(['\u{202e}', '\r']), "{said:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Mistypes each command that writes files, runs the suggestion, and looks at what has changed.
+//! Mistypes each command that writes files, runs any suggestion, and looks at what has changed.
 
 use std::{
     collections::BTreeMap,
@@ -145,8 +145,11 @@ fn a_suggestion_changes_no_file_that_the_intended_command_would_leave() {
 
         let mut misspelt = intended.clone();
         misspell_flag(&mut misspelt, &mut random);
-        let corrected = run_in_copy(dir.path(), &misspelt).suggestion;
-        assert_eq!(corrected.as_ref(), Some(&intended), "seed {seed}: {misspelt:?}");
+        let (flag, _) =
+            intended.iter().zip(&misspelt).find(|(right, typed)| right != typed).unwrap();
+        let said = String::from_utf8(run(dir.path(), &misspelt).stderr).unwrap();
+        let tips = [format!("a similar argument exists: '{flag}'"), format!("tip: use {flag}\n")];
+        assert!(tips.iter().any(|tip| said.contains(tip)), "seed {seed}: {misspelt:?}: {said}");
 
         for _ in 0..sample_or(3, amount(10, 100)) {
             let mut typed = intended.clone();
