@@ -8,7 +8,7 @@ use etcdsnap_engine::{
     archive::Unpacking,
     jobs::{
         self,
-        at::{At as Found, Selected},
+        at::{At as ChosenRevision, Selected},
     },
     member::{Moment, Options},
     progress::Progress,
@@ -53,7 +53,7 @@ pub fn unpacking(global: &Global, ui: &Ui) -> Result<Unpacking> {
     match (global.no_plaintext_temp, global.allow_plaintext_temp) {
         (true, _) => unpacking.ask_before_disk(|_| false),
         (false, true) => unpacking.ask_before_disk(|_| true),
-        (false, false) => unpacking.warn_before_disk(announce),
+        (false, false) => unpacking.warn_before_disk(warn_about_plaintext),
     }
     #[cfg(feature = "stores")]
     {
@@ -72,10 +72,10 @@ pub fn stores(
     std::sync::Arc::new(crate::stores::Buckets::new(crate::stores::User { has_stopped, warn }))
 }
 
-/// Says once that plaintext goes to `directory`, also with `--quiet`.
-fn announce(directory: &Path) {
-    static SAID: Once = Once::new();
-    SAID.call_once(|| {
+/// Warns that plaintext is written to `directory`. The warning appears once, even with `--quiet`.
+fn warn_about_plaintext(directory: &Path) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
         say_escaped(&format!(
             "warning: the backup does not fit into memory, so it is written to a temporary file in {} in clear text. Set TMPDIR to use another directory, or pass --no-plaintext-temp to forbid this",
             directory.display()
@@ -96,7 +96,7 @@ pub fn options(context: &Context, reading: &Reading) -> Result<Options> {
     Ok(options)
 }
 
-/// Returns the options for a job that follows their moment by itself.
+/// Returns the options for a job that selects the revision itself, from the moment in its options.
 pub fn at_moment(context: &Context, args: &InputAt) -> Result<Options> {
     say_understood(context, args.when.at);
     let mut options = options(context, &args.input.reading)?;
@@ -104,7 +104,8 @@ pub fn at_moment(context: &Context, args: &InputAt) -> Result<Options> {
     Ok(options)
 }
 
-/// Gives `reading` the moment that the flags select, and returns the revision for the job. Prints what became of a time.
+/// Returns the revision that `--rev`, `--at` or `--before` selects, or 0 for the latest, and
+/// changes `reading` to read that state. For a time, also prints which revision was chosen.
 pub fn select_revision(
     context: &Context,
     path: &Path,
@@ -138,6 +139,7 @@ pub fn last_revision(
     selected_revision(context, path, reading, moment, select)
 }
 
+/// Implements [`select_revision`] and its variants, which differ in the job that does the `select`.
 fn selected_revision(
     context: &Context,
     path: &Path,
@@ -154,7 +156,7 @@ fn selected_revision(
     Ok(selected.revision)
 }
 
-/// Returns the beginning of a period, and its end, which `at` may give too.
+/// Returns the time of `--since`, and the end of the period, which is `--until` or else `at`.
 pub fn period(context: &Context, period: Period, at: At) -> Result<(Option<Time>, At)> {
     say_understood(context, At { at: period.since, before: None });
     let (since, at) = (period.since.map(|it| it.time), At { at: period.until.or(at.at), ..at });
@@ -168,64 +170,79 @@ pub fn period(context: &Context, period: Period, at: At) -> Result<(Option<Time>
     Ok((since, at))
 }
 
-/// Returns the options for two states.
+/// Returns the options for a comparison of two states, and prints which revisions stand for the
+/// given times.
 pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
     let Sides { before, after, from, to, .. } = sides;
     ensure!(
         after.is_some() || from.is_some() || to.is_some(),
         "specify a second input, or two revisions with --from and --to"
     );
-    let mut both = jobs::diff::Options::default();
-    both.reading = options(context, &sides.reading.reading())?;
-    // A change that may lie between the two times must be listed, so the first state is certainly earlier.
+
+    let mut diff_options = jobs::diff::Options::default();
+    diff_options.reading = options(context, &sides.reading.reading())?;
+    // A change that may lie between the two times must be listed, so the first state is certainly
+    // earlier.
     let from = from.map(|from| When { at: At { at: None, before: from.at.at }, ..from });
     let sides = [from, *to].map(Option::unwrap_or_default);
     sides.iter().for_each(|side| say_understood(context, side.at));
-    let found =
-        both.select(before, after.as_deref(), sides.map(|side| side.moment()), &context.ui)?;
+    let found = diff_options.select(
+        before,
+        after.as_deref(),
+        sides.map(|side| side.moment()),
+        &context.ui,
+    )?;
     for (side, found) in sides.iter().zip(found) {
         say_chosen(context, side.at, found, "uncertain, but compared");
     }
-    Ok(both)
+    Ok(diff_options)
 }
 
 /// Prints the time zone that was assumed.
 pub fn say_understood(context: &Context, at: At) {
-    at.at.or(at.before).and_then(|moment| moment.understood).inspect(|line| context.warn(line));
+    at.at.or(at.before).and_then(|moment| moment.zone_note).inspect(|line| context.warn(line));
 }
 
 /// What a command does with the uncertain revisions after the chosen one.
 pub const LEFT_OUT: &str = "left out";
 
-/// Prints which revision stands for the time of `at`. `fate` is that of the later revisions that may be earlier than the time.
-pub fn say_chosen(context: &Context, at: At, found: Option<Found>, fate: &str) {
+/// Prints which revision stands for the time of `at`. Later revisions may also have been written
+/// before that time, and `treatment` says what the command does with them, such as [`LEFT_OUT`].
+pub fn say_chosen(context: &Context, at: At, found: Option<ChosenRevision>, treatment: &str) {
     let (Some(moment), Some(found)) = (at.at.or(at.before), found) else { return };
-    let word = if at.before.is_some() { "before" } else { "at" };
-    describe(&found, (word, fate), moment.time).iter().for_each(|line| context.warn(line));
+    let preposition = if at.before.is_some() { "before" } else { "at" };
+    describe_revision(&found, (preposition, treatment), moment.time)
+        .iter()
+        .for_each(|line| context.warn(line));
 }
 
-/// Describes the chosen revision and the next one with their times, and which revisions may be earlier or later than
-/// `time`.
-fn describe(found: &Found, (word, fate): (&str, &str), time: Time) -> Vec<String> {
-    let Found { revision, written, certain, possible, next, .. } = *found;
+/// Describes the chosen revision and the next one with their times, and which revisions may be
+/// earlier or later than `time`.
+fn describe_revision(
+    found: &ChosenRevision,
+    (preposition, treatment): (&str, &str),
+    time: Time,
+) -> Vec<String> {
+    let ChosenRevision { revision, written, certain, possible, next, .. } = *found;
     let mut lines =
-        vec![format!("{word} {time}: revision {revision}, written {}", interval(&written))];
+        vec![format!("{preposition} {time}: revision {revision}, written {}", interval(&written))];
     lines.push(match next {
         Some((next, written)) => format!("next revision: {next}, written {}", interval(&written)),
         None => "this is the latest revision".to_owned(),
     });
-    let after = |certain: i64| match possible - certain {
+
+    let revisions_after = |certain: i64| match possible - certain {
         1 => format!("revision {possible}"),
         _ => format!("revisions {} to {possible}", certain + 1),
     };
     lines.extend(match certain {
         Some(certain) if certain == possible => None,
         _ if revision < possible => {
-            Some(format!("{fate}: {} may also have been written before the requested time", after(revision)))
+            Some(format!("{treatment}: {} may also have been written before the requested time", revisions_after(revision)))
         }
         Some(certain) => Some(format!(
             "uncertain: {} may have been written after the requested time, but revision {certain} already existed at that time",
-            after(certain)
+            revisions_after(certain)
         )),
         None => Some(format!(
             "uncertain: revision {revision} and all earlier ones may have been written after the requested time"

@@ -11,7 +11,7 @@ use super::{Connection, Packing};
 const NOT_LIVE: [&str; 9] =
     ["path", "size", "keys", "value_size", "seed", "make", "compare", "cold", "scale"];
 /// The options of `save`.
-const SAVING: [&str; 6] =
+const SAVE_OPTIONS: [&str; 6] =
     ["destination", "compress", "encrypt", "passphrase", "compact", "read_back"];
 
 /// Arguments of `bench`.
@@ -42,7 +42,7 @@ pub struct Bench {
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Only write the synthetic snapshot to this file, and measure nothing.
-    #[arg(long, value_name = "FILE", conflicts_with_all = SAVING)]
+    #[arg(long, value_name = "FILE", conflicts_with_all = SAVE_OPTIONS)]
     pub make: Option<PathBuf>,
     /// With --make, check whether the snapshot can be written, without writing it.
     #[arg(long, requires = "make")]
@@ -86,17 +86,18 @@ pub struct Bench {
     #[arg(long, conflicts_with_all = NOT_LIVE)]
     pub any: bool,
     /// Only compare two results of `bench -w json`. The exit code is 1 if B is slower, and 2 if it may be slower.
-    #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"], conflicts_with_all = SAVING)]
+    #[arg(long, num_args = 2, action = clap::ArgAction::Set, value_names = ["A", "B"], conflicts_with_all = ["path", "size", "make", "rounds", "job", "cold", "scaling", "etcd"], conflicts_with_all = SAVE_OPTIONS)]
     pub compare: Vec<PathBuf>,
 }
 
 impl Bench {
-    /// Whether to measure a running member. Variables alone do not put load on a cluster.
+    /// Whether to measure a running member. The ETCDCTL_* variables alone are not enough, so that they
+    /// cannot put load on a cluster by accident.
     pub fn is_live(&self, connection: &Connection) -> bool {
         self.live || self.any || !connection.given.is_empty()
     }
 
-    /// Whether an argument names other data than that of a running member.
+    /// Whether an argument requires a file, which rules out measuring a running member.
     pub(super) fn needs_file(&self) -> bool {
         let is_synthetic = !self.size.is_empty() || self.keys.is_some() || self.make.is_some();
         self.path.is_some() || is_synthetic || !self.compare.is_empty() || self.cold

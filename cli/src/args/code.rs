@@ -14,9 +14,9 @@ use etcdsnap_engine::finding::Code;
 use strsim::levenshtein;
 
 /// Maximum number of suggestions.
-const SUGGESTED: usize = 5;
+const MAX_SUGGESTIONS: usize = 5;
 /// Longer words are not compared with codes.
-const LONGEST: usize = 64;
+const MAX_CODE_LEN: usize = 64;
 
 /// What `explain` is asked about.
 #[derive(Clone, Debug)]
@@ -31,7 +31,8 @@ pub enum Question {
     Log,
 }
 
-/// Parses a code, as JSON has it and as it stands in brackets after a finding. Anything but a path or a misspelt code is text.
+/// Parses the argument of `explain`. A code may have the brackets in which it follows a finding.
+/// Anything that is neither a path nor a misspelt code is text.
 #[derive(Clone, Copy, Debug)]
 pub struct QuestionParser;
 
@@ -53,7 +54,7 @@ impl TypedValueParser for QuestionParser {
                 Ok(Question::File(value.into()))
             }
             Err(_) if !looks_like_code(&text, &word) => Ok(Question::Text(text.into_owned())),
-            Err(_) => Err(refused(command, &text, &word)),
+            Err(_) => Err(unknown_code_error(command, &text, &word)),
         }
     }
 
@@ -63,47 +64,52 @@ impl TypedValueParser for QuestionParser {
     }
 }
 
-/// A mistyped path must not pass for a log without known messages.
+/// Whether `text` is probably the path of a missing file. Such a path must be reported, and not be
+/// searched for known messages.
 fn looks_like_path(text: &str) -> bool {
     !text.contains(char::is_whitespace)
         && !text.contains(':')
         && (text.contains('/') || text.ends_with(".log"))
 }
 
+/// Whether `text` is probably a misspelt code. `word` is `text` in lower case, without brackets.
 fn looks_like_code(text: &str, word: &str) -> bool {
-    let has_its_letters = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-    has_its_letters || !word.contains(' ') && !nearest(word).is_empty()
+    let has_code_alphabet =
+        text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    has_code_alphabet || !word.contains(' ') && !similar_codes(word).is_empty()
 }
 
-fn refused(command: &Command, text: &str, word: &str) -> Error {
+/// Creates clap's error for the unknown code `text`, with the codes that are similar to `word`.
+fn unknown_code_error(command: &Command, text: &str, word: &str) -> Error {
     let mut error = Error::new(ErrorKind::InvalidValue).with_cmd(command);
     error.insert(ContextKind::InvalidArg, ContextValue::String("[CODE|TEXT|FILE]".to_owned()));
     error.insert(ContextKind::InvalidValue, ContextValue::String(text.to_owned()));
-    let near: Vec<String> = nearest(word).into_iter().map(|code| code.to_string()).collect();
-    if !near.is_empty() {
-        error.insert(ContextKind::SuggestedValue, ContextValue::Strings(near));
+    let similar: Vec<String> =
+        similar_codes(word).into_iter().map(|code| code.to_string()).collect();
+    if !similar.is_empty() {
+        error.insert(ContextKind::SuggestedValue, ContextValue::Strings(similar));
     }
-    let all = vec![
+    let tips = vec![
         "`etcdsnap explain` lists all codes".into(),
         "`etcdsnap doctor DATA-DIR` diagnoses a member".into(),
     ];
-    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(all));
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     error
 }
 
 /// Returns the codes that are similar to `word`, the most similar first.
-fn nearest(word: &str) -> Vec<Code> {
-    if word.is_empty() || word.len() > LONGEST {
+fn similar_codes(word: &str) -> Vec<Code> {
+    if word.is_empty() || word.len() > MAX_CODE_LEN {
         return Vec::new();
     }
-    let allowed = (word.chars().count() / 3).max(2);
-    let mut near: Vec<(usize, Code)> = Code::ALL
+    let max_distance = (word.chars().count() / 3).max(2);
+    let mut similar: Vec<(usize, Code)> = Code::ALL
         .iter()
         .map(|code| (levenshtein(word, code.as_str()), *code))
-        .filter(|(distance, code)| *distance <= allowed || code.as_str().contains(word))
+        .filter(|(distance, code)| *distance <= max_distance || code.as_str().contains(word))
         .collect();
-    near.sort_unstable();
-    near.into_iter().take(SUGGESTED).map(|(_, code)| code).collect()
+    similar.sort_unstable();
+    similar.into_iter().take(MAX_SUGGESTIONS).map(|(_, code)| code).collect()
 }
 
 #[cfg(test)]
@@ -112,10 +118,10 @@ mod tests {
 
     #[test]
     fn an_unknown_code_gets_suggestions() {
-        assert_eq!(nearest("pageid").first(), Some(&Code::PageId));
-        assert_eq!(nearest("multiple-reference").first(), Some(&Code::MultipleReferences));
-        assert!(nearest("snapshot").contains(&Code::SnapshotNewer));
-        assert_eq!(nearest("qqqqqqqqqqqq"), []);
-        assert_eq!(nearest(&"a".repeat(1 << 20)), []);
+        assert_eq!(similar_codes("pageid").first(), Some(&Code::PageId));
+        assert_eq!(similar_codes("multiple-reference").first(), Some(&Code::MultipleReferences));
+        assert!(similar_codes("snapshot").contains(&Code::SnapshotNewer));
+        assert_eq!(similar_codes("qqqqqqqqqqqq"), []);
+        assert_eq!(similar_codes(&"a".repeat(1 << 20)), []);
     }
 }

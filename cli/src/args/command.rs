@@ -384,7 +384,7 @@ impl Command {
     /// Whether the answer begins with a verdict on files, which the notices must follow. A command
     /// on a node asks questions, so its notices cannot wait.
     pub fn has_verdict(&self) -> bool {
-        let judges = matches!(
+        let judges_inputs = matches!(
             self,
             Self::Doctor(_)
                 | Self::Verify(_)
@@ -393,10 +393,10 @@ impl Command {
                 | Self::Snapshot(Snapshot::Restore(_))
                 | Self::Salvage(_)
         );
-        judges && !self.is_on_node()
+        judges_inputs && !self.is_on_node()
     }
 
-    /// Whether a command that only reads is to leave the checksum of a snapshot unchecked.
+    /// Whether this is a command that only reads, and has `--skip-hash-check`.
     pub fn skips_hash_check(&self) -> bool {
         let hashing = match self {
             Self::Status(args)
@@ -425,7 +425,8 @@ impl Command {
         hashing.skip_hash_check
     }
 
-    /// Whether the command is to answer from what is left of a damaged input.
+    /// Whether this is a command that only reads, and has `--salvage`. It then answers from what is
+    /// left of a damaged input.
     pub fn reads_damaged_input(&self) -> bool {
         let salvaging = match self {
             Self::Keys(args) => args.salvaging,
@@ -452,14 +453,15 @@ impl Command {
 
     /// Whether the command writes what it reads to an output that is not encrypted.
     pub fn writes_in_clear(&self) -> bool {
-        let is_plain = |packing: &super::Packing| packing.encrypt.is_empty() && !packing.passphrase;
+        let is_unencrypted =
+            |packing: &super::Packing| packing.encrypt.is_empty() && !packing.passphrase;
         match self {
             _ if self.is_on_node() => false,
             Self::Save(args) | Self::Snapshot(Snapshot::Save(args)) => {
-                !args.dry_run && is_plain(&args.packing)
+                !args.dry_run && is_unencrypted(&args.packing)
             }
-            Self::Convert(args) => !args.dry_run && is_plain(&args.packing),
-            Self::Recover(args) => !args.dry_run && is_plain(&args.packing),
+            Self::Convert(args) => !args.dry_run && is_unencrypted(&args.packing),
+            Self::Recover(args) => !args.dry_run && is_unencrypted(&args.packing),
             Self::Restore(args) | Self::Snapshot(Snapshot::Restore(args)) => !args.dry_run,
             Self::Compact(args) => !args.dry_run,
             Self::Salvage(args) => !args.dry_run,

@@ -1,12 +1,14 @@
-//! etcdctl's connection flags. `save`, `archive`, `put-back`, `bench` and the commands for this node use them. Scripts often pass them to every command of etcdctl, even to those that
-//! do not connect to a server, so `status` and `restore` accept them too.
+//! etcdctl's connection flags. `save`, `archive`, `put-back`, `bench` and the commands for this
+//! node use them. Scripts often pass them to every command of etcdctl, even to those that do not
+//! connect to a server, so `status` and `restore` accept them too.
 
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory as _, FromArgMatches, ValueHint};
 
 use super::{Arguments, Command, Snapshot};
 
-/// The flags in etcdctl's order, each with the name of its value and its help. A `BOOL` can be left out.
+/// The flags in etcdctl's order, each with the name of its value and its help. A `BOOL` can be left
+/// out.
 const FLAGS: [(&str, &str, &str); 19] = [
     ("--endpoints", "URL", "Comma-separated client URLs of running members"),
     ("--discovery-srv", "DOMAIN", "Look up the endpoints in the SRV records of this domain"),
@@ -29,8 +31,8 @@ const FLAGS: [(&str, &str, &str); 19] = [
         "Ping interval for idle connections (minimum 10s). [default: 10s]",
     ),
     ("--keepalive-timeout", "TIME", "How long to wait for a ping response. [default: 6s]"),
-    ("--max-request-bytes", "BYTES", IDLE),
-    ("--max-recv-bytes", "BYTES", IDLE),
+    ("--max-request-bytes", "BYTES", IGNORED),
+    ("--max-recv-bytes", "BYTES", IGNORED),
     (
         "--insecure-discovery",
         "BOOL",
@@ -42,12 +44,12 @@ const FLAGS: [(&str, &str, &str); 19] = [
         "BOOL",
         "If false, endpoints with no URL scheme use TLS even if no certificate is specified. [default: true]",
     ),
-    ("--debug", "BOOL", IDLE),
+    ("--debug", "BOOL", IGNORED),
 ];
-const IDLE: &str = "Ignored; accepted for compatibility with etcdctl";
+const IGNORED: &str = "Ignored; accepted for compatibility with etcdctl";
 
 /// The commands that can connect to a server, each with the heading of these flags in its help.
-const USERS: [(&str, &str); 10] = [
+const CONNECTING_COMMANDS: [(&str, &str); 10] = [
     ("save", "Connection options"),
     ("archive", "Connection options"),
     ("put-back", "Connection options"),
@@ -60,26 +62,31 @@ const USERS: [(&str, &str); 10] = [
     ("node rejoin", "Connection options"),
 ];
 
-/// Returns the commands for the help, the man pages and completion. Those that can connect to a server list the connection flags.
+/// Returns the commands for the help, the man pages and completion. Those that can connect to a
+/// server list the connection flags.
 pub fn documented() -> clap::Command {
-    fn listing(command: clap::Command, prefix: &str) -> clap::Command {
+    fn add_flags(command: clap::Command, prefix: &str) -> clap::Command {
         let name = format!("{prefix}{}", command.get_name());
-        let heading = USERS.iter().find(|(user, _)| *user == name.trim_start_matches("snapshot "));
+        let heading = CONNECTING_COMMANDS
+            .iter()
+            .find(|(listed, _)| *listed == name.trim_start_matches("snapshot "));
         match heading {
             // clap does not pass a global flag down to a command that has its own.
             Some((_, heading)) => command.args(flags().map(|flag| flag.help_heading(heading))),
-            None => command.mut_subcommands(|inner| listing(inner, &format!("{name} "))),
+            None => command.mut_subcommands(|inner| add_flags(inner, &format!("{name} "))),
         }
     }
-    Arguments::command().mut_subcommands(|command| listing(command, ""))
+    Arguments::command().mut_subcommands(|command| add_flags(command, ""))
 }
 
+/// Defines the connection flags for clap. Each is global and can be repeated.
 fn flags() -> [Arg; FLAGS.len()] {
-    FLAGS.map(|(id, value, help)| {
-        // The ids start with dashes, because an argument such as the KEY of `get` may have the plain word as its id.
-        let flag = Arg::new(id).long(id.trim_start_matches('-')).value_name(value).help(help);
+    FLAGS.map(|(id, value_name, help)| {
+        // The ids start with dashes, because an argument such as the KEY of `get` may have the
+        // plain word as its id.
+        let flag = Arg::new(id).long(id.trim_start_matches('-')).value_name(value_name).help(help);
         let flag = flag.global(true).action(ArgAction::Append);
-        match (id, value) {
+        match (id, value_name) {
             ("--discovery-srv", _) => flag.short('d'),
             ("--password", _) => flag.allow_hyphen_values(true),
             (_, "BOOL") => flag.num_args(0..=1).require_equals(true).default_missing_value("true"),
@@ -89,7 +96,8 @@ fn flags() -> [Arg; FLAGS.len()] {
     })
 }
 
-/// The given connection flags. They are accepted before and after every command, and only [`documented`] shows them.
+/// The given connection flags. They are accepted before and after every command, and only
+/// [`documented`] shows them.
 #[derive(Debug, Default)]
 pub struct Connection {
     /// Each flag with its value, which may be secret.
@@ -123,17 +131,17 @@ impl FromArgMatches for Connection {
 }
 
 impl Connection {
-    /// What to do instead, in a command that only reads files.
+    /// The advice for a user who passes an endpoint to a command that only reads files.
     pub(super) const SAVE_FIRST: &str = "take a snapshot with `etcdsnap save --endpoints URL backup.db` and use that file as the input";
 
-    /// Whether `flag` is one of these.
+    /// Whether `flag`, with its dashes, is a connection flag.
     pub fn has_flag(flag: &str) -> bool {
         FLAGS.iter().any(|(id, ..)| *id == flag)
     }
 
     /// Whether the command with this name can connect to a server.
     pub(super) fn is_used_by(name: &str) -> bool {
-        USERS.iter().any(|(user, _)| *user == name)
+        CONNECTING_COMMANDS.iter().any(|(listed, _)| *listed == name)
     }
 
     /// Whether a flag or a variable refers to a server.
@@ -150,30 +158,33 @@ impl Connection {
             || is_set("ETCDCTL_DISCOVERY_SRV")
     }
 
-    /// Decides how `command` treats these flags. Returns a note that no server is contacted if etcdctl's command does
-    /// not contact one either.
+    /// Checks whether `command` can be used with the given connection flags. `status` and `restore`
+    /// ignore them, as in etcdctl, and a note that says so is returned.
     ///
     /// # Errors
-    /// If the command reads files, and the user may believe that it asks a server.
+    /// If the command only reads files, so that the user could wrongly believe that it asks a
+    /// server.
     pub fn decide(&self, command: &Command) -> Result<Option<String>> {
-        let Some((first, _)) = self.given.first() else { return Ok(None) };
+        let Some((first_flag, _)) = self.given.first() else { return Ok(None) };
         match command {
             Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {
                 None => Ok(None),
-                Some(path) => Err(anyhow!("pass either {first} or {}, not both", path.display())),
+                Some(path) => {
+                    Err(anyhow!("pass either {first_flag} or {}, not both", path.display()))
+                }
             },
             Command::Bench(bench) if bench.needs_file() => Err(anyhow!(
-                "bench measures either a running member or a file: remove {first}, or the arguments for the file. A level of compression is written as --compress=3"
+                "bench measures either a running member or a file: remove {first_flag}, or the arguments for the file. A level of compression is written as --compress=3"
             )),
             Command::Archive(_) | Command::PutBack(_) | Command::Bench(_) => Ok(None),
             _ if command.is_on_node() => Ok(None),
             Command::Status(_)
             | Command::Restore(_)
             | Command::Snapshot(Snapshot::Status(_) | Snapshot::Restore(_)) => Ok(Some(format!(
-                "note: {first} has no effect because this command does not connect to servers"
+                "note: {first_flag} has no effect because this command does not connect to servers"
             ))),
             _ => {
-                let fix = match (command, *first) {
+                let fix = match (command, *first_flag) {
                     (_, "--debug") => "for more details, use --verbose".to_owned(),
                     (Command::Doctor(_), _) => {
                         "remove the flag, or omit the path to examine this node".to_owned()
@@ -200,7 +211,7 @@ impl Connection {
                     _ => "remove the connection flags".to_owned(),
                 };
                 Err(anyhow!(
-                    "this command does not connect to servers, so it cannot use {first}: {fix}"
+                    "this command does not connect to servers, so it cannot use {first_flag}: {fix}"
                 ))
             }
         }

@@ -50,16 +50,17 @@ pub struct Global {
 }
 
 impl Global {
-    /// The flags that another command needs to open the same inputs.
+    /// Returns the flags that another command needs to open the same inputs.
     pub fn opening(&self) -> Vec<OsString> {
-        let keys =
+        let identities =
             self.identity.iter().map(|file| ("--identity", shell::operand(file).into_owned()));
         let entry = self
             .entry
             .as_ref()
             .map(|name| ("--entry", shell::operand(Path::new(name)).into_owned()));
         let limit = self.max_unpacked.map(|bytes| ("--max-unpacked", bytes.to_string().into()));
-        let values = keys.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]);
+        let values =
+            identities.chain(entry).chain(limit).flat_map(|(flag, value)| [flag.into(), value]);
         values.chain(self.plaintext_flag().map(Into::into)).collect()
     }
 

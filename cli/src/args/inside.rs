@@ -18,7 +18,8 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// The prefix; empty for all keys.
+    /// Returns the prefix, which is empty for all keys. Fails if both the argument and the flag give
+    /// one.
     pub fn bytes(&self) -> anyhow::Result<Vec<u8>> {
         let flag = self.flag.as_ref().filter(|flag| !flag.is_empty());
         anyhow::ensure!(

@@ -23,7 +23,7 @@ pub struct Verify {
     #[arg(long)]
     pub node_files: bool,
     /// Check only this share of the chunks of each compressed snapshot, such as 5%.
-    #[arg(long, value_name = "PERCENT", value_parser = share)]
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percentage)]
     pub subset: Option<f64>,
     /// Stop checking the chunks of compressed snapshots after this time, such as 10m.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -48,11 +48,12 @@ pub struct Verify {
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Add this label to the metrics. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = super::snapshots::label)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = super::snapshots::parse_label)]
     pub metrics_label: Vec<(String, String)>,
 }
 
-fn share(text: &str) -> Result<f64, &'static str> {
+/// Parses a percentage above 0% and up to 100% as a fraction of 1.
+fn parse_percentage(text: &str) -> Result<f64, &'static str> {
     let share = text.strip_suffix('%').and_then(|number| Some(number.parse::<f64>().ok()? / 100.0));
     share.filter(|share| *share > 0.0 && *share <= 1.0).ok_or("expected a percentage, such as 5%")
 }
@@ -66,7 +67,7 @@ pub struct Doctor {
     /// The etcd release that you want to start on the data dirs, such as 3.6.
     ///
     /// [default: the release in the manifest, or the one that wrote the data dirs]
-    #[arg(long, value_name = "VERSION", value_parser = release)]
+    #[arg(long, value_name = "VERSION", value_parser = parse_release)]
     pub for_etcd: Option<Server>,
     /// The static pod manifest or systemd unit of etcd, to use in the printed steps.
     ///
@@ -78,7 +79,7 @@ pub struct Doctor {
     pub unit: Option<String>,
 }
 
-fn release(text: &str) -> Result<Server, &'static str> {
+fn parse_release(text: &str) -> Result<Server, &'static str> {
     Server::of_version(text)
         .ok_or("expected an etcd version from 3.4 to 3.7, such as 3.5 or 3.5.21")
 }

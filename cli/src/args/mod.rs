@@ -1,8 +1,9 @@
 //! Every subcommand and flag, with its help.
 //!
-//! Start reading at [`Command`]. The arguments of the subcommands are in one file for each group; `reading` has those
-//! that many of them share. A new command also needs a line in `overview`. `summary` writes the help for `-h`,
-//! `topics` the help for the shared flags, and `mistakes` the tips for a wrong command line.
+//! Start reading at [`Command`]. The arguments of the subcommands are in one file for each group;
+//! `reading` has those that many of them share. A new command also needs a line in `overview`.
+//! `summary` writes the help for `-h`, `topics` the help for the shared flags, and `mistakes` the
+//! tips for a wrong command line.
 
 mod bench;
 mod cobra;

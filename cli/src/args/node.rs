@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+/// The heading of the flags that belong to `--apply`.
 const HEADING: &str = "On this node";
 
 const START_HELP: &str = "The command refuses to start etcd if the node has no data, if the rest of the cluster has moved on without this node, or if the data dir is an outdated copy. If you replace the data dir with --from, the old data is not deleted. If the command is interrupted, run it again to finish.
@@ -126,7 +127,7 @@ pub struct Machine {
     #[arg(long, help_heading = HEADING, requires = "apply", conflicts_with_all = ["manifest", "unit", "data_dir", "all_members", "plan_from", "name", "wal_dir", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls"])]
     pub node_files: bool,
     /// Refuse the certificate and configuration bundle unless it has this SHA-256 checksum, which `save` printed.
-    #[arg(long, value_name = "HEX", help_heading = HEADING, requires = "node_files", value_parser = sha256)]
+    #[arg(long, value_name = "HEX", help_heading = HEADING, requires = "node_files", value_parser = parse_sha256)]
     pub node_files_sha256: Option<String>,
     /// Allow the bundle to write files at or below this path, in addition to /etc/kubernetes and /var/lib/kubelet. Can be repeated.
     #[arg(long, value_name = "PATH", help_heading = HEADING, requires = "node_files")]
@@ -136,7 +137,7 @@ pub struct Machine {
     pub files_only: bool,
 }
 
-fn sha256(text: &str) -> Result<String, &'static str> {
+fn parse_sha256(text: &str) -> Result<String, &'static str> {
     let is_digest = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_digest.then(|| text.to_owned()).ok_or("expected 64 hex digits")
 }

@@ -1,8 +1,8 @@
 //! The program's own `--help`, which lists all commands by task.
 //!
-//! clap has only one heading for all commands, and shows their whole descriptions. So this list has its own short
-//! lines, and each command keeps its description for its help, its man page and completion. clap also wraps the
-//! examples, so the templates here contain them as they are.
+//! clap has only one heading for all commands, and shows their whole descriptions. So this list has
+//! its own short lines, and each command keeps its description for its help, its man page and
+//! completion. clap also wraps the examples, so the templates here contain them as they are.
 
 use clap::{Command, builder::Resettable};
 
@@ -14,7 +14,8 @@ pub type Wrap = fn(&str, &str) -> String;
 /// A heading, and its commands with one line each.
 type Group = (&'static str, &'static [(&'static str, &'static str)]);
 
-/// Someone whose cluster is down reads from the top, and stops at the first line that fits.
+/// All commands, grouped by task. The emergencies come first, because someone whose cluster is down
+/// reads from the top, and stops at the first line that fits.
 const GROUPS: [Group; 9] = [
     (
         "When etcd is down",
@@ -111,23 +112,25 @@ const GROUPS: [Group; 9] = [
     ),
 ];
 
-/// Makes the help of `program` list its commands in groups. Commands that this build lacks are left out.
+/// Makes the help of `program` list its commands in groups. Commands that this build lacks are left
+/// out.
 pub fn grouped(program: Command, wrap: Wrap) -> Command {
     // clap adds `help` when it builds a command.
     let mut built = program.clone();
     built.build();
+
     let header = built.get_styles().get_header();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     let groups = GROUPS
         .map(|(heading, lines)| (heading, Vec::from_iter(lines.iter().map(|(name, _)| *name))));
-    template += &listed(&built, &groups, wrap);
+    template += &command_list(&built, &groups, wrap);
     template += &format!("\n{header}Options:{header:#}\n{{options}}");
     let global = GLOBAL.section(&program, wrap).unwrap_or_default();
     with_template(program, template, &global, wrap)
 }
 
 /// Lists the commands in `groups` that `program` has, with an empty line before each heading.
-pub(super) fn listed(program: &Command, groups: &[(&str, Vec<&str>)], wrap: Wrap) -> String {
+pub(super) fn command_list(program: &Command, groups: &[(&str, Vec<&str>)], wrap: Wrap) -> String {
     let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
     let names = groups.iter().flat_map(|(_, names)| names).map(|name| name.len());
     let width = names.max().unwrap_or_default();
@@ -144,27 +147,27 @@ pub(super) fn listed(program: &Command, groups: &[(&str, Vec<&str>)], wrap: Wrap
     text
 }
 
-/// Gives `command` a help that begins with `template`. It continues with the names of the connection flags, the section
-/// of the `global` flags, the command's notes and its examples.
+/// Gives `command` a help that begins with `template`. It continues with the names of the
+/// connection flags, the section of the `global` flags, the command's notes and its examples.
 fn with_template(mut command: Command, mut template: String, global: &str, wrap: Wrap) -> Command {
-    const USUAL: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}";
+    const SUBCOMMAND_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}";
     template += &CONNECTION.section(&command, wrap).unwrap_or_default();
     template += global;
     template += "{after-help}";
 
-    // clap must not wrap an example. Its first line would be another command, perhaps one without its `--dry-run`.
-    let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    if let Some((text, examples)) = after.split_once("Example:\n") {
+    // clap must not wrap an example. Its first line would be another command, perhaps one without
+    // its `--dry-run`.
+    let after_help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if let Some((text, examples)) = after_help.split_once("Example:\n") {
         template += &format!("\n\nExample:\n{examples}");
         command = match text.trim_end() {
             "" => command.after_help(Resettable::Reset),
             text => command.after_help(text.to_owned()),
         };
     }
-    command
-        .help_template(template)
-        .mut_args(hide_if_explained)
-        .mut_subcommands(|one| with_template(one, USUAL.to_owned(), global, wrap))
+    command.help_template(template).mut_args(hide_if_explained).mut_subcommands(|subcommand| {
+        with_template(subcommand, SUBCOMMAND_TEMPLATE.to_owned(), global, wrap)
+    })
 }
 
 #[cfg(test)]

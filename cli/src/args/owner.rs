@@ -3,30 +3,32 @@
 use etcdsnap_engine::staging::Owner;
 use nix::unistd::{Group, User};
 
-/// Parses `USER:GROUP`, or `USER:` for the user's login group. Like chown, prefers a name that the system knows to a
-/// number.
+/// Parses `USER:GROUP`, or `USER:` for the user's login group. Like chown, prefers a name that the
+/// system knows to a number.
 pub fn owner(text: &str) -> Result<Owner, String> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) if !user.is_empty() => (user, group),
         _ => return Err("expected USER:GROUP (names or numeric IDs), such as etcd:etcd".to_owned()),
     };
-    let unreadable = |error: nix::errno::Errno| format!("{text}: {error}");
-    let known = User::from_name(user).map_err(unreadable)?;
-    let uid = match &known {
+
+    let lookup_error = |error: nix::errno::Errno| format!("{text}: {error}");
+    let known_user = User::from_name(user).map_err(lookup_error)?;
+    let uid = match &known_user {
         Some(user) => user.uid.as_raw(),
         None => {
-            number(user).ok_or_else(|| format!("user {user:?} does not exist on this system"))?
+            parse_id(user).ok_or_else(|| format!("user {user:?} does not exist on this system"))?
         }
     };
+
     let gid = if group.is_empty() {
-        let known = known.ok_or_else(|| {
+        let known_user = known_user.ok_or_else(|| {
             format!("user {user} has no login group on this system: pass USER:GROUP")
         })?;
-        known.gid.as_raw()
+        known_user.gid.as_raw()
     } else {
-        match Group::from_name(group).map_err(unreadable)? {
+        match Group::from_name(group).map_err(lookup_error)? {
             Some(group) => group.gid.as_raw(),
-            None => number(group)
+            None => parse_id(group)
                 .ok_or_else(|| format!("group {group:?} does not exist on this system"))?,
         }
     };
@@ -34,7 +36,7 @@ pub fn owner(text: &str) -> Result<Owner, String> {
 }
 
 /// Parses an id. Rejects the highest number, which the system interprets as "unchanged".
-fn number(text: &str) -> Option<u32> {
+fn parse_id(text: &str) -> Option<u32> {
     text.parse().ok().filter(|id| *id != u32::MAX)
 }
 

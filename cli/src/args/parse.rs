@@ -17,14 +17,14 @@ use super::{
     topics::topic_help,
 };
 
-/// Parses the arguments of the process. A line that clap accepts costs nothing but clap's own work. Any other line is
-/// read again as etcdctl and etcdutl would read it.
+/// Parses the arguments of the process. A line that clap accepts costs nothing but clap's own work.
+/// Any other line is read again as etcdctl and etcdutl would read it.
 ///
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
-    let typed = Vec::from_iter(env::args_os());
-    let (words, parsed) = attempt(typed.clone());
+    let typed_words = Vec::from_iter(env::args_os());
+    let (words, parsed) = try_parse(typed_words.clone());
     parsed.map_err(|error| {
         let help = match error.kind() {
             ErrorKind::DisplayHelp if asks_for_summary(&words) => short_help(&words, wrap, true),
@@ -40,7 +40,7 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
         };
         match help {
             Some(help) => help,
-            None if error.use_stderr() => with_line(&typed, |line| with_tips(error, line)),
+            None if error.use_stderr() => with_line(&typed_words, |line| with_tips(error, line)),
             None => error,
         }
     })
@@ -52,19 +52,20 @@ pub fn tip_after_failure() -> Option<String> {
     with_line(&Vec::from_iter(env::args_os()), misunderstanding)
 }
 
-/// The words of the process, in the spelling that [`parse`] accepts.
+/// Returns the arguments of the process, in the spelling that [`parse`] accepts.
 pub fn accepted_words() -> Vec<OsString> {
-    attempt(env::args_os().collect()).0
+    try_parse(env::args_os().collect()).0
 }
 
-/// Parses `words`, if necessary in another spelling. Also returns the words that the result is about.
-fn attempt(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
+/// Parses `words`. If clap refuses them, parses them again as cobra would read them. Returns the
+/// words of the last attempt together with its result.
+fn try_parse(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
     let parsed = Arguments::try_parse_from(&words);
     if parsed.as_ref().is_err_and(Error::use_stderr)
-        && let Some(new) = respelled(Arguments::command(), words.iter().cloned())
+        && let Some(new_words) = respelled(Arguments::command(), words.iter().cloned())
     {
-        let parsed = Arguments::try_parse_from(&new);
-        return (new, parsed);
+        let parsed = Arguments::try_parse_from(&new_words);
+        return (new_words, parsed);
     }
     (words, parsed)
 }
@@ -72,21 +73,26 @@ fn attempt(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
 /// Whether `words`, which ask for help, do so with `-h`.
 fn asks_for_summary(words: &[OsString]) -> bool {
     let words = Vec::from_iter(words.iter().skip(1).map(|word| word.to_string_lossy()));
-    let has_letter =
+    let has_short_h =
         |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('h');
-    words.iter().all(|word| word != "--help") && words.iter().any(|word| has_letter(word))
+    words.iter().all(|word| word != "--help") && words.iter().any(|word| has_short_h(word))
 }
 
-fn short_help(words: &[OsString], wrap: Wrap, is_asked: bool) -> Option<Error> {
-    help_error(with_line(words, |line| summary(line, wrap)).into(), is_asked)
+/// Returns the help for `-h` as an error of clap.
+fn short_help(words: &[OsString], wrap: Wrap, is_requested: bool) -> Option<Error> {
+    help_error(with_line(words, |line| summary(line, wrap)).into(), is_requested)
 }
 
-/// Returns the help `text` as an error of clap, which decides on colours. Unless it `is_asked` for, it is a usage error.
-fn help_error(text: StyledStr, is_asked: bool) -> Option<Error> {
+/// Returns the help `text` as an error of clap, which decides on colours. Help that the user has
+/// not requested is a usage error.
+fn help_error(text: StyledStr, is_requested: bool) -> Option<Error> {
     let stand_in = Command::new("etcdsnap").override_help(text).arg_required_else_help(true);
-    stand_in.try_get_matches_from(["etcdsnap"].into_iter().chain(is_asked.then_some("-h"))).err()
+    stand_in
+        .try_get_matches_from(["etcdsnap"].into_iter().chain(is_requested.then_some("-h")))
+        .err()
 }
 
+/// Calls `read` with the [`Line`] of `words`, which begin with the name of the program.
 fn with_line<T>(words: &[OsString], read: impl FnOnce(&Line<'_>) -> T) -> T {
     let mut program = documented().bin_name("etcdsnap");
     program.build();

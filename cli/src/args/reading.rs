@@ -7,7 +7,8 @@ use etcdsnap_engine::{member, source::Access};
 
 use super::{At, When};
 
-/// Few people need these flags, and clap prints those with a heading after the others.
+/// The heading of the flags about the WAL. Few people need them, and clap prints flags with a
+/// heading after the others.
 pub(super) const WAL: &str = "WAL options";
 
 /// One input.
@@ -208,12 +209,12 @@ pub struct Sides {
     /// Read the first input at this revision or time, such as -2h or '2026-11-23 21:25'.
     ///
     /// Every change that may be later than that time is listed. [default: the latest]
-    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = moment)]
+    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = parse_moment)]
     pub from: Option<When>,
     /// Read the second input, or the only one, at this revision or time.
     ///
     /// Every change that may be earlier than that time is listed. In `history` and most other commands, --to is a raft index instead. [default: the latest]
-    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = moment)]
+    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = parse_moment)]
     pub to: Option<When>,
     /// Whether to read a damaged input.
     #[command(flatten)]
@@ -221,7 +222,7 @@ pub struct Sides {
 }
 
 /// Parses a revision or a time.
-fn moment(text: &str) -> Result<When, String> {
+fn parse_moment(text: &str) -> Result<When, String> {
     match text.parse() {
         Ok(rev @ 1..) => Ok(When { rev, at: At::default() }),
         Ok(_) => Err("revisions begin at 1".to_owned()),

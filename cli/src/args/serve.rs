@@ -37,7 +37,7 @@ pub struct Serve {
     #[command(flatten)]
     pub input: Input,
     /// The address and port to listen on. Port 0 means any free port.
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:2379", value_parser = address)]
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:2379", value_parser = resolve_address)]
     pub listen: SocketAddr,
     /// Serve the data as it was at this revision.
     #[arg(long, value_name = "N", default_value = "0", hide_default_value = true)]
@@ -69,6 +69,6 @@ pub struct Serve {
 }
 
 /// Resolves `HOST:PORT`. Of several addresses, it prefers IPv4.
-fn address(text: &str) -> io::Result<SocketAddr> {
+fn resolve_address(text: &str) -> io::Result<SocketAddr> {
     text.to_socket_addrs()?.min().ok_or_else(|| io::Error::other("the host has no address"))
 }

@@ -35,24 +35,24 @@ pub struct Prune {
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub struct Keep {
     /// Keep the N newest backups.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_last: Option<u64>,
     /// Keep the newest backup of each of the last N hours that have one.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_hourly: Option<u64>,
     /// Keep the newest backup of each of the last N days that have one.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_daily: Option<u64>,
     /// Keep the newest backup of each of the last N weeks that have one.
     ///
     /// Weeks begin on Monday.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_weekly: Option<u64>,
     /// Keep the newest backup of each of the last N months that have one.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_monthly: Option<u64>,
     /// Keep the newest backup of each of the last N years that have one.
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     pub keep_yearly: Option<u64>,
     /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d. Here m means months.
     #[arg(long, value_name = "AGE")]
@@ -74,6 +74,7 @@ impl Keep {
     }
 }
 
-fn count(text: &str) -> Result<u64, std::num::ParseIntError> {
+/// Parses a number of backups, or `unlimited`.
+fn parse_count(text: &str) -> Result<u64, std::num::ParseIntError> {
     if text == "unlimited" { Ok(u64::MAX) } else { text.parse() }
 }

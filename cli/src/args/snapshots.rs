@@ -39,7 +39,7 @@ pub struct Save {
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Add this label to the metrics, so that several backups on one node have their own series. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = label)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = parse_label)]
     pub metrics_label: Vec<(String, String)>,
     /// Read the whole output back from disk and compare it. By default, only the meta pages and the end are read back, unless an existing file is replaced.
     #[arg(long)]
@@ -153,7 +153,8 @@ pub struct Redact {
     pub dry_run: bool,
 }
 
-pub(super) fn label(text: &str) -> Result<(String, String), &'static str> {
+/// Parses the `NAME=VALUE` of a Prometheus label.
+pub(super) fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) =
         text.split_once('=').ok_or("expected NAME=VALUE, such as cluster=events")?;
     Ok((name.to_owned(), value.to_owned()))

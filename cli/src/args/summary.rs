@@ -1,4 +1,5 @@
-//! The help for `-h`, which fits on one screen: the main commands, or the examples and main flags of one command.
+//! The help for `-h`, which fits on one screen: the main commands, or the examples and main flags
+//! of one command.
 //!
 //! Of each flag, it shows the first paragraph of the help. `--help` shows all flags.
 
@@ -8,7 +9,7 @@ use clap::{Arg, Command};
 
 use super::{
     line::Line,
-    overview::{Wrap, listed},
+    overview::{Wrap, command_list},
 };
 
 /// The headings and commands that `etcdsnap -h` shows. Their descriptions are those of `--help`.
@@ -18,7 +19,8 @@ const MAIN_COMMANDS: [(&str, &[&str]); 3] = [
     ("Inspect and measure", &["info", "get", "history", "kube", "report", "bench"]),
 ];
 
-/// The flags that `-h` shows, for the commands that have too many. The others show all flags that have no heading.
+/// The flags that `-h` shows, for the commands that have too many. The others show all flags that
+/// have no heading.
 const MAIN_FLAGS: [(&str, &str); 21] = [
     ("archive", "endpoints cacert cert key keep interval base-every encrypt standby"),
     ("bench", "endpoints destination compress scale size job etcd compare"),
@@ -58,9 +60,10 @@ const MAIN_FLAGS: [(&str, &str); 21] = [
     ("verify", "max-age rehearse subset state metrics"),
 ];
 
-/// The first examples are the common ones.
+/// How many examples `-h` shows. The first examples of a command are the common ones.
 pub(super) const MAX_EXAMPLES: usize = 3;
-/// A longer flag gets a line of its own, so that it does not squeeze the descriptions of the others.
+/// A longer flag gets a line of its own, so that it does not squeeze the descriptions of the
+/// others.
 const MAX_LABEL_WIDTH: usize = 24;
 
 /// Returns the short help of the command that `line` names.
@@ -69,12 +72,13 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
     let header = command.get_styles().get_header();
     let mut text = wrap("", &command.get_about().map(ToString::to_string).unwrap_or_default());
     if line.names.is_empty() {
-        let count = command.get_subcommands().filter(|inner| inner.get_name() != "help").count();
+        let count =
+            command.get_subcommands().filter(|subcommand| subcommand.get_name() != "help").count();
         let _ = writeln!(
             text,
             "\n{header}Usage:{header:#} etcdsnap COMMAND FILE-OR-DATA-DIR [OPTIONS]"
         );
-        text += &listed(
+        text += &command_list(
             command,
             &MAIN_COMMANDS.map(|(heading, names)| (heading, names.to_vec())),
             wrap,
@@ -83,21 +87,27 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
         text += &wrap("", "Try `etcdsnap demo`. For usage examples: etcdsnap COMMAND -h");
         return text + &wrap("", &format!("For all {count} commands: etcdsnap --help"));
     }
+
     let mut examples = examples(command);
     examples.truncate(MAX_EXAMPLES);
     let plural = if examples.len() > 1 { "s" } else { "" };
     let _ = writeln!(text, "\n{header}Example{plural}:{header:#}\n  {}", examples.join("\n  "));
     let _ = writeln!(text, "\n{}", command.clone().render_usage().ansi());
-    let inner = command.get_subcommands().filter(|inner| inner.get_name() != "help").map(|inner| {
-        let about = inner.get_about().map(ToString::to_string).unwrap_or_default();
-        (inner.get_name().to_owned(), about)
-    });
+
+    let subcommands = command
+        .get_subcommands()
+        .filter(|subcommand| subcommand.get_name() != "help")
+        .map(|subcommand| {
+            let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+            (subcommand.get_name().to_owned(), about)
+        });
     let operands = command.get_positionals().filter(|operand| !operand.is_hide_set());
     let sections = [
-        ("Commands", Vec::from_iter(inner)),
-        ("Arguments", operands.map(row).collect()),
-        ("Options", main_flags(line).into_iter().map(row).collect()),
+        ("Commands", Vec::from_iter(subcommands)),
+        ("Arguments", operands.map(help_row).collect()),
+        ("Options", main_flags(line).into_iter().map(help_row).collect()),
     ];
+
     let literal = command.get_styles().get_literal();
     for (heading, rows) in sections.iter().filter(|(_, rows)| !rows.is_empty()) {
         let _ = writeln!(text, "\n{header}{heading}:{header:#}");
@@ -112,14 +122,15 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
             }
         }
     }
+
     let more = format!("For all options and details: etcdsnap {} --help", line.name());
     text + "\n" + &wrap("", &more)
 }
 
 /// Returns the examples in the help of `command`. One that has several lines keeps its backslashes.
 pub(super) fn examples(command: &Command) -> Vec<String> {
-    let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    let (_, lines) = after.split_once("Example:\n").unwrap_or_default();
+    let after_help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let (_, lines) = after_help.split_once("Example:\n").unwrap_or_default();
     let mut examples: Vec<String> = Vec::new();
     for line in lines.lines() {
         match examples.last_mut() {
@@ -143,7 +154,7 @@ pub(super) fn main_flags<'p>(line: &Line<'p>) -> Vec<&'p Arg> {
 }
 
 /// Returns the label and the description of `arg`.
-fn row(arg: &Arg) -> (String, String) {
+fn help_row(arg: &Arg) -> (String, String) {
     let label = arg.get_short().map_or(arg.to_string(), |short| format!("-{short}, {arg}"));
     let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let values = arg.get_possible_values();

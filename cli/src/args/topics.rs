@@ -1,6 +1,8 @@
-//! The help topics, such as `etcdsnap help global`, which explain the flags that many commands share.
+//! The help topics, such as `etcdsnap help global`, which explain the flags that many commands
+//! share.
 //!
-//! `--help` lists only the names of these flags. The man pages and completion describe them for each command.
+//! `--help` lists only the names of these flags. The man pages and completion describe them for
+//! each command.
 
 use clap::{Arg, Command, builder::StyledStr};
 
@@ -31,16 +33,17 @@ pub(super) const GLOBAL: Topic = Topic {
 const TOPICS: [Topic; 2] = [CONNECTION, GLOBAL];
 
 impl Topic {
-    fn has(&self, flag: &Arg) -> bool {
+    fn contains(&self, flag: &Arg) -> bool {
         flag.get_help_heading().is_some_and(|heading| heading.starts_with(self.heading))
     }
 
-    /// Returns the section of `--help` that names this topic's flags, or `None` if `command` defines none of them.
-    /// Like clap's own sections, it begins with an empty line and does not end with a line break.
+    /// Returns the section of `--help` that names this topic's flags, or `None` if `command`
+    /// defines none of them. Like clap's own sections, it begins with an empty line and does not
+    /// end with a line break.
     pub(super) fn section(&self, command: &Command, wrap: Wrap) -> Option<String> {
         let styles = command.get_styles();
         let (header, literal) = (styles.get_header(), styles.get_literal());
-        let flags = Vec::from_iter(command.get_arguments().filter(|flag| self.has(flag)));
+        let flags = Vec::from_iter(command.get_arguments().filter(|flag| self.contains(flag)));
         let heading = flags.first()?.get_help_heading()?;
 
         let names = Vec::from_iter(flags.iter().filter_map(|flag| {
@@ -53,10 +56,10 @@ impl Topic {
     }
 }
 
-/// Removes the description of `flag` from the help if a topic has it. `Arg::hide` would also remove `[OPTIONS]` from the
-/// usage of a command that has no flags of its own.
+/// Removes the description of `flag` from the help if a topic has it. `Arg::hide` would also remove
+/// `[OPTIONS]` from the usage of a command that has no flags of its own.
 pub(super) fn hide_if_explained(flag: Arg) -> Arg {
-    match TOPICS.iter().any(|topic| topic.has(&flag)) {
+    match TOPICS.iter().any(|topic| topic.contains(&flag)) {
         true => flag.hide_long_help(true).hide_short_help(true),
         false => flag,
     }
@@ -68,12 +71,13 @@ pub(super) fn topic_help(line: &Line<'_>) -> Option<StyledStr> {
     let [(_, "help"), (_, name)] = operands[..] else { return None };
     let topic = TOPICS.into_iter().find(|topic| topic.name == name)?;
 
-    // The program defines the global flags, and `save` has the connection flags under their plain heading.
+    // The program defines the global flags, and `save` has the connection flags under their plain
+    // heading.
     let program = documented();
     let flags = program.get_arguments().chain(program.find_subcommand("save")?.get_arguments());
     let mut page = Command::new("etcdsnap")
         .about(topic.introduction)
-        .args(flags.filter(|flag| topic.has(flag)).cloned())
+        .args(flags.filter(|flag| topic.contains(flag)).cloned())
         .disable_help_flag(true)
         .max_term_width(100)
         .help_template("{about-with-newline}\n{all-args}");

@@ -53,7 +53,7 @@ pub struct Archive {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub base_every: Duration,
     /// How long to keep every point in time, such as 90min, 36h, 7d or 6months. [default: forever]
-    #[arg(long, value_name = "TIME", value_parser = retention)]
+    #[arg(long, value_name = "TIME", value_parser = parse_retention)]
     pub keep: Option<Duration>,
     /// Encrypt with age for this public key or file of public keys. Can be repeated.
     #[arg(long, value_name = "RECIPIENT")]
@@ -62,10 +62,10 @@ pub struct Archive {
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Serve /metrics and /health over HTTP. A port alone means 127.0.0.1.
-    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_metrics_address)]
     pub listen_metrics: Option<SocketAddr>,
     /// Add this label to the metrics. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "measured", value_parser = super::snapshots::label)]
+    #[arg(long, value_name = "NAME=VALUE", requires = "measured", value_parser = super::snapshots::parse_label)]
     pub metrics_label: Vec<(String, String)>,
     /// Wait while another archiver writes to DEST, and take over when it stops.
     #[arg(long)]
@@ -121,23 +121,26 @@ pub struct PutBack {
     pub reading: Reading,
 }
 
-fn address(text: &str) -> Result<SocketAddr, &'static str> {
+/// Parses an IP address with a port. A port alone, or one of `localhost`, is on 127.0.0.1.
+fn parse_metrics_address(text: &str) -> Result<SocketAddr, &'static str> {
     let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
     port.map(|port| (Ipv4Addr::LOCALHOST, port).into())
         .or_else(|_| text.parse())
         .map_err(|_| "expected a port, or an IP address with a port, such as 2479 or 0.0.0.0:2479")
 }
 
-/// A bare `m` means months in `--keep-within`, and minutes in other durations. A wrong guess would remove months of history.
-fn retention(text: &str) -> Result<Duration, String> {
+/// Parses the duration of `--keep`, and refuses the unit `m`. That unit means months in
+/// `--keep-within` and minutes in other durations, so a wrong guess would remove months of history.
+fn parse_retention(text: &str) -> Result<Duration, String> {
     let parsed = duration(text)?;
     let is_letter = |it: char| it.is_alphabetic();
-    let is_bare =
-        |&at: &usize| !text[..at].ends_with(is_letter) && !text[at + 1..].starts_with(is_letter);
-    let Some(at) = text.match_indices('m').map(|(at, _)| at).find(is_bare) else {
+    let is_whole_unit = |&index: &usize| {
+        !text[..index].ends_with(is_letter) && !text[index + 1..].starts_with(is_letter)
+    };
+    let Some(index) = text.match_indices('m').map(|(index, _)| index).find(is_whole_unit) else {
         return Ok(parsed);
     };
-    let (before, after) = (&text[..at], &text[at + 1..]);
+    let (before, after) = (&text[..index], &text[index + 1..]);
     Err(format!(
         "the unit m is ambiguous: write {before}min{after} for minutes, or {before}months{after} for months"
     ))
@@ -155,13 +158,13 @@ mod tests {
 
     #[test]
     fn a_retention_needs_minutes_or_months_spelled_out() {
-        let refusal = retention("6m").unwrap_err();
+        let refusal = parse_retention("6m").unwrap_err();
         assert!(refusal.contains("6min for minutes, or 6months for months"), "{refusal}");
         for text in ["6 m", "1y6m", "6m2d", "10ms 6m"] {
-            assert!(retention(text).unwrap_err().contains("ambiguous"), "{text}");
+            assert!(parse_retention(text).unwrap_err().contains("ambiguous"), "{text}");
         }
-        assert_eq!(retention("6min"), Ok(Duration::from_secs(360)));
-        assert_eq!(retention("10ms"), Ok(Duration::from_millis(10)));
-        assert!(retention("6months").unwrap() > Duration::from_secs(180 * 86_400));
+        assert_eq!(parse_retention("6min"), Ok(Duration::from_secs(360)));
+        assert_eq!(parse_retention("10ms"), Ok(Duration::from_millis(10)));
+        assert!(parse_retention("6months").unwrap() > Duration::from_secs(180 * 86_400));
     }
 }

@@ -23,8 +23,8 @@ enum Counterpart {
 
 use Counterpart::{Say, Use};
 
-/// The first word, the second word, and the answer. Spaces separate alternatives, and an empty second word fits any line.
-/// The first row that fits counts.
+/// The first word, the second word, and the answer. Spaces separate alternatives, and an empty
+/// second word fits any line. The first row that fits counts.
 const OF_OTHER_TOOLS: &[(&str, &str, Counterpart)] = &[
     ("endpoint ep", "health", Use("doctor")),
     ("endpoint ep", "hashkv", Use("hashkv")),
@@ -231,8 +231,8 @@ const OF_OTHER_TOOLS: &[(&str, &str, Counterpart)] = &[
     ),
 ];
 
-/// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
-/// The words are not aliases, so each of them can still become a command.
+/// Words that people type for a task, and the commands that do it. clap only suggests commands with
+/// a similar spelling. The words are not aliases, so each of them can still become a command.
 const TASKS: &[(&[&str], &[&str])] = &[
     (&["backup", "create"], &["save", "export"]),
     (&["dump"], &["save", "get", "export"]),

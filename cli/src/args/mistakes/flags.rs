@@ -63,8 +63,8 @@ const FORMAT: &str = "--json --yaml --table --wide --jsonl --csv --pretty --form
 /// Flags with which other tools name their output.
 const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html --into";
 
-/// Flags for which we have no single counterpart, the commands for which the sentence holds (none for all, `kube-get` for
-/// `kube get`), and the sentence. The first row that fits counts.
+/// Flags for which we have no single counterpart, the commands for which the sentence holds (none
+/// for all, `kube-get` for `kube get`), and the sentence. The first row that fits counts.
 const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--force --overwrite --clean",
@@ -266,7 +266,8 @@ fn add_dash(word: &str) -> String {
 /// The similar flag that clap has put into `error` stays only for a typing error. clap also finds
 /// `--overwrite` for `--no-overwrite`, and `--apply` for `--reply`.
 pub(super) fn unknown(error: &mut Error, line: &Line<'_>, culprit: &str) -> Option<String> {
-    // Of `-json`, clap reports only `-j`. Two letters are more likely two short flags, such as `-in`.
+    // Of `-json`, clap reports only `-j`. Two letters are more likely two short flags, such as
+    // `-in`.
     let go_style = line.rest.iter().find(|word| {
         !word.starts_with("--") && word.starts_with(culprit) && word.len() > "-in".len()
     });
@@ -376,7 +377,8 @@ fn valid_flags(line: &Line<'_>, name: &str) -> Option<String> {
         owners.push("others".to_owned());
     }
 
-    // In any other command, a flag after `--` would be taken for a path, perhaps that of the output.
+    // In any other command, a flag after `--` would be taken for a path, perhaps that of the
+    // output.
     let takes_text = line
         .command
         .get_positionals()

@@ -1,7 +1,7 @@
 //! The flags that select a revision by time.
 //!
-//! Start reading at [`time`]. `written` finds the date and the time of day in what people paste, and `zone` decides which
-//! moment they mean.
+//! Start reading at [`time`]. `written` finds the date and the time of day in what people paste,
+//! and `zone` decides which moment they mean.
 
 mod written;
 mod zone;
@@ -76,34 +76,39 @@ pub struct Moment {
     /// The moment that it means.
     pub time: Time,
     /// A line that says which offset from UTC was used, unless the text itself has one.
-    pub understood: Option<&'static str>,
+    pub zone_note: Option<&'static str>,
 }
 
 /// Parses a date and time, seconds since 1970, or how long ago it was.
 pub(super) fn time(text: &str) -> Result<Moment, String> {
     let text = text.trim().trim_matches(['"', '\'']);
-    if let Some(ago) = ago(text).or_else(|| bare_duration(text)) {
+    if let Some(ago) = parse_relative(text).or_else(|| bare_duration(text)) {
         let time = Time::from(SystemTime::now()).minus(ago).whole();
-        return Ok(Moment { time, understood: None });
+        return Ok(Moment { time, zone_note: None });
     }
     if let Some(seconds) = text.strip_prefix('@') {
-        return Ok(Moment { time: since_1970(seconds)?, understood: None });
+        return Ok(Moment { time: parse_unix_time(seconds)?, zone_note: None });
     }
+
     let written = Written::parse(text)?;
     let (offset, source) = zone::offset(&written)?;
     let time = offset.to_timestamp(written.civil).and_then(SystemTime::try_from);
     let time = Time::from(time.map_err(|_| "the year is out of range".to_owned())?);
-    let understood = source.map(|source| {
+
+    let zone_note = source.map(|source| {
         let (date, clock) = (written.civil.date(), written.civil.time());
         // The line is needed until the process ends.
-        &*format!("understood {date} {clock} as {source}, UTC{}: {time}", zone::digits(offset))
-            .leak()
+        &*format!(
+            "understood {date} {clock} as {source}, UTC{}: {time}",
+            zone::format_offset(offset)
+        )
+        .leak()
     });
-    Ok(Moment { time, understood })
+    Ok(Moment { time, zone_note })
 }
 
 /// Parses `-90m`, `10 minutes ago`, `an hour ago` and `now`.
-fn ago(text: &str) -> Option<Duration> {
+fn parse_relative(text: &str) -> Option<Duration> {
     if text == "now" {
         return Some(Duration::ZERO);
     }
@@ -118,12 +123,14 @@ fn bare_duration(text: &str) -> Option<Duration> {
     humantime::parse_duration(text).ok().filter(|_| text.ends_with(char::is_alphabetic))
 }
 
-fn since_1970(seconds: &str) -> Result<Time, String> {
-    /// As seconds, this is in the year 5138. As milliseconds, it is in 1973.
-    const TOO_MANY: u64 = 100_000_000_000;
+/// Parses seconds since 1970, which may have a fraction.
+fn parse_unix_time(seconds: &str) -> Result<Time, String> {
+    /// From this value on, the unit is probably smaller than a second. As seconds, it is in the year
+    /// 5138, and as milliseconds in 1973.
+    const MIN_MILLISECONDS: u64 = 100_000_000_000;
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     match whole.parse().ok().zip(written::nanos(fraction)) {
-        Some((TOO_MANY.., _)) => Err(
+        Some((MIN_MILLISECONDS.., _)) => Err(
             "@ expects seconds since 1970, but the value appears to use a smaller unit: insert a decimal point after the tenth digit".to_owned(),
         ),
         Some((whole, nanos)) => Ok(Time::from_seconds(0).plus(Duration::new(whole, nanos))),

@@ -1,7 +1,8 @@
 //! Finds the date, the time of day and the zone in a time as programs print it.
 //!
-//! Programs differ mostly in the order of the words, so each word is recognised by its own shape. Every word must be
-//! understood, and the calendar must have the result: a guess would select another revision.
+//! Programs differ mostly in the order of the words, so each word is recognised by its own shape.
+//! Every word must be understood, and the calendar must have the result: a guess would select
+//! another revision.
 
 use std::str::FromStr;
 
@@ -15,13 +16,14 @@ use super::EXPECTED;
 
 /// A time as it was written.
 pub(super) struct Written {
+    /// The date and the time of day, without a zone.
     pub(super) civil: DateTime,
     pub(super) offset: Option<Offset>,
     /// The name or abbreviation of a zone.
     pub(super) zone: Option<String>,
 }
 
-/// What the words have said so far.
+/// The parts of a time that the words have given so far.
 #[derive(Default)]
 struct Parts {
     year: Option<i16>,
@@ -36,6 +38,7 @@ struct Parts {
 }
 
 impl Written {
+    /// Parses a date with an optional time of day and zone. Without a time of day, it is midnight.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         // Go adds the reading of its monotonic clock.
         let text = text.split_once(" m=").map_or(text, |(time, _)| time);
@@ -44,19 +47,22 @@ impl Written {
             Some((text, comment)) => (text, Some(comment)),
             None => (text, None),
         };
+
         let mut parts = Parts::default();
         let words = text.split(|letter: char| letter.is_whitespace() || "[]".contains(letter));
         for word in words.map(|word| word.trim_end_matches(',')).filter(|word| !word.is_empty()) {
-            parts.word(word).ok_or_else(|| not_understood(word))?;
+            parts.add_word(word).ok_or_else(|| not_understood(word))?;
         }
         if let Some(comment) = comment.filter(|_| parts.offset.is_none()) {
-            parts.word(comment).ok_or_else(|| not_understood(comment))?;
+            parts.add_word(comment).ok_or_else(|| not_understood(comment))?;
         }
+
         let civil = parts.date()?.to_datetime(parts.time_of_day()?);
         Ok(Self { civil, offset: parts.offset, zone: parts.zone })
     }
 }
 
+/// Returns the error for a `word` of an unknown shape, with advice for the two common mistakes.
 fn not_understood(word: &str) -> String {
     let numbers = Vec::from_iter(word.split(['/', '.', '-']).map(number::<u16>));
     match numbers[..] {
@@ -71,76 +77,87 @@ fn not_understood(word: &str) -> String {
 }
 
 impl Parts {
-    /// Takes one word. Returns `None` if it has no known shape, or says something for the second time.
-    fn word(&mut self, word: &str) -> Option<()> {
+    /// Adds the parts in `word`. Returns `None` if it has no known shape, or repeats a part.
+    fn add_word(&mut self, word: &str) -> Option<()> {
         if word.starts_with(['+', '-']) {
             // Where a zone has no abbreviation, Go prints the offset twice.
             let offset = offset(word)?;
             return (*self.offset.get_or_insert(offset) == offset).then_some(());
         }
         if word.starts_with(|first: char| first.is_ascii_alphabetic()) {
-            return self.name(word);
+            return self.add_name(word);
         }
         match (word.len(), number(word)) {
-            (1 | 2, Some(day)) => return once(&mut self.day, i8::try_from(day).ok()?),
-            (4, Some(year)) => return once(&mut self.year, year),
+            (1 | 2, Some(day)) => return set_once(&mut self.day, i8::try_from(day).ok()?),
+            (4, Some(year)) => return set_once(&mut self.year, year),
             _ => {}
         }
         if word.trim_start_matches(|digit: char| digit.is_ascii_digit()).starts_with(':') {
-            return self.clock(word);
+            return self.add_clock(word);
         }
+
+        // What remains is a date such as `2026-11-23` or `20261123`, perhaps joined to a time of
+        // day.
         let (date, clock) = word
             .split_once(['T', 't', '_'])
             .map_or((word, None), |(date, clock)| (date, Some(clock)));
         let [year, month, day] = match Vec::from_iter(date.split(['-', '/', '.']))[..] {
             [year, month, day] if year.len() == 4 => [year, month, day],
-            [all] if all.len() == 8 => [all.get(..4)?, all.get(4..6)?, all.get(6..)?],
+            [digits] if digits.len() == 8 => {
+                [digits.get(..4)?, digits.get(4..6)?, digits.get(6..)?]
+            }
             _ => return None,
         };
-        once(&mut self.year, number(year)?)?;
-        once(&mut self.month, number(month)?)?;
-        once(&mut self.day, number(day)?)?;
-        clock.map_or(Some(()), |clock| self.clock(clock))
+        set_once(&mut self.year, number(year)?)?;
+        set_once(&mut self.month, number(month)?)?;
+        set_once(&mut self.day, number(day)?)?;
+        clock.map_or(Some(()), |clock| self.add_clock(clock))
     }
 
-    /// Takes a time of day, and the zone that may be joined to it.
-    fn clock(&mut self, word: &str) -> Option<()> {
+    /// Adds a time of day, and the zone that may be joined to it.
+    fn add_clock(&mut self, word: &str) -> Option<()> {
         let rest = word.trim_start_matches(|it: char| it.is_ascii_digit() || ":.,".contains(it));
         let clock = word.strip_suffix(rest)?;
         let (clock, fraction) = clock.split_once(['.', ',']).unwrap_or((clock, ""));
         let [hour, minute, second] = match Vec::from_iter(clock.split(':'))[..] {
             [hour, minute, second] => [hour, minute, second],
             [hour, minute] if fraction.is_empty() => [hour, minute, "0"],
-            [all] if all.len() == 6 => [all.get(..2)?, all.get(2..4)?, all.get(4..)?],
+            [digits] if digits.len() == 6 => {
+                [digits.get(..2)?, digits.get(2..4)?, digits.get(4..)?]
+            }
             _ => return None,
         };
-        once(&mut self.clock, (number(hour)?, number(minute)?, number(second)?, nanos(fraction)?))?;
-        if rest.is_empty() { Some(()) } else { self.word(rest) }
+        set_once(
+            &mut self.clock,
+            (number(hour)?, number(minute)?, number(second)?, nanos(fraction)?),
+        )?;
+        if rest.is_empty() { Some(()) } else { self.add_word(rest) }
     }
 
-    /// Takes a word that begins with a letter.
-    fn name(&mut self, word: &str) -> Option<()> {
+    /// Adds a word that begins with a letter: a month, a weekday, AM or PM, or a zone.
+    fn add_name(&mut self, word: &str) -> Option<()> {
         let as_one_of =
             |formats: [&str; 2]| formats.into_iter().find_map(|it| strtime::parse(it, word).ok());
         if let Some(month) = as_one_of(["%b", "%B"]) {
-            return once(&mut self.month, month.month()?);
+            return set_once(&mut self.month, month.month()?);
         }
         if let Some(weekday) = as_one_of(["%a", "%A"]) {
-            return once(&mut self.weekday, weekday.weekday()?);
+            return set_once(&mut self.weekday, weekday.weekday()?);
         }
         let capitals = word.to_ascii_uppercase();
         match (capitals.as_str(), capitals.split_at_checked(3)) {
-            ("AM" | "PM", _) => once(&mut self.is_afternoon, capitals == "PM"),
+            ("AM" | "PM", _) => set_once(&mut self.is_afternoon, capitals == "PM"),
             (_, Some(("UTC" | "GMT", offset))) if offset.starts_with(['+', '-']) => {
-                self.word(offset)
+                self.add_word(offset)
             }
-            ("Z" | "UT" | "UTC" | "GMT", _) => self.word("+00"),
+            ("Z" | "UT" | "UTC" | "GMT", _) => self.add_word("+00"),
             // A zone only follows a date, so that `yesterday` is not taken for one.
-            _ if self.day.is_some() => once(&mut self.zone, word.to_owned()),
+            _ if self.day.is_some() => set_once(&mut self.zone, word.to_owned()),
             _ => None,
         }
     }
 
+    /// Returns the date, if it is complete, exists, and falls on the weekday that was written.
     fn date(&self) -> Result<Date, String> {
         let (Some(month), Some(day)) = (self.month, self.day) else {
             return Err(format!("the date is missing: {EXPECTED}"));
@@ -175,7 +192,8 @@ impl Parts {
     }
 }
 
-fn once<T>(part: &mut Option<T>, value: T) -> Option<()> {
+/// Sets `part` to `value`. Returns `None` if it already had one.
+fn set_once<T>(part: &mut Option<T>, value: T) -> Option<()> {
     part.replace(value).is_none().then_some(())
 }
 
@@ -184,7 +202,7 @@ fn number<T: FromStr>(digits: &str) -> Option<T> {
     digits.parse().ok().filter(|_| digits.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
-/// Parses the digits after the point of a second.
+/// Parses the decimal places of a second as nanoseconds.
 pub(super) fn nanos(fraction: &str) -> Option<u32> {
     number(&format!("{fraction:0<9}")).filter(|_| fraction.len() <= 9)
 }
