@@ -27,7 +27,8 @@ pub struct Context {
     pub salvage: bool,
     /// Whether a command that only reads leaves the checksum of a snapshot unchecked.
     pub skip_hash_check: bool,
-    /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is then 1.
+    /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is
+    /// then 1.
     damaged: AtomicBool,
     /// Whether an answer may lack records, because WAL entries are lost or it comes from a salvage.
     has_holes: AtomicBool,
@@ -37,7 +38,8 @@ pub struct Context {
     lacks_db: AtomicBool,
     /// Whether an answer was made without a db, because that is damaged.
     skipped_db: AtomicBool,
-    /// Whether the command itself decides which entries of a WAL it uses, and what their damage has cost.
+    /// Whether the command itself decides which entries of a WAL it uses, and what their damage has
+    /// cost.
     judges_logs: AtomicBool,
 }
 
@@ -64,16 +66,18 @@ impl Context {
         self.say_state_as(state, None);
     }
 
-    /// Reports the states of a comparison. If they come from different inputs, each line names its input.
+    /// Reports the states of a comparison. If they come from different inputs, each line names its
+    /// input.
     pub fn say_states(&self, states: &[StateRead]) {
         for state in states {
-            let is_alone = states.iter().all(|other| other.path == state.path);
+            let is_one_input = states.iter().all(|other| other.path == state.path);
             let name = output::escape(&state.path.display().to_string());
-            self.say_state_as(state, if is_alone { None } else { Some(&name) });
+            self.say_state_as(state, if is_one_input { None } else { Some(&name) });
         }
     }
 
-    /// Reports one state. With the name of an `input`, each line has that name after its label.
+    /// Reports one state, and records its damage and gaps for the exit code and for later messages.
+    /// With the name of an `input`, each line has that name after its label.
     pub fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
         if state.running {
             self.warn(&format!("warning: {}: {}", state.path.display(), output::running_server()));
@@ -102,12 +106,13 @@ impl Context {
         }
         self.damaged.fetch_or(is_damaged, Ordering::Relaxed);
 
-        let has = |code| state.findings_about(Topic::Data).any(|finding| finding.code == code);
+        let has_finding =
+            |code| state.findings_about(Topic::Data).any(|finding| finding.code == code);
         let has_holes = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged)
             || state.losses.as_ref().is_some_and(|losses| !losses.complete)
-            || [Code::Replay, Code::TornMeta, Code::RevisionGap].into_iter().any(has);
+            || [Code::Replay, Code::TornMeta, Code::RevisionGap].into_iter().any(has_finding);
         self.has_holes.fetch_or(has_holes, Ordering::Relaxed);
-        self.skipped_db.fetch_or(has(Code::DbDamaged), Ordering::Relaxed);
+        self.skipped_db.fetch_or(has_finding(Code::DbDamaged), Ordering::Relaxed);
 
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
         self.lacks_db.fetch_or(lacks_db, Ordering::Relaxed);
@@ -126,11 +131,13 @@ impl Context {
         }
     }
 
-    /// The words that limit a statement that something is absent. They are empty unless a reported state may lack records.
+    /// Returns the words to append to a statement that something is absent. They are empty unless a
+    /// reported state may lack records.
     pub fn in_readable_part(&self) -> &'static str {
         if self.has_holes.load(Ordering::Relaxed) { " in the readable data" } else { "" }
     }
 
+    /// Whether a salvage has found no record at all, so that only the WAL shows changes.
     pub fn lacks_db(&self) -> bool {
         self.lacks_db.load(Ordering::Relaxed)
     }
@@ -140,7 +147,7 @@ impl Context {
         self.skipped_db.load(Ordering::Relaxed)
     }
 
-    /// Leaves it to the command to say whether the damage of a WAL has cost anything.
+    /// Declares that the command itself reports whether the damage of a WAL has lost any data.
     pub fn judge_logs_itself(&self) {
         self.judges_logs.store(true, Ordering::Relaxed);
     }
@@ -156,8 +163,8 @@ impl Context {
         self.ui.note(line);
     }
 
-    /// Returns the exit code of a command that would otherwise end with `exit`: [`Exit::Damage`] if its answer comes
-    /// from a damaged WAL or archive.
+    /// Returns the exit code of a command that would otherwise end with `exit`: [`Exit::Damage`] if
+    /// its answer comes from a damaged WAL or archive.
     pub fn exit(&self, exit: Exit) -> Exit {
         if self.damaged.load(Ordering::Relaxed) { exit.max(Exit::Damage) } else { exit }
     }

@@ -28,16 +28,18 @@ use crate::{
 pub enum Exit {
     /// The command succeeded, and the input is sound.
     Success = 0,
-    /// The command succeeded but found damage or a difference, or it failed because the input is damaged.
+    /// The command succeeded but found damage or a difference, or it failed because the input is
+    /// damaged.
     Damage = 1,
     /// The command failed.
     Failure = 2,
 }
 
 impl Exit {
-    /// As in grep: 0 with a match, and 1 without. But only a search of everything shows that there is none.
-    pub fn of_search(has_match: bool, is_whole: bool) -> Self {
-        match (has_match, is_whole) {
+    /// Returns the exit code of a search. As in grep, it is 0 with a match and 1 without. A search
+    /// that has not covered everything cannot show that there is no match, so it fails instead.
+    pub fn of_search(has_match: bool, is_complete: bool) -> Self {
+        match (has_match, is_complete) {
             (true, _) => Self::Success,
             (false, true) => Self::Damage,
             (false, false) => Self::Failure,
@@ -69,7 +71,8 @@ impl Answer {
         Self { text: text.into(), long: None, exit, notices_at: 0 }
     }
 
-    /// Creates an answer that judges its inputs.
+    /// Creates an answer that begins with a verdict. The notices that were held back follow the
+    /// verdict.
     pub fn judging(judgement: Judgement, exit: Exit) -> Self {
         let (text, notices_at) = judgement.render();
         Self { notices_at, ..Self::new(text, exit) }
@@ -92,11 +95,12 @@ pub fn finish(answer: Answer) -> ExitCode {
     let stdout = io::stdout().lock();
     let mut out: Box<dyn Write> =
         if stdout.is_terminal() { Box::new(Guarded::new(stdout)) } else { Box::new(stdout) };
-    let long = |out: &mut _| answer.long.map_or(Ok(()), |long| long.copy_to(out));
+    let write_long = |out: &mut _| answer.long.map_or(Ok(()), |long| long.copy_to(out));
     let (verdict, rest) = answer.text.split_at(answer.notices_at);
     let printed = out.write_all(verdict).and_then(|()| out.flush());
     say_held_notices();
-    let printed = printed.and_then(|()| out.write_all(rest)).and_then(|()| long(&mut out));
+    let printed = printed.and_then(|()| out.write_all(rest)).and_then(|()| write_long(&mut out));
+
     match printed.and_then(|()| out.flush()) {
         Ok(()) => answer.exit.into(),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => answer.exit.into(),
@@ -159,7 +163,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
     let notices = output::release_notices();
 
     // A second piece of advice would compete with the command.
-    let mut hint = of_engine(error).and_then(Error::next);
+    let mut hint = engine_error(error).and_then(Error::next);
     hint.take_if(|hint| {
         next.is_some() && (hint::is_about_damaged_db(*hint) || *hint == Hint::Verify)
     });
@@ -168,7 +172,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
 
     if !quiet
         && let Some(Cause::Snapshot(snapshot::Error::Damaged { findings })) =
-            of_engine(error).map(Error::cause)
+            engine_error(error).map(Error::cause)
     {
         let (main, others) = output::main_findings(findings);
         main.into_iter().map(output::finding).chain(others).for_each(|line| say(&line));
@@ -185,7 +189,7 @@ pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode 
 pub fn usage(error: &clap::Error) -> ExitCode {
     let has_control_character =
         env::args_os().any(|word| visible(word.as_encoded_bytes()) != word.to_string_lossy());
-    let text = match secret::discreet(error) {
+    let text = match secret::safe_error_text(error) {
         Some(text) => text,
         None if has_control_character && error.use_stderr() => error.to_string(),
         None => error.exit(),
@@ -211,7 +215,7 @@ pub fn sentence(error: &anyhow::Error) -> String {
     with_hint(
         format!("{error:#}"),
         SystemFault::of(error.as_ref()),
-        of_engine(error).and_then(Error::next),
+        engine_error(error).and_then(Error::next),
     )
 }
 
@@ -221,7 +225,8 @@ pub fn engine_sentence(error: &Error) -> String {
     with_hint(format!("{error:?}"), SystemFault::of(error), error.next())
 }
 
-/// Adds what to do next to the `text` of an error. A `fault` of the machine must be fixed before the engine's `next` step can work.
+/// Adds what to do next to the `text` of an error. The advice for a `fault` of the machine takes
+/// precedence, because the engine's `next` step cannot work until the fault is fixed.
 pub fn with_hint(text: String, fault: Option<SystemFault>, next: Option<Hint>) -> String {
     let advice = match (fault, next) {
         // The engine's advice about a changing file is more specific.
@@ -234,11 +239,12 @@ pub fn with_hint(text: String, fault: Option<SystemFault>, next: Option<Hint>) -
     }
 }
 
-fn of_engine(error: &anyhow::Error) -> Option<&Error> {
+/// Finds the engine's error among the causes of `error`.
+fn engine_error(error: &anyhow::Error) -> Option<&Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Prints a line on standard error.
+/// Prints a line on standard error, without the secrets of the command line.
 pub fn say(line: &str) {
     output::notice(&error_line(&secret::hidden(line)));
 }
@@ -255,7 +261,7 @@ pub fn say_command(first: &str, command: &str) {
 
 /// The kind of `error`, if it comes from the engine.
 fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
-    of_engine(error).map(Error::kind)
+    engine_error(error).map(Error::kind)
 }
 
 /// Returns 1 for damage in the input and 2 for all other errors.
@@ -266,23 +272,24 @@ pub fn fail_code(error: &anyhow::Error) -> Exit {
     }
 }
 
-/// Turns an abort into exit code 2. If an allocation fails that cannot return an error, Rust prints "memory allocation
-/// of N bytes failed" and aborts. Nothing is unwound, so temporary files stay, as they do after a kill.
+/// Turns an abort into exit code 2. If an allocation fails that cannot return an error, Rust prints
+/// "memory allocation of N bytes failed" and aborts. Nothing is unwound, so temporary files stay,
+/// as they do after a kill.
 pub fn on_abort() {
     let always = Arc::new(AtomicBool::new(true));
     // If the system refuses the handler, an abort stays an abort.
     let _refused = register_conditional_shutdown(SIGABRT, Exit::Failure as i32, always);
 }
 
-/// Turns a panic into one sentence and exit code 2. Libraries panic if they cannot get memory or a thread. Any other
-/// panic is a bug in the program, whatever the input is.
+/// Turns a panic into one sentence and exit code 2. Libraries panic if they cannot get memory or a
+/// thread. Any other panic is a bug in the program, whatever the input is.
 pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode {
     panic::set_hook(Box::new(|info| {
         // Any other call could overwrite the error number.
         let os_error = io::Error::last_os_error().kind();
         let text = info.payload().downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| info.payload().downcast_ref::<&str>().copied());
-        let line = match shortage(text.unwrap_or_default(), os_error) {
+        let line = match describe_shortage(text.unwrap_or_default(), os_error) {
             Some(shortage) => format!("error: {shortage}"),
             None => format!(
                 "error: internal error (a bug in etcdsnap); please report it, and include the command that you ran: {info}"
@@ -290,13 +297,14 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
         };
         say(&visible(line.as_bytes()));
     }));
+
     let code = panic::catch_unwind(work).unwrap_or_else(|_| Exit::Failure.into());
     say_held_notices();
     code
 }
 
-/// Describes what the system has refused, if that has caused the panic with this `text`.
-fn shortage(text: &str, os_error: io::ErrorKind) -> Option<String> {
+/// Returns the message for a panic with this `text`, if a lack of threads or memory has caused it.
+fn describe_shortage(text: &str, os_error: io::ErrorKind) -> Option<String> {
     // The first text is that of `std`, the second that of tokio.
     if text.contains("failed to spawn thread") || text.contains("can't spawn worker thread") {
         Some(format!("failed to start a thread; {}", hint::THREADS))

@@ -14,7 +14,7 @@ const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for ea
                        drop-keys (omits the keys) or detach (keeps the keys without their lease). To list all of the keys, pass \
                        --orphan-leases keep --dry-run -w json";
 
-/// Formats `hint` as a sentence.
+/// Returns the advice for `hint`, which follows an error after a semicolon.
 pub fn said(hint: Hint) -> String {
     match hint {
         Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage => SALVAGE.to_owned(),
@@ -102,7 +102,7 @@ pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
     })
 }
 
-/// Returns the flags or commands for what a finding's message suggests, if anything.
+/// Returns the flags or commands that do what the message of a finding with this `code` suggests.
 pub fn ways(code: Code) -> &'static [&'static str] {
     match code {
         Code::AuthEnabled => &["--disable-auth"],

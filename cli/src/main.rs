@@ -1,7 +1,7 @@
 //! `etcdsnap`: inspect, verify, snapshot and restore etcd data offline.
 //!
-//! This file parses the command line, sets up the process and exits. `args/` contains the flags, and `commands/` one
-//! file for each subcommand.
+//! This file parses the command line, sets up the process and exits. `args/` contains the flags,
+//! and `commands/` one file for each subcommand.
 
 mod args;
 mod commands;
@@ -46,16 +46,17 @@ fn main() -> ExitCode {
     }
     exit::on_abort();
     exit::on_panic(|| {
-        allow_open_files();
+        raise_open_file_limit();
         let arguments = match args::parse(wrapped_help) {
             Ok(arguments) => arguments,
             Err(error) => return exit::usage(&error),
         };
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
-        let pool = match pool(threads) {
+        let pool = match thread_pool(threads) {
             Ok(pool) => pool,
             Err(error) => return exit::fail(&error, quiet, None),
         };
+
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
                 let signal = ui::next_signal();
@@ -74,7 +75,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// Wraps a line of the help. Unlike an answer, the help is also wrapped in a pipe, which usually leads to a pager.
+/// Wraps a line of the help. Unlike an answer, the help is also wrapped in a pipe, which usually
+/// leads to a pager.
 fn wrapped_help(first: &str, text: &str) -> String {
     output::within(first, text, Some(output::columns().unwrap_or(80).min(100)))
 }
@@ -94,17 +96,17 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     code
 }
 
-/// Raises the soft limit of open files to the hard limit. A member can have thousands of segments and snapfiles, and
-/// all of them stay open until the program has checked that they did not change. If the system refuses, the limit
-/// stays.
-fn allow_open_files() {
+/// Raises the soft limit of open files to the hard limit. A member can have thousands of segments
+/// and snapfiles, and all of them stay open until the program has checked that they did not change.
+/// If the system refuses, the limit stays.
+fn raise_open_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     let _refused = setrlimit(Resource::Nofile, limit);
 }
 
 /// Creates the thread pool, with one thread per core by default.
-fn pool(threads: Option<u16>) -> anyhow::Result<rayon::ThreadPool> {
+fn thread_pool(threads: Option<u16>) -> anyhow::Result<rayon::ThreadPool> {
     rayon::ThreadPoolBuilder::new()
         .num_threads(threads.map_or(0, usize::from))
         .build()

@@ -16,13 +16,14 @@ use crate::{
     secret,
 };
 
+/// clap's definition of all commands. It is built, so each command also has the global flags.
 static PROGRAM: LazyLock<clap::Command> = LazyLock::new(|| {
     let mut program = Arguments::command();
     program.build();
     program
 });
 
-/// What the user has asked for, or could.
+/// A command line that the user has typed, or that is suggested to the user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// The names of the subcommands, such as `node start`.
@@ -40,11 +41,13 @@ pub struct Flag {
 }
 
 impl Request {
+    /// Creates a request for `command` with paths as its `operands`, and without flags.
     pub fn new<'p>(command: &str, operands: impl IntoIterator<Item = &'p PathBuf>) -> Self {
         let operands = operands.into_iter().map(|path| shell::operand(path).into_owned().into());
         Self { command: command.to_owned(), operands: operands.collect(), flags: Vec::new() }
     }
 
+    /// Returns the command line of this process.
     pub fn of_process() -> Self {
         static TYPED: LazyLock<Request> = LazyLock::new(|| {
             Request::parse(args::accepted_words().into_iter().skip(1)).unwrap_or_default()
@@ -52,17 +55,19 @@ impl Request {
         TYPED.clone()
     }
 
-    /// Reads the `words` after the name of the program.
+    /// Parses the `words` after the name of the program. The result has only what was typed, in
+    /// that order, and no defaults or environment variables.
     pub fn parse(
         words: impl IntoIterator<Item = impl Into<OsString>>,
     ) -> Result<Self, clap::Error> {
         let words = ["etcdsnap".into()].into_iter().chain(words.into_iter().map(Into::into));
-        let all = Arguments::command().try_get_matches_from::<_, OsString>(words)?;
-        let (mut matches, mut names) = (&all, Vec::new());
+        let top_matches = Arguments::command().try_get_matches_from::<_, OsString>(words)?;
+        let (mut matches, mut names) = (&top_matches, Vec::new());
         while let Some((name, inner)) = matches.subcommand() {
             names.push(name);
             matches = inner;
         }
+
         let mut request = Self { command: names.join(" "), ..Self::default() };
         let is_given = |id: &str| {
             matches.try_contains_id(id).is_ok()
@@ -71,10 +76,11 @@ impl Request {
         let mut given =
             Vec::from_iter(request.arguments().filter(|it| is_given(it.get_id().as_str())));
         given.sort_by_key(|argument| matches.index_of(argument.get_id().as_str()));
+
         for argument in given {
             let values =
                 Vec::from_iter(matches.get_raw(argument.get_id().as_str()).into_iter().flatten());
-            let Some(name) = name_of(argument) else {
+            let Some(name) = flag_name(argument) else {
                 request.operands.extend(values.iter().map(PathBuf::from));
                 continue;
             };
@@ -93,9 +99,12 @@ impl Request {
         Ok(request)
     }
 
+    /// Returns the definitions of the command's flags and operands.
     fn arguments(&self) -> impl Iterator<Item = &'static Arg> + use<> {
-        let command =
-            self.command.split(' ').try_fold(&*PROGRAM, |above, name| above.find_subcommand(name));
+        let command = self
+            .command
+            .split(' ')
+            .try_fold(&*PROGRAM, |parent, name| parent.find_subcommand(name));
         command.into_iter().flat_map(clap::Command::get_arguments)
     }
 
@@ -113,6 +122,7 @@ impl Request {
         self.flags.iter().any(|it| it.name == flag)
     }
 
+    /// Returns the value of the last use of `flag`.
     pub fn value(&self, flag: &str) -> Option<&OsString> {
         self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref()
     }
@@ -129,6 +139,7 @@ impl Request {
         changed
     }
 
+    /// Like [`Self::with`], but changes nothing without a `value`.
     pub fn with_some(self, flag: &str, value: Option<impl AsRef<OsStr>>) -> Self {
         value.into_iter().fold(self, |request, value| request.with(flag, value))
     }
@@ -144,6 +155,7 @@ impl Request {
         self
     }
 
+    /// Adds `flag` without a value, if it `is_wanted` and is not there yet.
     pub fn with_switch(mut self, flag: &str, is_wanted: bool) -> Self {
         if is_wanted && !self.has(flag) {
             self.flags.push(Flag { name: flag.to_owned(), value: None });
@@ -151,43 +163,49 @@ impl Request {
         self
     }
 
-    /// Takes over these `flags` of `typed`, and those that open its inputs. How it shows its answer is no part of the request.
+    /// Copies the listed `flags` from `typed`, and the global flags that open its inputs, but not those
+    /// that only affect how it runs or prints. Skips flags that this request has or does not accept.
     pub fn keeping(mut self, typed: &Self, flags: &[&str]) -> Self {
         let is_kept = |name: &str| {
-            let opens = |it: &Arg| {
-                it.is_global_set()
+            let opens_input = |flag: &Arg| {
+                flag.is_global_set()
                     && !["--write-out", "--quiet", "--verbose", "--progress", "--threads"]
                         .contains(&name)
             };
             !self.has(name)
-                && self.argument(name).is_some_and(|it| opens(it) || flags.contains(&name))
+                && self
+                    .argument(name)
+                    .is_some_and(|flag| opens_input(flag) || flags.contains(&name))
         };
-        let kept = Vec::from_iter(typed.flags.iter().filter(|it| is_kept(&it.name)).cloned());
+        let kept = Vec::from_iter(typed.flags.iter().filter(|flag| is_kept(&flag.name)).cloned());
         self.flags.extend(kept);
         self
     }
 
-    /// The user's consent holds only for what was typed.
+    /// Removes `--yes` and `--accept-loss`, because the user's consent holds only for the command
+    /// that was typed.
     pub fn unconfirmed(self) -> Self {
         self.without(&["--yes", "--accept-loss"])
     }
 
-    /// Puts `new` in place of the input `old`. Returns `None` if no input has that path. A key, a name or an output may be the same word.
+    /// Puts `new` in place of the input `old`. Returns `None` if no input has that path. A key or a
+    /// name that is the same word stays, and a flag only changes if no operand has changed.
     pub fn with_input(&self, old: &Path, new: &Path) -> Option<Self> {
         let is_path =
             |argument: &Arg| argument.get_value_parser().type_id() == TypeId::of::<PathBuf>();
         let positionals = Vec::from_iter(self.arguments().filter(|it| it.is_positional()));
         let mut changed = self.clone();
-        for (at, operand) in changed.operands.iter_mut().enumerate() {
+        for (index, operand) in changed.operands.iter_mut().enumerate() {
             // The last argument takes all remaining operands.
-            let argument = positionals.get(at).or(positionals.last());
-            if operand == old && (at == 0 || argument.is_some_and(|it| is_path(it))) {
+            let argument = positionals.get(index).or(positionals.last());
+            if operand == old && (index == 0 || argument.is_some_and(|it| is_path(it))) {
                 *operand = new.into();
             }
         }
         if changed != *self {
             return Some(changed);
         }
+
         let names_input = |flag: &&mut Flag| {
             flag.value.as_deref().map(Path::new) == Some(old)
                 && self.argument(&flag.name).is_some_and(is_path)
@@ -196,9 +214,11 @@ impl Request {
         Some(changed)
     }
 
-    /// The words after the name of the program. They have no password, so the command asks for it.
+    /// Returns the words after the name of the program. Passwords and tokens are left out, so the
+    /// command prompts for a password.
     pub fn words(&self) -> Vec<OsString> {
-        let is_dashed = |word: &OsStr| word != "-" && word.as_encoded_bytes().starts_with(b"-");
+        let looks_like_flag =
+            |word: &OsStr| word != "-" && word.as_encoded_bytes().starts_with(b"-");
         let mut flags: Vec<OsString> = Vec::new();
         for Flag { name, value } in &self.flags {
             match (name.as_str(), value) {
@@ -211,7 +231,7 @@ impl Request {
                     ]);
                 }
                 (_, Some(value))
-                    if is_dashed(value)
+                    if looks_like_flag(value)
                         || self.argument(name).is_some_and(Arg::is_require_equals_set) =>
                 {
                     flags.push([name.as_ref(), value.as_os_str()].join("=".as_ref()));
@@ -219,9 +239,10 @@ impl Request {
                 (_, Some(value)) => flags.extend([name.into(), value.clone()]),
             }
         }
+
         let command = Vec::from_iter(self.command.split(' ').map(OsString::from));
         let operands = Vec::from_iter(self.operands.iter().map(OsString::from));
-        if operands.iter().any(|it| is_dashed(it)) {
+        if operands.iter().any(|it| looks_like_flag(it)) {
             [command, flags, vec!["--".into()], operands].concat()
         } else if self.verb() == "save" && self.operands.len() == 1 && self.has("--endpoints") {
             // The output follows its source.
@@ -232,14 +253,15 @@ impl Request {
     }
 }
 
-/// The line for a shell.
+/// Formats the request as a command line for a shell.
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "etcdsnap {}", without_secrets(self.words()))
+        write!(f, "etcdsnap {}", quote_without_secrets(self.words()))
     }
 }
 
-fn name_of(argument: &Arg) -> Option<String> {
+/// Returns the long name of `argument`, or else its short name. An operand has neither.
+fn flag_name(argument: &Arg) -> Option<String> {
     argument
         .get_long()
         .map(|long| format!("--{long}"))
@@ -247,7 +269,7 @@ fn name_of(argument: &Arg) -> Option<String> {
 }
 
 /// Quotes `words` for a shell. Hides their secrets first, because quoting changes them.
-fn without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
+fn quote_without_secrets(words: impl IntoIterator<Item = OsString>) -> String {
     shell::line(words.into_iter().map(|word| {
         let hidden = secret::hidden(&word.to_string_lossy());
         // A path need not be UTF-8.

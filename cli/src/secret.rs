@@ -4,26 +4,28 @@ use std::{env, io, sync::OnceLock};
 
 use clap::error::{ContextKind, ErrorKind};
 
-/// The variable that replaces the prompt.
+/// The environment variable that replaces the prompt for a passphrase.
 pub const VARIABLE: &str = "ETCDSNAP_PASSPHRASE";
 
-/// Returns the passphrase of existing files. It asks only once, even for a whole shelf.
+/// Returns the passphrase of existing files. It asks only once, even for a directory of backups.
 pub fn passphrase() -> io::Result<String> {
     static GIVEN: OnceLock<String> = OnceLock::new();
-    let given = GIVEN.get().cloned().map_or_else(|| ask("Passphrase: "), Ok)?;
+    let given = GIVEN.get().cloned().map_or_else(|| read_passphrase("Passphrase: "), Ok)?;
     Ok(GIVEN.get_or_init(|| given).clone())
 }
 
-/// Returns the passphrase for a new file. It asks twice, because a typing error would lose the backup.
+/// Returns the passphrase for a new file. It asks twice, because a typing error would lose the
+/// backup.
 pub fn new_passphrase() -> io::Result<String> {
-    match (ask("New passphrase: ")?, ask("Repeat it: ")?) {
+    match (read_passphrase("New passphrase: ")?, read_passphrase("Repeat it: ")?) {
         (first, _) if first.is_empty() => Err(io::Error::other("the passphrase is empty")),
         (first, second) if first == second => Ok(first),
         _ => Err(io::Error::other("the two passphrases do not match")),
     }
 }
 
-fn ask(prompt: &str) -> io::Result<String> {
+/// Reads the passphrase from [`VARIABLE`], or else from the terminal.
+fn read_passphrase(prompt: &str) -> io::Result<String> {
     env::var(VARIABLE).or_else(|_| rpassword::prompt_password(prompt)).map_err(|_| {
         io::Error::other(format!(
             "no terminal is available for the passphrase prompt: set {VARIABLE}"
@@ -31,30 +33,34 @@ fn ask(prompt: &str) -> io::Result<String> {
     })
 }
 
-/// Returns the text for an `error` in the command line if its own text could repeat a secret.
-pub fn discreet(error: &clap::Error) -> Option<String> {
-    let is_flag = |word: &str| word.split('=').next() == Some("--passphrase");
-    let word = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-    let is_surplus = match error.kind() {
+/// Returns the text to print instead of clap's `error`, if its own text could repeat a secret.
+pub fn safe_error_text(error: &clap::Error) -> Option<String> {
+    let is_passphrase_flag = |word: &str| word.split('=').next() == Some("--passphrase");
+    let culprit = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let may_be_passphrase = match error.kind() {
         ErrorKind::UnknownArgument => {
-            !word.starts_with("--") && word != "-o" && words().any(|it| is_flag(&it))
+            !culprit.starts_with("--")
+                && culprit != "-o"
+                && process_arguments().any(|it| is_passphrase_flag(&it))
         }
-        ErrorKind::TooManyValues => is_flag(&word),
+        ErrorKind::TooManyValues => is_passphrase_flag(&culprit),
         _ => false,
     };
-    if is_surplus {
+    if may_be_passphrase {
         return Some(format!(
             "error: --passphrase takes no value: etcdsnap prompts for the passphrase or reads it from {VARIABLE}"
         ));
     }
+
     let text = error.to_string();
     (hidden(&text) != text).then(|| hidden(text.trim_end()))
 }
 
-/// Returns `text` without the age identities and the passwords of URLs that the command line contains.
+/// Returns `text` without the age identities and the passwords of URLs that the command line
+/// contains.
 pub fn hidden(text: &str) -> String {
     let mut text = text.to_owned();
-    for word in words() {
+    for word in process_arguments() {
         if let Some(identity) = identity_in(&word) {
             text = text.replace(identity, "AGE-SECRET-KEY-***");
         }
@@ -69,17 +75,18 @@ pub fn hidden(text: &str) -> String {
     text
 }
 
-/// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like `age-secret-key-1.txt`.
+/// Finds an age identity in `word`, and returns it with the rest of the word. Ignores names like
+/// `age-secret-key-1.txt`.
 fn identity_in(word: &str) -> Option<&str> {
     const START: &str = "AGE-SECRET-KEY-1";
     let capitals = word.to_ascii_uppercase();
-    let has_key = |at: &usize| {
-        let key = word.as_bytes().get(at + START.len()..).and_then(<[u8]>::first_chunk::<8>);
+    let has_key = |index: &usize| {
+        let key = word.as_bytes().get(index + START.len()..).and_then(<[u8]>::first_chunk::<8>);
         key.is_some_and(|key| key.iter().all(u8::is_ascii_alphanumeric))
     };
-    word.get(capitals.match_indices(START).map(|(at, _)| at).find(has_key)?..)
+    word.get(capitals.match_indices(START).map(|(index, _)| index).find(has_key)?..)
 }
 
-fn words() -> impl Iterator<Item = String> {
+fn process_arguments() -> impl Iterator<Item = String> {
     env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned())
 }

@@ -1,4 +1,5 @@
-//! Suggests a corrected command line: the same one with another path or an additional flag.
+//! Suggests the command to run after a command has failed. It is the same command line with another
+//! path or an additional flag, or `doctor` or `recover` for the same input.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use etcdsnap_engine::{
 use crate::hint;
 use crate::request::Request;
 
-/// An error that brings its own command.
+/// An error that carries the command to run next.
 #[derive(Debug)]
 pub struct Next {
     /// What failed.
@@ -29,10 +30,10 @@ impl std::fmt::Display for Next {
 
 impl std::error::Error for Next {}
 
-/// Returns the command to try after `error`, if there is one. It corrects a path that is one level off, stops at the intact
-/// part of a WAL, recovers the input, or comes from a [`Next`].
+/// Returns the command to try after `error`, if there is one. It corrects a path that is one level
+/// off, stops at the intact part of a WAL, recovers the input, or comes from a [`Next`].
 pub fn command(error: &anyhow::Error) -> Option<String> {
-    let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
+    let engine_error = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
     let Some(
         hint @ (Hint::GoOnTo(_)
         | Hint::PiecesTo(_)
@@ -42,10 +43,12 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         | Hint::RecoverOrSkipHashCheck
         | Hint::Recover
         | Hint::RecoverFolder),
-    ) = engine.and_then(Error::next)
+    ) = engine_error.and_then(Error::next)
     else {
-        return elsewhere(error).or_else(|| Some(error.downcast_ref::<Next>()?.command.clone()));
+        return with_nearby_path(error)
+            .or_else(|| Some(error.downcast_ref::<Next>()?.command.clone()));
     };
+
     let request = Request::of_process();
     let makes_a_copy = matches!(request.verb(), "save" | "restore");
     let next = match hint {
@@ -53,22 +56,23 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
         Hint::PiecesTo(to) => request.with("--to", to.to_string()),
         Hint::DeltasTo(to) => makes_a_copy.then(|| request.with("--to", to.to_string()))?,
         Hint::DataDirOrDbAlone => {
-            let db = engine?.path()?;
+            let db = engine_error?.path()?;
             request
                 .with_input(db, &internal::datadir::dir_with_wal_of(db)?)?
                 .without(&["--skip-hash-check"])
         }
         Hint::DoctorOrDbAlone => {
-            Request::new("doctor", [&internal::datadir::dir_with_wal_of(engine?.path()?)?])
+            Request::new("doctor", [&internal::datadir::dir_with_wal_of(engine_error?.path()?)?])
         }
-        Hint::RecoverFolder if makes_a_copy => recover(&request, request.operands.first()?),
+        Hint::RecoverFolder if makes_a_copy => recover_request(&request, request.operands.first()?),
         Hint::RecoverFolder => Request::new("doctor", &request.operands).keeping(&request, &[]),
-        _ => recover(&request, engine?.path()?),
+        _ => recover_request(&request, engine_error?.path()?),
     };
     Some(next.unconfirmed().to_string())
 }
 
-/// Returns the other command, if `error` leaves the user a choice.
+/// Returns the command that uses the db alone, if `error` leaves the user the choice between a db
+/// and its data dir.
 pub fn alternative(error: &anyhow::Error) -> Option<String> {
     let hint = error.chain().find_map(|cause| cause.downcast_ref::<Error>())?.next()?;
     matches!(hint, Hint::DataDirOrDbAlone | Hint::DoctorOrDbAlone).then(|| {
@@ -77,8 +81,8 @@ pub fn alternative(error: &anyhow::Error) -> Option<String> {
     })
 }
 
-/// The one next step after `error` has refused a damaged input: this command line with `--salvage`
-/// if the command has that flag, and otherwise `doctor`.
+/// Returns the next step if `error` refuses a damaged input: this command line with `--salvage` if
+/// the command has that flag, and otherwise `doctor`.
 pub fn after_damage(error: &anyhow::Error) -> Option<String> {
     let error = error.chain().find_map(|cause| cause.downcast_ref::<Error>())?;
     let is_damage = error.kind() == ErrorKind::Damage;
@@ -99,7 +103,7 @@ pub fn after_damage(error: &anyhow::Error) -> Option<String> {
     }
 }
 
-/// `doctor` on this command's input, if that is one local path.
+/// Returns `doctor` for this command's input, if that is one local file or directory.
 pub fn doctor_of_input() -> Option<String> {
     let request = Request::of_process();
     let has_own_advice = ["doctor", "recover", "salvage"].contains(&request.verb());
@@ -114,10 +118,11 @@ pub fn doctor_of_input() -> Option<String> {
         .then(|| Request::new("doctor", [&path]).keeping(&request, &["--wal-dir"]).to_string())
 }
 
-/// This command line with `--salvage`, if the command can take that flag and lacks it.
+/// Returns this command line with `--salvage`, if the command can use that flag and lacks it.
 pub fn with_salvage() -> Option<String> {
     let request = Request::of_process();
-    // The flag of `recover` accepts a loss, which only the user may decide. The others ignore it.
+    // The flag of `recover` accepts a loss, which only the user may decide. The other three
+    // commands ignore it.
     let has_flag = request.argument("--salvage").is_some()
         && !["recover", "info", "wal", "report"].contains(&request.verb());
     // A salvage does not stop at a raft index, and cannot help a WAL alone.
@@ -129,9 +134,11 @@ pub fn with_salvage() -> Option<String> {
     Some(request.with_switch("--salvage", true).to_string())
 }
 
-/// The `recover` for the input at `path`, with every flag of `request` that means the same there.
-fn recover(request: &Request, path: &Path) -> Request {
-    const OF_SNAPSHOTS: [&str; 8] = [
+/// Returns the `recover` for the input at `path`, with every flag of `request` that means the same
+/// there. If `request` has no destination that `recover` can use, the output is named `recovered`,
+/// or `recovered.db` with a number if that file exists.
+fn recover_request(request: &Request, path: &Path) -> Request {
+    const KEPT_FROM_ANY_COMMAND: [&str; 8] = [
         "--wal-dir",
         "--dry-run",
         "--rev",
@@ -147,24 +154,27 @@ fn recover(request: &Request, path: &Path) -> Request {
         operands: vec![shell::operand(path).into_owned().into()],
         flags: Vec::new(),
     };
+
     for mut flag in request.flags.iter().cloned() {
         match flag.name.as_str() {
             "--wal-dir" if restores => flag.name = "--new-wal-dir".to_owned(),
             "--source-wal-dir" => flag.name = "--wal-dir".to_owned(),
-            // `recover` always does so, and `compact` means another thing by a revision.
+            // `recover` always marks a bumped revision as compacted.
             "--mark-compacted" => continue,
+            // `compact` means another thing by a revision.
             "--rev" | "--at" if request.verb() == "compact" => continue,
             _ => {}
         }
-        // The hidden ones are those of a connection.
-        let is_kept = |it: &Arg| {
-            (restores || it.is_global_set() || OF_SNAPSHOTS.contains(&flag.name.as_str()))
-                && (!it.is_hide_set() || request.has("--apply"))
+        // The hidden flags are the connection flags, which `recover` only uses with `--apply`.
+        let is_kept = |arg: &Arg| {
+            (restores || arg.is_global_set() || KEPT_FROM_ANY_COMMAND.contains(&flag.name.as_str()))
+                && (!arg.is_hide_set() || request.has("--apply"))
         };
         if next.argument(&flag.name).is_some_and(is_kept) {
             next.flags.push(flag);
         }
     }
+
     let has_any = |flags: &[&str]| flags.iter().any(|flag| request.has(flag));
     if !restores {
         let numbered = (2..).map(|number| format!("recovered-{number}.db"));
@@ -179,7 +189,8 @@ fn recover(request: &Request, path: &Path) -> Request {
     }
 }
 
-/// This command line with `flags` instead of `--plan-from`. It is never a dry run, and `--rev` replaces a time.
+/// Returns this command line with one node's `flags` instead of `--plan-from`. It is never a dry
+/// run, and `--rev` replaces a time.
 pub fn current_command_with_node_flags(flags: &[(&str, &String)]) -> String {
     let mut request = Request::of_process().without(&["--plan-from", "--dry-run"]);
     if flags.iter().any(|(flag, _)| *flag == "--rev") {
@@ -188,7 +199,9 @@ pub fn current_command_with_node_flags(flags: &[(&str, &String)]) -> String {
     flags.iter().fold(request, |request, (flag, value)| request.with(flag, value)).to_string()
 }
 
-fn elsewhere(error: &anyhow::Error) -> Option<String> {
+/// Returns this command line with another input, if `error` says that the input has no db but that
+/// a path near it was probably meant.
+fn with_nearby_path(error: &anyhow::Error) -> Option<String> {
     let located = error.chain().find_map(|cause| match cause.downcast_ref::<Error>() {
         Some(error) => match error.cause() {
             Cause::Locate(error) => Some(error),
@@ -228,7 +241,7 @@ mod tests {
             ),
             ("save --data-dir d out --encrypt r", "--encrypt r --output recovered.db"),
         ] {
-            let next = recover(&Request::parse(typed.split(' ')).unwrap(), "d".as_ref());
+            let next = recover_request(&Request::parse(typed.split(' ')).unwrap(), "d".as_ref());
             assert_eq!(next.to_string(), format!("etcdsnap recover d {expected}"));
             assert_eq!(Request::parse(next.words()).unwrap(), next);
         }
@@ -241,7 +254,7 @@ mod tests {
             program.find_subcommand("restore").unwrap().get_arguments().filter_map(Arg::get_long);
         let dropped = names.filter(|name| {
             let flags = vec![Flag { name: format!("--{name}"), value: Some("given".into()) }];
-            !recover(
+            !recover_request(
                 &Request { command: "restore".to_owned(), flags, ..Request::default() },
                 "d".as_ref(),
             )

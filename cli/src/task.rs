@@ -1,4 +1,5 @@
-//! Writes the tasks that the engine recommends as commands of this program. Each keeps what the user has asked for.
+//! Translates the tasks that the engine recommends into commands of this program. A command keeps
+//! the flags that the user has typed, where they still apply.
 
 use std::path::{Path, PathBuf};
 
@@ -9,8 +10,8 @@ use etcdsnap_engine::{
 
 use crate::request::Request;
 
-/// The flags that choose a part of a state, or only look at it.
-const PARTS: [&str; 9] = [
+/// Flags that change what `recover` writes, and that `doctor` does not have.
+const RECOVER_ONLY_FLAGS: [&str; 9] = [
     "--rev",
     "--at",
     "--before",
@@ -23,11 +24,11 @@ const PARTS: [&str; 9] = [
 ];
 
 /// The flags that name what `recover` creates.
-const OUTPUTS: [&str; 4] = ["--all-members", "--data-dir", "--output", "--new-wal-dir"];
+const OUTPUT_FLAGS: [&str; 4] = ["--all-members", "--data-dir", "--output", "--new-wal-dir"];
 
 /// Returns the command for `task`, quoted for a shell. `typed` is the request that led to it.
 pub fn command(task: &Task, typed: &Request) -> String {
-    let next = request(task, typed);
+    let next = task_request(task, typed);
     match task {
         Task::ExportV2 { output, .. } => format!("{next} > {}", shell::quote(output)),
         Task::Save { output, .. } => format!("{next} {}", shell::quote(shell::operand(output))),
@@ -35,25 +36,28 @@ pub fn command(task: &Task, typed: &Request) -> String {
     }
 }
 
-fn request(task: &Task, typed: &Request) -> Request {
+/// Returns the request for `task`, with those flags of `typed` that also apply to it.
+fn task_request(task: &Task, typed: &Request) -> Request {
     let is_recovery = typed.verb() == "recover";
-    let (next, kept): (_, &[&str]) = match task {
+    let (next, kept_flags): (_, &[&str]) = match task {
         // `doctor` has no such flags, so the recovery that it prints would lack them.
-        Task::Doctor { paths, wal_dirs } if is_recovery && PARTS.iter().any(|it| typed.has(it)) => {
-            return again(typed, (paths, wal_dirs), true).with_switch("--dry-run", true);
+        Task::Doctor { paths, wal_dirs }
+            if is_recovery && RECOVER_ONLY_FLAGS.iter().any(|it| typed.has(it)) =>
+        {
+            return repeat_recovery(typed, (paths, wal_dirs), true).with_switch("--dry-run", true);
         }
         Task::Doctor { paths, wal_dirs } => (
             Request::new("doctor", paths).with_paths("--wal-dir", wal_dirs),
             &["--restored-with-bump", "--quota-backend-bytes", "--for-etcd"],
         ),
-        Task::Diff(one, other) => (Request::new("diff", [one, other]), &[]),
+        Task::Diff(first, second) => (Request::new("diff", [first, second]), &[]),
         Task::Save { input, is_file, wal_dir, way, .. } => {
             let save = match is_file {
                 true => Request::new("save", [input]),
                 false => Request::new("save", []).with_paths("--data-dir", [input]),
             };
             (
-                reading(save, way, wal_dir.as_ref()),
+                with_read_flags(save, way, wal_dir.as_ref()),
                 &[
                     "--dry-run",
                     "--rev",
@@ -72,7 +76,7 @@ fn request(task: &Task, typed: &Request) -> Request {
         Task::ExportV2 { input, wal_dir, .. } => {
             (Request::new("export-v2", [input]).with_paths("--wal-dir", wal_dir), &[])
         }
-        Task::Recover { .. } => return recovery(task, typed),
+        Task::Recover { .. } => return recovery_request(task, typed),
         Task::ListManualSteps => return typed.clone().with_switch("--verbose", true),
         Task::SaveRunning { output, .. } => return Request::new("save", [output]),
         Task::Node { action, manifest, .. } => {
@@ -88,7 +92,8 @@ fn request(task: &Task, typed: &Request) -> Request {
         }
         _ => return Request::new("help", []),
     };
-    let next = next.keeping(typed, kept);
+
+    let next = next.keeping(typed, kept_flags);
     match (task, typed.flags.iter().find(|it| it.name == "--manifest" && !is_recovery)) {
         (Task::Doctor { .. }, Some(manifest)) => {
             next.with_some("--manifest", manifest.value.as_ref())
@@ -97,8 +102,9 @@ fn request(task: &Task, typed: &Request) -> Request {
     }
 }
 
-/// The request for a [`Task::Recover`].
-fn recovery(task: &Task, typed: &Request) -> Request {
+/// Returns the request for a [`Task::Recover`]. If the user has typed `recover`, it repeats that
+/// command with the inputs of the task.
+fn recovery_request(task: &Task, typed: &Request) -> Request {
     let Task::Recover {
         paths,
         wal_dirs,
@@ -119,10 +125,11 @@ fn recovery(task: &Task, typed: &Request) -> Request {
     };
     let bump = restored_with_bump.map(|bump| bump.map_or("N".to_owned(), |bump| bump.to_string()));
     if typed.verb() == "recover" {
-        return again(typed, (paths, wal_dirs), *is_repeated)
+        return repeat_recovery(typed, (paths, wal_dirs), *is_repeated)
             .with_some("--restored-with-bump", bump)
             .with_switch("--salvage", *salvage);
     }
+
     let is_for_node = *apply || manifest.is_some();
     Request::new("recover", paths)
         .with_paths("--wal-dir", wal_dirs)
@@ -145,8 +152,9 @@ fn recovery(task: &Task, typed: &Request) -> Request {
         .keeping(typed, if snapshot.is_some() { &[] } else { &["--for-etcd"] })
 }
 
-/// The `typed` recovery of other paths. If it `has_written` its outputs, the next ones get other names.
-fn again(
+/// Returns the `typed` recovery with other inputs, and without the user's consent. If that recovery
+/// `has_written` its outputs, the new ones get the prefix `settled-`.
+fn repeat_recovery(
     typed: &Request,
     (paths, wal_dirs): (&[PathBuf], &[PathBuf]),
     has_written: bool,
@@ -154,12 +162,12 @@ fn again(
     let flags = typed.clone().unconfirmed().without(&["--wal-dir", "--write-out"]).flags;
     let mut next =
         Request { flags, ..Request::new("recover", paths) }.with_paths("--wal-dir", wal_dirs);
-    let outputs = next
-        .flags
-        .iter_mut()
-        .filter(|it| OUTPUTS.contains(&it.name.as_str()) && has_written && !typed.has("--dry-run"));
+
+    let outputs = next.flags.iter_mut().filter(|it| {
+        OUTPUT_FLAGS.contains(&it.name.as_str()) && has_written && !typed.has("--dry-run")
+    });
     for output in outputs.filter_map(|it| it.value.as_mut()).filter(|it| *it != "-") {
-        // The end of a name chooses the packing.
+        // The name gets a prefix, because its extension selects compression and encryption.
         let name = ["settled".as_ref(), Path::new(output).file_name().unwrap_or_default()]
             .join("-".as_ref());
         *output = Path::new(output).with_file_name(name).into();
@@ -167,8 +175,8 @@ fn again(
     next
 }
 
-/// Adds the flags that choose how to read the files.
-fn reading(save: Request, way: &Way, wal_dir: Option<&PathBuf>) -> Request {
+/// Adds the flags to `save` that choose which db and which WAL entries are read.
+fn with_read_flags(save: Request, way: &Way, wal_dir: Option<&PathBuf>) -> Request {
     match way {
         // The path of a db that a leader sent is passed directly.
         Way::Plain | Way::Received(_) => save.with_paths("--wal-dir", wal_dir),
