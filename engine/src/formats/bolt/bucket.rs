@@ -17,7 +17,7 @@ pub struct Bucket<'a> {
     sequence: u64,
 }
 
-/// Where a bucket's contents are.
+/// The location of a bucket's contents.
 #[derive(Clone, Copy, Debug)]
 pub enum Root<'a> {
     /// A tree of pages.
@@ -31,7 +31,7 @@ impl<'a> Bucket<'a> {
         Self { db, root: Root::Page(root), sequence }
     }
 
-    /// The bucket defined by the value of `item`.
+    /// Opens the bucket that is defined by the value of `item`.
     ///
     /// # Errors
     /// If the value is too short or its inline page is damaged.
@@ -40,29 +40,29 @@ impl<'a> Bucket<'a> {
         Ok(Self { db, root, sequence })
     }
 
-    /// The page or inline leaf that holds its contents.
+    /// Returns the root page or the inline leaf that holds the bucket's contents.
     pub fn root(&self) -> Root<'a> {
         self.root
     }
 
-    /// The database that contains it.
+    /// Returns the database that contains the bucket.
     pub fn db(&self) -> &Db<'a> {
         &self.db
     }
 
-    /// Its sequence number, which is 0 in etcd's files.
+    /// Returns the bucket's sequence number, which is 0 in etcd's files.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// The element with key `key`.
+    /// Looks up the element with key `key`, which may be a nested bucket.
     ///
     /// # Errors
     /// If a page on the path to it is damaged.
     pub fn item(&self, key: &[u8]) -> Result<Option<Item<'a>>, Error> {
         let leaf = match self.root {
             Root::Inline(leaf) => leaf,
-            Root::Page(id) => self.descend(id, key)?,
+            Root::Page(id) => self.find_leaf(id, key)?,
         };
         let index = leaf.lower_bound(key)?;
         if index >= leaf.count() {
@@ -72,7 +72,7 @@ impl<'a> Bucket<'a> {
         Ok((item.key == key).then_some(item))
     }
 
-    /// The value of `key`, or `None` if there is no such key or it is a bucket.
+    /// Returns the value of `key`, or `None` if there is no such key or it is a bucket.
     ///
     /// # Errors
     /// If a page on the path to it is damaged.
@@ -80,7 +80,7 @@ impl<'a> Bucket<'a> {
         Ok(self.item(key)?.filter(|item| !item.is_bucket()).map(|item| item.value))
     }
 
-    /// The nested bucket `name`.
+    /// Opens the nested bucket `name`, if there is one.
     ///
     /// # Errors
     /// If a page on the path to it, or the bucket's value, is damaged.
@@ -91,8 +91,9 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    /// The leaf that contains `key`, or would contain it.
-    fn descend(&self, root: PageId, key: &[u8]) -> Result<Leaf<'a>, Error> {
+    /// Returns the leaf that contains `key`, or would contain it. The limit on the depth ends
+    /// cycles.
+    fn find_leaf(&self, root: PageId, key: &[u8]) -> Result<Leaf<'a>, Error> {
         let mut id = root;
         for _ in 0..self.db.limits().max_depth {
             match self.db.node(id)? {
@@ -103,17 +104,18 @@ impl<'a> Bucket<'a> {
         Err(Error::TooDeep { page: id, limit: self.db.limits().max_depth })
     }
 
-    /// Its leaves in key order.
+    /// Iterates over the bucket's leaves in key order.
     pub fn leaves(&self) -> Leaves<'a> {
         Subtree::of(self).leaves()
     }
 
-    /// Its elements in key order, including nested buckets.
+    /// Iterates over the bucket's elements in key order, including those that define nested
+    /// buckets.
     pub fn items(&self) -> Items<'a> {
         Subtree::of(self).items()
     }
 
-    /// The last element, or `None` if the bucket is empty.
+    /// Returns the last element, or `None` if the bucket is empty.
     ///
     /// # Errors
     /// If a page on the path to it is damaged.
@@ -121,7 +123,7 @@ impl<'a> Bucket<'a> {
         Ok(self.last_items(1)?.pop())
     }
 
-    /// The last elements, at most `count`, in descending order of their keys.
+    /// Returns the last `count` elements at most, in descending order of their keys.
     ///
     /// # Errors
     /// If a page on the path to them is damaged.
@@ -129,24 +131,27 @@ impl<'a> Bucket<'a> {
         self.items_before(None, count)
     }
 
-    /// Like [`Bucket::last_items`], but only those with a lower key than `end`.
+    /// Like [`Bucket::last_items`], but only returns elements whose key is less than `end`.
     pub(crate) fn items_before(
         &self,
         end: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Item<'a>>, Error> {
         let mut items = Vec::new();
-        let mut add = |leaf: &Leaf<'a>| -> Result<bool, Error> {
-            let lower = end.map_or(Ok(leaf.count()), |end| leaf.lower_bound(end))?;
-            for index in (0..lower).rev().take(count.saturating_sub(items.len())) {
+        // Returns whether enough elements have been collected.
+        let mut collect_from = |leaf: &Leaf<'a>| -> Result<bool, Error> {
+            let end_index = end.map_or(Ok(leaf.count()), |end| leaf.lower_bound(end))?;
+            for index in (0..end_index).rev().take(count.saturating_sub(items.len())) {
                 items.push(leaf.item(index)?);
             }
             Ok(items.len() >= count)
         };
-        // From the rightmost leaf to the left. A sound tree visits each page at most once.
+
+        // Visit the leaves from right to left. An intact tree refers to each page once, so only a
+        // damaged one can exceed the budget.
         let mut pending = match &self.root {
             Root::Inline(leaf) => {
-                add(leaf)?;
+                collect_from(leaf)?;
                 return Ok(items);
             }
             Root::Page(id) => vec![*id],
@@ -160,13 +165,13 @@ impl<'a> Bucket<'a> {
                 .ok_or(Error::TooManyPages { page: id, pages })?;
             match page.node()? {
                 Node::Leaf(leaf) => {
-                    if add(&leaf)? {
+                    if collect_from(&leaf)? {
                         break;
                     }
                 }
                 Node::Branch(branch) => {
-                    let last = end.map(|end| branch.child_for(end)).transpose()?;
-                    for index in 0..last.map_or(branch.count(), |last| last + 1) {
+                    let last_child = end.map(|end| branch.child_for(end)).transpose()?;
+                    for index in 0..last_child.map_or(branch.count(), |last_child| last_child + 1) {
                         pending.push(branch.child_page(index)?);
                     }
                 }
@@ -175,42 +180,45 @@ impl<'a> Bucket<'a> {
         Ok(items)
     }
 
-    /// Splits the bucket into at least `wanted` subtrees in key order, or fewer if it has fewer leaves. They can be
-    /// read in parallel and joined in order. Damage is reported when a subtree is read.
+    /// Splits the bucket into at least `wanted` subtrees in key order, or fewer if it has fewer
+    /// leaves. They can be read in parallel and joined in order. Damage is reported when a subtree
+    /// is read.
     pub fn subtrees(&self, wanted: usize) -> Vec<Subtree<'a>> {
         let deferred = self.db.deferred_check().and_then(|check| check.split(self, wanted));
         deferred.unwrap_or_else(|| Subtree::of(self).split(wanted, &mut |_| {}))
     }
 }
 
-/// The root and the sequence number of the bucket defined by the value of `item`.
+/// Returns the root and the sequence number of the bucket defined by the value of `item`.
 ///
 /// # Errors
 /// If the value is too short or its inline page is damaged.
 pub fn root_of<'a>(item: &Item<'a>) -> Result<(Root<'a>, u64), Error> {
-    let short = Error::BucketValue { page: item.page, index: item.index, len: item.value.len() };
+    let too_short =
+        Error::BucketValue { page: item.page, index: item.index, len: item.value.len() };
     let raw = Raw::new(item.value);
     let (Some(root), Some(sequence)) =
         (raw.u64_le(layout::BUCKET_ROOT), raw.u64_le(layout::BUCKET_SEQUENCE))
     else {
-        return Err(short);
+        return Err(too_short);
     };
     if root != 0 {
         return Ok((Root::Page(PageId(root)), sequence));
     }
-    let inline = raw.tail(layout::BUCKET_HEADER).ok_or(short.clone())?;
-    let header = PageHeader::parse(Raw::new(inline)).ok_or(short)?;
-    let refused = Error::InlinePage {
+
+    let inline = raw.tail(layout::BUCKET_HEADER).ok_or(too_short.clone())?;
+    let header = PageHeader::parse(Raw::new(inline)).ok_or(too_short)?;
+    let not_inline_leaf = Error::InlinePage {
         page: item.page,
         index: item.index,
         id: header.id,
         flags: header.flags,
     };
     if header.flags != PageFlags(layout::FLAG_LEAF) || header.id != 0 {
-        return Err(refused);
+        return Err(not_inline_leaf);
     }
     match Page::new(item.page, header, inline).node()? {
         Node::Leaf(leaf) => Ok((Root::Inline(leaf), sequence)),
-        Node::Branch(_) => Err(refused),
+        Node::Branch(_) => Err(not_inline_leaf),
     }
 }

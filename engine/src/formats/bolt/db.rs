@@ -8,7 +8,7 @@ use super::{
     meta::{self, Meta, Metas},
     page::{Branch, Page, PageHeader, PageId, TxId},
     salvage::{Pages, Sizing},
-    walk::AHEAD,
+    walk::PREFETCH_DISTANCE,
 };
 use crate::base::{limits::Limits, raw::Raw, source};
 
@@ -18,7 +18,11 @@ pub struct Db<'a> {
     file: Raw<'a>,
     metas: Metas,
     limits: Limits,
+    /// The page check that the next scan completes; see
+    /// [`check_during`](super::check::check_during).
     deferred_check: Option<&'a Deferred>,
+    /// If this is the outline of a compressed snapshot, the size of the original database. An
+    /// outline has the position and length of each value instead of the value.
     original_bytes: Option<u64>,
 }
 
@@ -32,7 +36,8 @@ pub struct MissingTail {
 }
 
 impl<'a> Db<'a> {
-    /// Opens the database in `bytes`. Bytes after the high water mark, such as a snapshot's digest, are ignored.
+    /// Opens the database in `bytes`. Bytes after the high water mark, such as a snapshot's digest,
+    /// are ignored.
     ///
     /// # Errors
     /// If there is no valid meta; see [`meta::choose`].
@@ -47,9 +52,10 @@ impl<'a> Db<'a> {
         })
     }
 
-    /// Opens a file that has no valid meta, so that its pages can be examined one by one. `why` is the error of
-    /// [`from_bytes`](Self::from_bytes). The page size is the one for which most pages carry their own id. Returns
-    /// `None` if no page size stands out, or if `why` is a different error.
+    /// Opens a file that has no valid meta, so that its pages can be examined one by one. `why` is
+    /// the error of [`from_bytes`](Self::from_bytes). The page size is the one for which most pages
+    /// carry their own id. Returns `None` if no page size stands out, or if `why` is a different
+    /// error.
     ///
     /// The meta of the result is artificial, and its root is not a page of a tree.
     pub fn without_meta(bytes: &'a [u8], limits: Limits, why: &Error) -> Option<Self> {
@@ -60,6 +66,7 @@ impl<'a> Db<'a> {
         if pages.sizing() != Sizing::Voted {
             return None;
         }
+
         let active = Meta {
             slot: 0,
             page_size: u32::try_from(pages.page_size()).ok()?,
@@ -79,24 +86,27 @@ impl<'a> Db<'a> {
         })
     }
 
-    /// The database before its last commit, if both metas are valid. Its pages are free now, and may have been reused.
+    /// Returns the database as it was before its last commit, if both metas are valid. The pages
+    /// that the commit replaced are free, and may have been reused.
     pub(crate) fn before_last_commit(self) -> Option<Self> {
         let mut valid = self.metas.slots.into_iter().flatten();
         let active = valid.find(|meta| meta.slot != self.metas.active.slot)?;
         Some(Self { metas: Metas { active, ..self.metas }, deferred_check: None, ..self })
     }
 
-    /// The database as it was before a patch, which only appends pages. `active` was its meta.
+    /// Returns the database as it was before a patch, which only appends pages. `active` was its
+    /// meta.
     pub(crate) fn before_patch(self, active: Meta) -> Self {
         Self { metas: Metas { active, ..self.metas }, deferred_check: None, ..self }
     }
 
-    /// The same database, marked as standing for a larger one with this size.
+    /// Marks this database as the outline of one with `original_bytes` bytes, unless that is
+    /// `None`.
     pub(crate) fn abridged_from(self, original_bytes: Option<u64>) -> Self {
         Self { original_bytes, ..self }
     }
 
-    /// The size of the database that this one stands for, if it has shorter values than that.
+    /// Returns the size of the original database, if this one is only its outline.
     pub(crate) fn original_bytes(&self) -> Option<u64> {
         self.original_bytes
     }
@@ -106,47 +116,48 @@ impl<'a> Db<'a> {
         self.original_bytes.is_some()
     }
 
-    /// The same database, whose first scan completes `check`.
-    pub(super) fn completing(self, check: &'a Deferred) -> Self {
+    /// Returns the same database, whose first scan completes `check`.
+    pub(super) fn with_deferred_check(self, check: &'a Deferred) -> Self {
         Self { deferred_check: Some(check), ..self }
     }
 
-    /// The check that a scan of this database completes.
+    /// Returns the check that a scan of this database completes.
     pub(super) fn deferred_check(&self) -> Option<&'a Deferred> {
         self.deferred_check
     }
 
-    /// Tells the kernel to read single pages from now on. Only affects a job with one pass over a file that exceeds the cache.
+    /// Tells the kernel to read single pages from here on. This only affects a job that makes one
+    /// pass over a file that exceeds the page cache.
     pub(crate) fn before_lookups(&self) {
         self.deferred_check.inspect(|check| check.before_lookups(self));
     }
 
-    /// The meta in use.
+    /// Returns the meta in use.
     pub fn meta(&self) -> &Meta {
         &self.metas.active
     }
 
-    /// The meta in use, and the state of both meta pages.
+    /// Returns the meta in use, and the state of both meta pages.
     pub fn metas(&self) -> &Metas {
         &self.metas
     }
 
-    /// The page size in bytes.
+    /// Returns the page size in bytes.
     pub fn page_size(&self) -> u64 {
         u64::from(self.metas.active.page_size)
     }
 
-    /// The size of the database in bytes: high water mark × page size.
+    /// Returns the size of the database in bytes: high water mark × page size.
     pub fn size_bytes(&self) -> u64 {
         self.metas.active.size_bytes()
     }
 
-    /// All bytes of the file, including those after the high water mark.
+    /// Returns all bytes of the file, including those after the high water mark.
     pub fn bytes(&self) -> &'a [u8] {
         self.file.tail(0).unwrap_or_default()
     }
 
-    /// The limits for reading this database.
+    /// Returns the limits for reading this database.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -157,18 +168,19 @@ impl<'a> Db<'a> {
         (found < expected).then_some(MissingTail { expected, found })
     }
 
-    /// The number of pages below the high water mark that are in the file. Safe to use even if the mark is hostile.
+    /// Returns the number of pages below the high water mark that are in the file. It is bounded by
+    /// the size of the file, even if the mark is hostile.
     pub fn pages_in_file(&self) -> u64 {
         (self.file.len() as u64 / self.page_size()).min(self.metas.active.high_water_mark.0)
     }
 
-    /// The number of bytes of the database that are in the file. Use this for progress and budgets: it is correct even
-    /// if the high water mark is hostile.
+    /// Returns the number of bytes of the database that are in the file. Use this for progress and
+    /// budgets: it is correct even if the high water mark is hostile.
     pub fn bytes_in_file(&self) -> u64 {
         self.size_bytes().min(self.file.len() as u64)
     }
 
-    /// The header of page `id`, unchecked.
+    /// Returns the header of page `id`, without checking its fields.
     ///
     /// # Errors
     /// If the page is out of bounds or beyond the end of the file.
@@ -185,8 +197,8 @@ impl<'a> Db<'a> {
             .ok_or(Error::BeyondEnd { page: id, offset, len: self.file.len() as u64 })
     }
 
-    /// The header of meta page `id`, checked as bbolt checks it. Its type, count and overflow can differ from what a
-    /// commit writes.
+    /// Returns the header of meta page `id`, checked as bbolt checks it. Its type, count and
+    /// overflow can differ from what a commit writes.
     ///
     /// # Errors
     /// If it has another page's id or flags that are no page type, or is not in the file.
@@ -206,11 +218,11 @@ impl<'a> Db<'a> {
         }
     }
 
-    /// Page `id`, including its overflow pages.
+    /// Validates and returns page `id`, including its overflow pages.
     ///
     /// # Errors
-    /// If it is out of bounds, beyond the end of the file, has another page's id, has flags that bbolt does not know,
-    /// or extends beyond the high water mark.
+    /// If it is out of bounds, beyond the end of the file, has another page's id, has flags that
+    /// bbolt does not know, or extends beyond the high water mark.
     #[inline]
     pub fn page(&self, id: PageId) -> Result<Page<'a>, Error> {
         let header = self.header(id)?;
@@ -220,11 +232,13 @@ impl<'a> Db<'a> {
         if !header.flags.is_known() {
             return Err(Error::UnknownFlags { page: id, flags: header.flags });
         }
+
         let high_water_mark = self.metas.active.high_water_mark;
         let pages = 1 + u64::from(header.overflow);
         if pages > high_water_mark.0 - id.0 {
             return Err(Error::Overflow { page: id, overflow: header.overflow, high_water_mark });
         }
+
         let offset = id.0.saturating_mul(self.page_size());
         let len = pages.saturating_mul(self.page_size());
         let bytes = usize::try_from(offset)
@@ -235,8 +249,8 @@ impl<'a> Db<'a> {
         Ok(Page::new(id, header, bytes))
     }
 
-    /// Page `id` without any check, for showing damaged pages. Includes as many of its overflow pages as the file has.
-    /// Returns `None` if not even its header is in the file.
+    /// Returns page `id` without any check, for showing damaged pages. It includes as many of its
+    /// overflow pages as the file has. Returns `None` if not even its header is in the file.
     ///
     /// Unlike [`Db::page`], this also returns pages that were never allocated.
     pub fn page_as_it_stands(&self, id: PageId) -> Option<Page<'a>> {
@@ -248,7 +262,8 @@ impl<'a> Db<'a> {
         Some(Page::new(id, header, tail.get(..len.min(tail.len()))?))
     }
 
-    /// Asks the processor to load the start of a page that will be read soon. The page need not exist.
+    /// Asks the processor to load the start of a page that will be read soon. The page need not
+    /// exist.
     pub(crate) fn prefetch(&self, id: PageId) {
         let offset = usize::try_from(id.0.saturating_mul(self.page_size())).unwrap_or(usize::MAX);
         if let Some(bytes) = self.bytes().get(offset..) {
@@ -256,14 +271,15 @@ impl<'a> Db<'a> {
         }
     }
 
-    /// Prefetches a child that a scan reaches soon after child `index`. The processor cannot predict its address.
+    /// Prefetches a child that a scan reaches soon after child `index`. The processor cannot
+    /// predict its address.
     pub(super) fn prefetch_after(&self, branch: &Branch<'_>, index: usize) {
-        if let Ok(soon) = branch.child_page(index.saturating_add(AHEAD)) {
-            self.prefetch(soon);
+        if let Ok(upcoming) = branch.child_page(index.saturating_add(PREFETCH_DISTANCE)) {
+            self.prefetch(upcoming);
         }
     }
 
-    /// A page of a tree, never a meta.
+    /// Returns page `id` as a branch or a leaf.
     ///
     /// # Errors
     /// Those of [`Db::page`] and [`Page::node`].
@@ -271,12 +287,12 @@ impl<'a> Db<'a> {
         self.page(id)?.node()
     }
 
-    /// The root bucket, which contains the top-level buckets.
+    /// Returns the root bucket, which contains the top-level buckets.
     pub fn root(&self) -> Bucket<'a> {
         Bucket::at_page(*self, self.metas.active.root, self.metas.active.sequence)
     }
 
-    /// The file offset of `slice`, which must be a part of this database.
+    /// Returns the file offset of `slice`, which must be a part of this database.
     pub fn offset_of(&self, slice: &[u8]) -> Option<u64> {
         let base = self.bytes().as_ptr().addr();
         let offset = slice.as_ptr().addr().checked_sub(base)?;

@@ -9,7 +9,7 @@ use crate::{
     base::progress::Interrupted,
 };
 
-/// Why a bbolt file, or part of it, could not be read.
+/// The reason why a bbolt file, or part of it, could not be read.
 ///
 /// Page numbers are positions in the file. Lengths and offsets are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,12 +48,12 @@ pub enum Error {
     /// A valid meta has a page size that bbolt does not use.
     #[error("meta {slot}: invalid page size {found}, expected a power of two from 512 to 16777216")]
     PageSize {
-        /// Which meta page.
+        /// The meta page, 0 or 1.
         slot: u8,
         /// The page size it names.
         found: u32,
     },
-    /// A reference to a page at or above the high water mark, or to a meta page.
+    /// A reference leads to a page at or above the high water mark.
     #[error("page {page}: out of bounds: high water mark is {high_water_mark}")]
     OutOfBounds {
         /// The page referred to.
@@ -153,7 +153,8 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
-    /// A traversal visited more pages than the file has, so some pages are referenced several times.
+    /// A traversal visited more pages than the file has, so some pages are referenced several
+    /// times.
     #[error(
         "page {page}: the tree references more pages than exist ({pages}), so some references are duplicates"
     )]
@@ -180,7 +181,7 @@ pub enum Error {
         page: PageId,
         /// The element.
         index: usize,
-        /// Bytes of the value.
+        /// Length of the value.
         len: usize,
     },
     /// The page in an inline bucket is not an inline leaf.
@@ -208,7 +209,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The message as `bbolt check` prints it, because scripts parse that.
+    /// Returns the message as `bbolt check` prints it, because scripts parse that.
     pub(crate) fn bbolt_message(&self) -> String {
         match self {
             Error::PageIdDiffers { page, found } => format!(
@@ -221,7 +222,7 @@ impl Error {
         }
     }
 
-    /// The place in the file.
+    /// Returns the place in the file that the error is about.
     pub fn place(&self) -> Place {
         match self {
             Error::TooSmall { .. } | Error::NotBolt { .. } | Error::BothMetas { .. } => Place::File,
@@ -247,7 +248,7 @@ impl Error {
         }
     }
 
-    /// The kind of finding for this error.
+    /// Returns the kind of finding for this error.
     pub fn code(&self) -> Code {
         match self {
             Error::TooSmall { .. } => Code::TooSmall,
@@ -270,13 +271,14 @@ impl Error {
         }
     }
 
-    /// Whether this is a damaged bbolt file, as opposed to another kind of file or one that this machine cannot read.
+    /// Whether this is a damaged bbolt file, as opposed to another kind of file or one that this
+    /// machine cannot read.
     pub fn is_damage(&self) -> bool {
         !matches!(self, Error::TooSmall { .. } | Error::NotBolt { .. } | Error::BigEndian { .. })
     }
 }
 
-/// Why reading a bbolt file stopped early.
+/// The reason why reading a bbolt file stopped early.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {

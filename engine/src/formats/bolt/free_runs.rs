@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{Bucket, Db, PageId, bucket::Root, page::Node, page_set::PageSet};
+use super::{Bucket, Db, PageId, bucket::Root, layout, page::Node, page_set::PageSet};
 
 /// Returns the runs of at least `min_pages` free pages in order, or `None` if a page is damaged.
 pub(crate) fn predict_free_runs(db: &Db<'_>, min_pages: u64) -> Option<Vec<Range<u64>>> {
@@ -25,7 +25,7 @@ pub(crate) fn predict_free_runs(db: &Db<'_>, min_pages: u64) -> Option<Vec<Range
     let mut runs = Vec::new();
     for gap in first_pages.gaps().filter(|gap| gap.end - gap.start >= min_pages) {
         let overflow = match gap.start {
-            ..=2 => 0,
+            ..=layout::META_PAGES => 0,
             start => db.header(PageId(start - 1)).ok()?.overflow,
         };
         let start = gap.start + u64::from(overflow);
@@ -50,6 +50,8 @@ fn insert_tree(db: &Db<'_>, root: PageId, first_pages: &PageSet) -> Option<()> {
     insert_subtree(db, root, height, first_pages)
 }
 
+/// Inserts `page` and the `height` levels below it, without reading the leaves. Returns `None` if a
+/// page is damaged or is referenced twice.
 fn insert_subtree(db: &Db<'_>, page: PageId, height: usize, first_pages: &PageSet) -> Option<()> {
     if !first_pages.insert(page) {
         return None;

@@ -11,17 +11,17 @@ use crate::base::raw::Raw;
 /// The stored freelist of a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Freelist {
-    /// Its page.
+    /// The page that stores the list.
     pub page: PageId,
-    /// How many overflow pages it has.
+    /// The number of overflow pages that follow that page.
     pub overflow: u32,
     /// The ids as stored: free and pending pages. bbolt writes them in ascending order.
     pub ids: Vec<PageId>,
 }
 
 impl Freelist {
-    /// Reads the freelist of `db`. Returns `None` if the file does not store one, which is the case for every file that
-    /// etcd writes on Linux.
+    /// Reads the freelist of `db`. Returns `None` if the file does not store one, which is the case
+    /// for every file that etcd writes on Linux.
     ///
     /// Reading a database never needs the freelist: all pages that the trees do not reach are free.
     ///
@@ -50,7 +50,8 @@ impl Freelist {
         Ok(Freelist { page: id, overflow: page.header.overflow, ids })
     }
 
-    /// The number of ids, and the offset of the first one.
+    /// Returns the number of ids, and the offset of the first one. A number that is too large for
+    /// the page header is stored before the ids.
     fn count(page: &Page<'_>) -> Option<(u64, usize)> {
         if page.header.count == layout::FREELIST_COUNT_IN_BODY {
             let count = Raw::new(page.bytes()).u64_le(layout::PAGE_HEADER)?;
@@ -60,6 +61,7 @@ impl Freelist {
         }
     }
 
+    /// Returns the ids on `page`, or `None` if the page is too short for them.
     fn ids(page: &Page<'_>) -> Option<Vec<PageId>> {
         let (count, start) = Self::count(page)?;
         let len = usize::try_from(count).ok()?.checked_mul(layout::FREELIST_ENTRY)?;

@@ -1,12 +1,16 @@
-//! Offsets, sizes, flags and magic numbers of a bbolt file. Readers, writers, checks and tests all use these.
+//! Offsets, sizes, flags and magic numbers of a bbolt file. Readers, writers, checks and tests all
+//! use these.
 //!
 //! `engine/docs/bbolt-file.md` has diagrams. All integers are little-endian.
 
-/// The page sizes that can be read, in bytes. bbolt accepts any page size in its options, and probes for sizes up to 16
-/// MiB.
+/// The page sizes that can be read, in bytes. bbolt accepts any page size in its options, and
+/// probes for sizes up to 16 MiB.
 pub const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=16 << 20;
 /// The page sizes that can be written, in bytes: those of operating systems, which etcd uses.
 pub const WRITTEN_PAGE_SIZES: std::ops::RangeInclusive<u32> = 1024..=65536;
+
+/// The number of meta pages. They come first, so this is also the lowest id of any other page.
+pub(super) const META_PAGES: u64 = 2;
 
 /// Length of a page header in bytes: id u64, flags u16, count u16, overflow u32.
 pub const PAGE_HEADER: usize = 16;
@@ -54,7 +58,8 @@ pub const MAX_KEY: usize = 32768;
 /// Maximum length of a value that bbolt writes, in bytes.
 pub const MAX_VALUE: usize = (1 << 31) - 2;
 
-/// Length of a bucket header in bytes: root page id u64, sequence u64. If the root is 0, an inline page follows.
+/// Length of a bucket header in bytes: root page id u64, sequence u64. If the root is 0, an inline
+/// page follows.
 pub const BUCKET_HEADER: usize = 16;
 /// Bucket header: root page id, u64.
 pub const BUCKET_ROOT: usize = 0;
@@ -98,11 +103,12 @@ pub const VERSION: u32 = 2;
 /// Freelist page id that means "not stored".
 pub const NO_FREELIST: u64 = u64::MAX;
 
-/// The 64-bit FNV-1a hash of `bytes`, which is the checksum of a meta.
+/// Returns the 64-bit FNV-1a hash of `bytes`, which is the checksum of a meta.
 pub fn fnv1a64(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x0100_0000_01b3;
+
+    bytes.iter().fold(OFFSET_BASIS, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
 #[cfg(test)]

@@ -9,6 +9,13 @@ use super::{
 };
 use crate::base::raw::Raw;
 
+/// The smallest page size that bbolt tries when it searches for meta 1, in bytes.
+const MIN_PROBED_PAGE_SIZE: u64 = 1024;
+/// bbolt doubles the page size this many times in that search, up to 16 MiB.
+const PROBE_DOUBLINGS: u32 = 14;
+/// The page size of most machines, in bytes.
+const USUAL_PAGE_SIZE: u64 = 4096;
+
 /// The stored fields of a meta page, not yet validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RawMeta {
@@ -34,31 +41,31 @@ pub struct RawMeta {
     pub computed: u64,
 }
 
-/// Why a meta page is invalid. The checks run in this order, as in bbolt.
+/// The reason why a meta page is invalid. The checks run in this order, as in bbolt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetaError {
     /// The file ends before the meta does.
     #[error("missing because the file is too short")]
     Missing,
-    /// bbolt's "invalid database".
+    /// The magic number is wrong. bbolt calls this "invalid database".
     #[error("invalid database (magic {magic:#010x}, expected 0xed0cdaed)")]
     Invalid {
         /// The number in place of the magic.
         magic: u32,
     },
-    /// bbolt's "version mismatch".
+    /// The format version is unknown. bbolt calls this "version mismatch".
     #[error("version mismatch (version {version}, expected 2)")]
     Version {
         /// The version found.
         version: u32,
     },
-    /// bbolt's "checksum error".
+    /// The checksum does not match the fields. bbolt calls this "checksum error".
     #[error("checksum error (stored {stored:#018x}, computed {computed:#018x})")]
     Checksum {
-        /// As stored.
+        /// The stored checksum.
         stored: u64,
-        /// As computed.
+        /// The checksum computed from the stored fields.
         computed: u64,
     },
 }
@@ -66,7 +73,7 @@ pub enum MetaError {
 /// A validated meta. Its page ids may be followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// Which of the two meta pages, 0 or 1.
+    /// The meta page that it was read from, 0 or 1.
     pub slot: u8,
     /// Page size in bytes, a power of two from 512 B to 16 MiB.
     pub page_size: u32,
@@ -83,7 +90,8 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// The size of the database in bytes, which etcd reports as its total size: high water mark × page size.
+    /// Returns the size of the database in bytes, which etcd reports as its total size: high water
+    /// mark × page size.
     pub fn size_bytes(&self) -> u64 {
         self.high_water_mark.0.saturating_mul(u64::from(self.page_size))
     }
@@ -150,6 +158,7 @@ impl RawMeta {
         })
     }
 
+    /// Checks the magic number, the version and the checksum, in the same order as bbolt.
     fn validate(&self, slot: u8) -> Result<Meta, MetaError> {
         if self.magic != layout::MAGIC {
             return Err(MetaError::Invalid { magic: self.magic });
@@ -171,32 +180,36 @@ impl RawMeta {
         })
     }
 
-    /// Whether this page was probably a meta once: the magic is right, or the version and checksum are.
+    /// Whether this page was probably a meta once: the magic is right, or the version and checksum
+    /// are.
     fn resembles_meta(&self) -> bool {
         self.magic == layout::MAGIC
             || (self.version == layout::VERSION && self.checksum == self.computed)
     }
 }
 
+/// Parses and validates the meta on the page at `offset`.
 fn read_slot(file: Raw<'_>, slot: u8, offset: u64) -> Result<Meta, MetaError> {
     RawMeta::parse(file, offset).ok_or(MetaError::Missing)?.validate(slot)
 }
 
-/// Determines the page size as bbolt does: from meta 0, or else by trying every possible position of meta 1. Returns
-/// `None` if neither is valid.
+/// Determines the page size as bbolt does: from meta 0, or else by trying every possible position
+/// of meta 1. Returns the slot of the meta and its page size, or `None` if neither meta is valid.
 fn detect_page_size(file: Raw<'_>) -> Option<(u8, u32)> {
     if let Ok(meta) = read_slot(file, 0, 0) {
         return Some((0, meta.page_size));
     }
+
     let len = u64::try_from(file.len()).ok()?;
-    (0..=14)
-        .map(|shift| 1024_u64 << shift)
-        .take_while(|position| *position < len.saturating_sub(1024))
+    (0..=PROBE_DOUBLINGS)
+        .map(|shift| MIN_PROBED_PAGE_SIZE << shift)
+        .take_while(|position| *position < len.saturating_sub(MIN_PROBED_PAGE_SIZE))
         .find_map(|position| read_slot(file, 1, position).ok())
         .map(|meta| (1, meta.page_size))
 }
 
-/// Chooses the meta in use: the valid one with the higher transaction id, or meta 0 if both ids are equal.
+/// Chooses the meta in use: the valid one with the higher transaction id, or meta 0 if both ids are
+/// equal.
 ///
 /// No other code makes this decision. Source: bbolt `db.go` (`getPageSize`, `meta`).
 ///
@@ -204,32 +217,34 @@ fn detect_page_size(file: Raw<'_>) -> Option<(u8, u32)> {
 /// If the file is too small, no meta is valid, or the page size is not one that bbolt uses.
 pub fn choose(file: Raw<'_>) -> Result<Metas, Error> {
     let len = file.len() as u64;
-    let swapped = layout::MAGIC.swap_bytes();
+    let swapped_magic = layout::MAGIC.swap_bytes();
     if let Some(found) = RawMeta::parse(file, 0)
-        && found.magic == swapped
+        && found.magic == swapped_magic
     {
         return Err(Error::BigEndian { offset: layout::META as u64 });
     }
+
     let Some((slot, page_size)) = detect_page_size(file) else {
-        return Err(without_meta(file));
+        return Err(no_meta_error(file));
     };
     if !page_size.is_power_of_two() || !layout::PAGE_SIZES.contains(&page_size) {
         return Err(Error::PageSize { slot, found: page_size });
     }
-    if len < 2 * u64::from(page_size) {
+    if len < layout::META_PAGES * u64::from(page_size) {
         return Err(Error::TooSmall { len });
     }
+
     let slots = [read_slot(file, 0, 0), read_slot(file, 1, u64::from(page_size))];
     let active = match slots {
-        [Ok(zero), Ok(one)] => {
-            if one.txid > zero.txid {
-                one
+        [Ok(meta0), Ok(meta1)] => {
+            if meta1.txid > meta0.txid {
+                meta1
             } else {
-                zero
+                meta0
             }
         }
-        [Ok(zero), Err(_)] => zero,
-        [Err(_), Ok(one)] => one,
+        [Ok(meta0), Err(_)] => meta0,
+        [Err(_), Ok(meta1)] => meta1,
         [Err(meta0), Err(meta1)] => return Err(Error::BothMetas { meta0, meta1 }),
     };
     if active.page_size != page_size {
@@ -238,34 +253,36 @@ pub fn choose(file: Raw<'_>) -> Result<Metas, Error> {
     Ok(Metas { active, slots })
 }
 
-/// The error for a file without a valid meta. It is damage if something still looks like a meta.
-fn without_meta(file: Raw<'_>) -> Error {
+/// Returns the error for a file without a valid meta. The file counts as a damaged database if a
+/// page still resembles a meta. Otherwise, the error describes meta 1 at its usual position.
+fn no_meta_error(file: Raw<'_>) -> Error {
     let len = file.len() as u64;
     let meta0 = read_slot(file, 0, 0).err().unwrap_or(MetaError::Missing);
-    let mut resembles = RawMeta::parse(file, 0).is_some_and(|meta| meta.resembles_meta());
+    let mut was_database = RawMeta::parse(file, 0).is_some_and(|meta| meta.resembles_meta());
     let mut meta1 = MetaError::Missing;
-    for position in layout_positions() {
+    for position in meta1_offsets() {
         let Some(raw) = RawMeta::parse(file, position) else { break };
         if raw.resembles_meta() {
-            resembles = true;
+            was_database = true;
             meta1 = raw.validate(1).err().unwrap_or(MetaError::Missing);
             break;
         }
-        if position == 4096 {
+        if position == USUAL_PAGE_SIZE {
             meta1 = raw.validate(1).err().unwrap_or(MetaError::Missing);
         }
     }
-    if resembles {
+
+    if was_database {
         Error::BothMetas { meta0, meta1 }
-    } else if len < 2 * u64::from(*layout::PAGE_SIZES.start()) {
+    } else if len < layout::META_PAGES * u64::from(*layout::PAGE_SIZES.start()) {
         Error::TooSmall { len }
     } else {
         Error::NotBolt { meta0, meta1 }
     }
 }
 
-/// Every possible position of meta 1, one for each page size.
-fn layout_positions() -> impl Iterator<Item = u64> {
+/// Returns every possible offset of meta 1: one for each page size from 512 bytes to 16 MiB.
+fn meta1_offsets() -> impl Iterator<Item = u64> {
     (9..=24).map(|shift| 1_u64 << shift)
 }
 

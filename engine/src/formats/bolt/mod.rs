@@ -1,13 +1,15 @@
 //! Reads, checks and writes the bbolt file format. This module knows nothing about etcd.
 //!
-//! A file is an array of pages of equal size. The first two are metas, and [`meta::choose`] chooses one of them. The
-//! meta refers to the root bucket, which contains all other buckets. Start at [`Db`]: it opens a file and returns
-//! checked pages and the root [`Bucket`]. [`Bucket::items`] iterates in key order, and [`Bucket::subtrees`] splits a
-//! bucket for parallel work. [`check`] checks the whole file and reports every finding in bbolt's words.
+//! A file is an array of pages of equal size. The first two are metas, and [`meta::choose`] chooses
+//! one of them. The meta refers to the root bucket, which contains all other buckets. Start at
+//! [`Db`]: it opens a file and returns checked pages and the root [`Bucket`]. [`Bucket::items`]
+//! iterates in key order, and [`Bucket::subtrees`] splits a bucket for parallel work. [`check`]
+//! checks the whole file and reports every finding in bbolt's words.
 //!
-//! Validation happens in steps. Opening the file validates the meta. Reading a page validates its id, type and length.
-//! Reading an element validates its bounds. Only [`check`] verifies the order of keys, that each page is referenced
-//! once, and the freelist. Nothing here can panic, loop forever, or allocate more than the size of the file.
+//! Validation happens in steps. Opening the file validates the meta. Reading a page validates its
+//! id, type and length. Reading an element validates its bounds. Only [`check`] verifies the order
+//! of keys, that each page is referenced once, and the freelist. Nothing here can panic, loop
+//! forever, or allocate more than the size of the file.
 
 pub mod bucket;
 pub mod check;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{error::Error, layout};
 use crate::base::{raw::Raw, source};
 
-/// Number of a page. Its offset in the file is `id × page size`.
+/// The number of a page. Its offset in the file is `id × page size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct PageId(pub u64);
 
@@ -17,7 +17,7 @@ impl fmt::Display for PageId {
     }
 }
 
-/// Id of a bbolt transaction.
+/// The id of a bbolt transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct TxId(pub u64);
 
@@ -27,7 +27,8 @@ impl fmt::Display for TxId {
     }
 }
 
-/// Flags of a page header. bbolt knows four values; all others are kept so that they can be shown.
+/// The flags of a page header. bbolt knows four values; all others are kept so that they can be
+/// shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct PageFlags(pub u16);
 
@@ -81,9 +82,9 @@ impl PageHeader {
 /// A page with a validated header: its id matches its position, and all of it is in the file.
 #[derive(Clone, Copy, Debug)]
 pub struct Page<'a> {
-    /// Its number. For an inline page, that of the page that contains it.
+    /// The id of the page. For an inline page, the id of the page that contains it.
     pub id: PageId,
-    /// Its header.
+    /// The parsed header.
     pub header: PageHeader,
     bytes: &'a [u8],
 }
@@ -91,21 +92,22 @@ pub struct Page<'a> {
 /// A page of a tree.
 #[derive(Clone, Copy, Debug)]
 pub enum Node<'a> {
-    /// Refers to other pages.
+    /// A branch page, which refers to other pages.
     Branch(Branch<'a>),
-    /// Holds keys and values.
+    /// A leaf page, which holds keys and values.
     Leaf(Leaf<'a>),
 }
 
 impl Node<'_> {
-    /// If the count is too low and nothing else is wrong: the first element, which now seems misplaced, and the number
-    /// of elements that are no longer counted.
+    /// Detects a page whose only fault is that the count in its header is too low. Returns the
+    /// first element, which seems misplaced as a result, and the number of elements that are not
+    /// counted.
     pub(super) fn removed_elements(&self) -> Option<(Unpacked, u64)> {
         let (elements, kind) = match self {
             Node::Branch(branch) => (branch.elements, Kind::Branch),
             Node::Leaf(leaf) => (leaf.elements, Kind::Leaf),
         };
-        elements.unpacked(kind).zip(elements.removed(kind))
+        elements.first_unpacked(kind).zip(elements.removed_count(kind))
     }
 }
 
@@ -114,7 +116,8 @@ impl<'a> Page<'a> {
         Self { id, header, bytes }
     }
 
-    /// Wraps page `id`. `bytes` must contain the whole page with its overflow pages; they need not come from a file.
+    /// Wraps page `id`. `bytes` must contain the whole page with its overflow pages; they need not
+    /// come from a file.
     ///
     /// # Errors
     /// If the header has another page's id or flags that bbolt does not know.
@@ -130,13 +133,13 @@ impl<'a> Page<'a> {
         Ok(page)
     }
 
-    /// Wraps `bytes` as page `id` without any check other than that there is a header. Used for pages that no tree
-    /// reaches.
+    /// Wraps `bytes` as page `id`, and only checks that there is room for a header. Use it for
+    /// pages that no tree reaches.
     pub fn claimed(id: PageId, bytes: &'a [u8]) -> Option<Self> {
         Some(Self { id, header: PageHeader::parse(Raw::new(bytes))?, bytes })
     }
 
-    /// The number of physical pages, including overflow pages.
+    /// Returns the number of physical pages, including overflow pages.
     pub fn physical(&self) -> u64 {
         1 + u64::from(self.header.overflow)
     }
@@ -146,14 +149,15 @@ impl<'a> Page<'a> {
         self.bytes
     }
 
-    /// The page as a node of a tree.
+    /// Interprets the page as a node of a tree.
     ///
     /// # Errors
-    /// If it is neither a branch nor a leaf, is a branch without elements, or is too short for its elements.
+    /// If it is neither a branch nor a leaf, is a branch without elements, or is too short for its
+    /// elements.
     pub fn node(&self) -> Result<Node<'a>, Error> {
         match self.header.flags.0 {
             layout::FLAG_BRANCH => {
-                Ok(Node::Branch(Branch { elements: self.elements()? }.not_empty()?))
+                Ok(Node::Branch(Branch { elements: self.elements()? }.require_children()?))
             }
             layout::FLAG_LEAF => Ok(Node::Leaf(Leaf { elements: self.elements()? })),
             _ => Err(Error::WrongKind {
@@ -164,17 +168,18 @@ impl<'a> Page<'a> {
         }
     }
 
+    /// Returns the element table, after checking that it fits on the page.
     fn elements(&self) -> Result<Elements<'a>, Error> {
         let count = usize::from(self.header.count);
-        let data = layout::PAGE_HEADER + count * layout::ELEMENT;
-        if data > self.bytes.len() || count > layout::MAX_COUNT {
+        let table_end = layout::PAGE_HEADER + count * layout::ELEMENT;
+        if table_end > self.bytes.len() || count > layout::MAX_COUNT {
             return Err(Error::Elements {
                 page: self.id,
                 count: count as u64,
                 len: self.bytes.len(),
             });
         }
-        Ok(Elements { page: self.id, count, data, raw: Raw::new(self.bytes) })
+        Ok(Elements { page: self.id, count, table_end, raw: Raw::new(self.bytes) })
     }
 }
 
@@ -183,7 +188,8 @@ impl<'a> Page<'a> {
 struct Elements<'a> {
     page: PageId,
     count: usize,
-    data: usize,
+    /// The offset at which the table ends, and the keys and values begin.
+    table_end: usize,
     raw: Raw<'a>,
 }
 
@@ -192,10 +198,11 @@ impl<'a> Elements<'a> {
         layout::PAGE_HEADER + index * layout::ELEMENT
     }
 
-    /// The `size` bytes at position `pos` relative to element `index`. They must be after the element table.
+    /// Returns the `size` bytes at position `pos` relative to element `index`. They must lie after
+    /// the element table and within the page.
     fn data(&self, index: usize, pos: u32, size: u64) -> Result<&'a [u8], Error> {
         let start = self.offset(index) as u64 + u64::from(pos);
-        let slice = (start >= self.data as u64)
+        let slice = (start >= self.table_end as u64)
             .then(|| self.raw.slice(usize::try_from(start).ok()?, usize::try_from(size).ok()?))
             .flatten();
         slice.ok_or(Error::ElementBounds {
@@ -203,43 +210,48 @@ impl<'a> Elements<'a> {
             index,
             start,
             size,
-            data: self.data,
+            data: self.table_end,
             len: self.raw.len(),
         })
     }
 
-    /// Offset of the element's data from the start of the page, and its length.
+    /// Returns the offset of the element's data from the start of the page, and its length. Neither
+    /// is checked against the bounds of the page.
     fn span(&self, index: usize, kind: Kind) -> Option<(u64, u64)> {
-        let at = self.offset(index);
-        let read = |field| self.raw.u32_le(at + field).map(u64::from);
+        let offset = self.offset(index);
+        let read = |field| self.raw.u32_le(offset + field).map(u64::from);
         let (pos, size) = match kind {
             Kind::Branch => (read(layout::BRANCH_POS)?, read(layout::BRANCH_KSIZE)?),
             Kind::Leaf => {
                 (read(layout::LEAF_POS)?, read(layout::LEAF_KSIZE)? + read(layout::LEAF_VSIZE)?)
             }
         };
-        Some((at as u64 + pos, size))
+        Some((offset as u64 + pos, size))
     }
 
-    /// The first element whose data does not follow that of the previous element directly. The data of the first
-    /// element must follow the element table. Source: bbolt `node.write`, the same in every version.
-    fn unpacked(&self, kind: Kind) -> Option<Unpacked> {
-        self.unpacked_from(self.data as u64, kind)
+    /// Returns the first element whose data does not directly follow that of the previous element.
+    /// The data of the first element must follow the element table. Source: bbolt `node.write`, the
+    /// same in every version.
+    fn first_unpacked(&self, kind: Kind) -> Option<Unpacked> {
+        self.first_unpacked_from(self.table_end as u64, kind)
     }
 
-    /// How many elements the table has lost at its end, if the page is regular apart from that. Source: bbolt
+    /// Returns how many elements the table has lost at its end, if the page has no other fault.
+    /// Their entries remain as a gap between the table and the first key. Source: bbolt
     /// `surgeon.ClearPageElements`, which only lowers the count.
-    fn removed(&self, kind: Kind) -> Option<u64> {
+    fn removed_count(&self, kind: Kind) -> Option<u64> {
         let (last_start, last_size) = self.span(self.count.checked_sub(1)?, kind)?;
-        let (start, _) = self.span(0, kind)?;
-        let unused = start.checked_sub(self.data as u64)?;
-        let is_regular = unused.is_multiple_of(layout::ELEMENT as u64)
-            && self.unpacked_from(start, kind).is_none()
+        let (first_start, _) = self.span(0, kind)?;
+        let gap = first_start.checked_sub(self.table_end as u64)?;
+        let is_regular = gap.is_multiple_of(layout::ELEMENT as u64)
+            && self.first_unpacked_from(first_start, kind).is_none()
             && last_start + last_size <= self.raw.len() as u64;
-        (unused > 0 && is_regular).then_some(unused / layout::ELEMENT as u64)
+        (gap > 0 && is_regular).then_some(gap / layout::ELEMENT as u64)
     }
 
-    fn unpacked_from(&self, mut expected: u64, kind: Kind) -> Option<Unpacked> {
+    /// Like [`Self::first_unpacked`], but expects the data of the first element at offset
+    /// `expected`.
+    fn first_unpacked_from(&self, mut expected: u64, kind: Kind) -> Option<Unpacked> {
         for index in 0..self.count {
             let (start, size) = self.span(index, kind)?;
             if start != expected {
@@ -250,30 +262,35 @@ impl<'a> Elements<'a> {
         None
     }
 
-    /// How many elements, from the first on, fit on the page together. If it is less than their number, some elements
-    /// overlap.
+    /// Returns how many elements, from the first on, fit on the page together. If that is not all
+    /// of them, some elements overlap or lie outside the page.
     fn disjoint(&self, kind: Kind) -> usize {
-        let mut left = self.raw.len().saturating_sub(self.data) as u64;
+        let mut free_bytes = self.raw.len().saturating_sub(self.table_end) as u64;
         (0..self.count)
             .find(|&index| {
-                let rest = self.span(index, kind).and_then(|(_, size)| left.checked_sub(size));
-                rest.map(|rest| left = rest).is_none()
+                let remaining =
+                    self.span(index, kind).and_then(|(_, size)| free_bytes.checked_sub(size));
+                remaining.map(|remaining| free_bytes = remaining).is_none()
             })
             .unwrap_or(self.count)
     }
 
-    fn missing(&self) -> Error {
+    /// Returns the error for an entry of the table that lies beyond the end of the page.
+    fn bounds_error(&self) -> Error {
         Error::Elements { page: self.page, count: self.count as u64, len: self.raw.len() }
     }
 }
 
+/// The type of a tree page, which determines the layout of its elements.
 #[derive(Clone, Copy)]
 enum Kind {
     Branch,
     Leaf,
 }
 
-/// An element whose data is not where bbolt puts it. It may overlap other elements.
+/// An element whose data is not where bbolt puts it, so it may overlap other elements. bbolt
+/// *packs* a page: it writes the keys and values in order and without gaps, directly after the
+/// element table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unpacked {
     /// The page, or for an inline bucket the page that contains it.
@@ -325,37 +342,39 @@ impl Item<'_> {
 }
 
 impl<'a> Leaf<'a> {
-    /// The page, or for an inline bucket the page that contains it.
+    /// Returns the id of the page. For an inline bucket, this is the page that contains it.
     pub fn page(&self) -> PageId {
         self.elements.page
     }
 
-    /// Number of elements.
+    /// Returns the number of elements.
     pub fn count(&self) -> usize {
         self.elements.count
     }
 
-    /// Whether it counts no element, but has the remains of one. bbolt writes an empty page with
-    /// nothing but zeros after its header.
+    /// Whether the header counts no element, although the remains of one follow it. bbolt writes an
+    /// empty page with nothing but zeros after its header.
     pub(crate) fn was_emptied(&self) -> bool {
         let first_element = || self.elements.raw.slice(layout::PAGE_HEADER, layout::ELEMENT);
-        self.count() == 0 && first_element().is_some_and(|bytes| bytes.iter().any(|it| *it != 0))
+        self.count() == 0
+            && first_element().is_some_and(|bytes| bytes.iter().any(|byte| *byte != 0))
     }
 
-    /// Length of the page with its overflow pages in bytes. For an inline bucket, the length of its inline page.
+    /// Returns the length of the page with its overflow pages, in bytes. For an inline bucket, this
+    /// is the length of its inline page.
     pub fn len_bytes(&self) -> u64 {
         self.elements.raw.len() as u64
     }
 
-    /// Element `index`.
+    /// Returns element `index`.
     ///
     /// # Errors
     /// If its key or value lies outside the page.
     #[inline]
     pub fn item(&self, index: usize) -> Result<Item<'a>, Error> {
-        let at = self.elements.offset(index);
+        let offset = self.elements.offset(index);
         let raw = self.elements.raw;
-        let read = |field| raw.u32_le(at + field).ok_or_else(|| self.elements.missing());
+        let read = |field| raw.u32_le(offset + field).ok_or_else(|| self.elements.bounds_error());
         let (flags, pos) = (read(layout::LEAF_FLAGS)?, read(layout::LEAF_POS)?);
         let (ksize, vsize) = (read(layout::LEAF_KSIZE)?, read(layout::LEAF_VSIZE)?);
         let size = u64::from(ksize) + u64::from(vsize);
@@ -364,11 +383,12 @@ impl<'a> Leaf<'a> {
         Ok(Item { page: self.elements.page, index, flags, key, value })
     }
 
-    /// Asks the processor to load the start of the first elements before they are read one by one. It cannot predict
-    /// the positions of long records.
+    /// Asks the processor to load the start of the first elements before they are read one by one.
+    /// It cannot predict the positions of long records.
     pub(crate) fn prefetch(&self) {
-        const MOST: usize = 32;
-        for index in 0..self.count().min(MOST) {
+        const MAX_ELEMENTS: usize = 32;
+
+        for index in 0..self.count().min(MAX_ELEMENTS) {
             let start = self.elements.span(index, Kind::Leaf).map(|(start, _)| start);
             let bytes =
                 start.and_then(|start| self.elements.raw.tail(usize::try_from(start).ok()?));
@@ -376,64 +396,70 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// All elements in order.
+    /// Iterates over all elements in order.
     pub fn items(self) -> impl Iterator<Item = Result<Item<'a>, Error>> + 'a {
         (0..self.elements.count).map(move |index| self.item(index))
     }
 
-    /// The first element whose data is not where bbolt puts it, or `None` if all data directly follows the element
-    /// table in order.
+    /// Returns the first element whose data is not where bbolt puts it, or `None` if all data
+    /// directly follows the element table in order.
     pub fn unpacked(&self) -> Option<Unpacked> {
-        self.elements.unpacked(Kind::Leaf)
+        self.elements.first_unpacked(Kind::Leaf)
     }
 
-    /// How many elements, from the first on, fit on the page together. If it is less than [`Leaf::count`], elements
-    /// overlap, and reading all of them costs more than the size of the page.
+    /// Returns how many elements, from the first on, fit on the page together. If that is less than
+    /// [`Leaf::count`], elements overlap, and reading all of them costs more than the size of the
+    /// page.
     pub fn disjoint(&self) -> usize {
         self.elements.disjoint(Kind::Leaf)
     }
 
-    /// The error for the first element that no longer fits on the page, or `None` if all elements fit.
+    /// Returns the error for the first element that does not fit on the page beside the earlier
+    /// ones, or `None` if all elements fit.
     pub fn overdrawn(&self) -> Option<Error> {
         let (page, index) = (self.page(), self.disjoint());
         (index < self.count())
             .then(|| self.item(index).err().unwrap_or(Error::SharedBytes { page, index }))
     }
 
-    /// The keys and values of all elements as one slice. Returns `None` if they are not adjacent and in order, as bbolt
-    /// writes them, or if one of them is a bucket.
+    /// Returns the keys and values of all elements as one slice. Returns `None` if they are not
+    /// adjacent and in order, as bbolt writes them, or if one of them is a bucket.
     ///
     /// # Errors
     /// If an element lies outside the page.
     pub fn packed(&self) -> Result<Option<&'a [u8]>, Error> {
-        let mut next = None;
-        let mut total = 0_u64;
+        let mut previous_end = None;
+        let mut total_size = 0_u64;
         for index in 0..self.elements.count {
-            let at = self.elements.offset(index);
+            let offset = self.elements.offset(index);
             let raw = self.elements.raw;
-            let read = |field| raw.u32_le(at + field).ok_or_else(|| self.elements.missing());
-            let start = at as u64 + u64::from(read(layout::LEAF_POS)?);
-            let bucket = read(layout::LEAF_FLAGS)? & layout::LEAF_FLAG_BUCKET != 0;
-            if bucket || next.is_some_and(|expected| expected != start) {
+            let read =
+                |field| raw.u32_le(offset + field).ok_or_else(|| self.elements.bounds_error());
+            let start = offset as u64 + u64::from(read(layout::LEAF_POS)?);
+            let is_bucket = read(layout::LEAF_FLAGS)? & layout::LEAF_FLAG_BUCKET != 0;
+            if is_bucket || previous_end.is_some_and(|expected| expected != start) {
                 return Ok(None);
             }
             let size = u64::from(read(layout::LEAF_KSIZE)?) + u64::from(read(layout::LEAF_VSIZE)?);
-            next = Some(start + size);
-            total += size;
+            previous_end = Some(start + size);
+            total_size += size;
         }
+
         if self.elements.count == 0 {
             return Ok(Some(&[]));
         }
-        let first = self.elements.raw.u32_le(self.elements.offset(0) + layout::LEAF_POS);
-        self.elements.data(0, first.ok_or_else(|| self.elements.missing())?, total).map(Some)
+        let first_pos = self.elements.raw.u32_le(self.elements.offset(0) + layout::LEAF_POS);
+        self.elements
+            .data(0, first_pos.ok_or_else(|| self.elements.bounds_error())?, total_size)
+            .map(Some)
     }
 
-    /// Index of the first element whose key is greater than or equal to `key`.
+    /// Returns the index of the first element whose key is greater than or equal to `key`.
     ///
     /// # Errors
     /// If an element that is compared is outside the page.
     pub fn lower_bound(&self, key: &[u8]) -> Result<usize, Error> {
-        partition(self.count(), |index| Ok(self.item(index)?.key < key))
+        partition_point(self.count(), |index| Ok(self.item(index)?.key < key))
     }
 }
 
@@ -453,7 +479,7 @@ pub struct Child<'a> {
 }
 
 impl<'a> Branch<'a> {
-    fn not_empty(self) -> Result<Self, Error> {
+    fn require_children(self) -> Result<Self, Error> {
         if self.elements.count == 0 {
             Err(Error::EmptyBranch { page: self.elements.page })
         } else {
@@ -461,34 +487,34 @@ impl<'a> Branch<'a> {
         }
     }
 
-    /// The page.
+    /// Returns the id of the page.
     pub fn page(&self) -> PageId {
         self.elements.page
     }
 
-    /// Number of children, at least 1.
+    /// Returns the number of children, which is at least 1.
     pub fn count(&self) -> usize {
         self.elements.count
     }
 
-    /// Like [`Leaf::unpacked`].
+    /// Returns the first element whose key is not where bbolt puts it; see [`Leaf::unpacked`].
     pub fn unpacked(&self) -> Option<Unpacked> {
-        self.elements.unpacked(Kind::Branch)
+        self.elements.first_unpacked(Kind::Branch)
     }
 
-    /// Like [`Leaf::disjoint`].
+    /// Returns how many elements fit on the page together; see [`Leaf::disjoint`].
     pub fn disjoint(&self) -> usize {
         self.elements.disjoint(Kind::Branch)
     }
 
-    /// Like [`Leaf::overdrawn`].
+    /// Returns the error for the first element that does not fit; see [`Leaf::overdrawn`].
     pub fn overdrawn(&self) -> Option<Error> {
         let (page, index) = (self.page(), self.disjoint());
         (index < self.count())
             .then(|| self.child(index).err().unwrap_or(Error::SharedBytes { page, index }))
     }
 
-    /// Child `index`.
+    /// Returns child `index`.
     ///
     /// # Errors
     /// If its key lies outside the page.
@@ -497,49 +523,53 @@ impl<'a> Branch<'a> {
         Ok(Child { key, page: self.child_page(index)? })
     }
 
-    /// The page of child `index`. Its key is not checked.
+    /// Returns the page of child `index`. Its key is not checked.
     ///
     /// # Errors
     /// If there is no such element.
     pub fn child_page(&self, index: usize) -> Result<PageId, Error> {
-        let at = self.elements.offset(index);
+        let offset = self.elements.offset(index);
         self.elements
             .raw
-            .u64_le(at + layout::BRANCH_CHILD)
+            .u64_le(offset + layout::BRANCH_CHILD)
             .map(PageId)
-            .ok_or_else(|| self.elements.missing())
+            .ok_or_else(|| self.elements.bounds_error())
     }
 
     fn key(&self, index: usize) -> Result<&'a [u8], Error> {
-        let at = self.elements.offset(index);
+        let offset = self.elements.offset(index);
         let raw = self.elements.raw;
-        let read = |field| raw.u32_le(at + field).ok_or_else(|| self.elements.missing());
+        let read = |field| raw.u32_le(offset + field).ok_or_else(|| self.elements.bounds_error());
         let (pos, ksize) = (read(layout::BRANCH_POS)?, read(layout::BRANCH_KSIZE)?);
         self.elements.data(index, pos, u64::from(ksize))
     }
 
-    /// All children in order.
+    /// Iterates over all children in order.
     pub fn children(self) -> impl Iterator<Item = Result<Child<'a>, Error>> + 'a {
         (0..self.elements.count).map(move |index| self.child(index))
     }
 
-    /// Index of the child that can contain `key`: the last one whose key is not greater, or the first one.
+    /// Returns the index of the child that can contain `key`: the last one whose key is not
+    /// greater, or the first one.
     ///
     /// # Errors
     /// If an element that is compared is outside the page.
     pub fn child_for(&self, key: &[u8]) -> Result<usize, Error> {
-        let above = partition(self.count(), |index| Ok(self.key(index)? <= key))?;
-        Ok(above.saturating_sub(1))
+        let first_greater = partition_point(self.count(), |index| Ok(self.key(index)? <= key))?;
+        Ok(first_greater.saturating_sub(1))
     }
 }
 
-/// Binary search: the first index in `0..count` for which `before` is false. All indexes for which it is true must come
-/// first.
-fn partition(count: usize, before: impl Fn(usize) -> Result<bool, Error>) -> Result<usize, Error> {
+/// Finds the first index in `0..count` for which `is_before` is false, by binary search. All
+/// indexes for which it is true must come first.
+fn partition_point(
+    count: usize,
+    is_before: impl Fn(usize) -> Result<bool, Error>,
+) -> Result<usize, Error> {
     let (mut low, mut high) = (0, count);
     while low < high {
         let middle = low + (high - low) / 2;
-        if before(middle)? {
+        if is_before(middle)? {
             low = middle + 1;
         } else {
             high = middle;

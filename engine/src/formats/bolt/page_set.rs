@@ -7,7 +7,8 @@ use std::{
 
 use super::PageId;
 
-/// A set of pages below a limit, with one bit per page. Several threads may add to it at the same time.
+/// A set of pages below a limit, with one bit per page. Several threads may add to it at the same
+/// time.
 #[derive(Debug)]
 pub struct PageSet {
     words: Vec<AtomicU64>,
@@ -30,7 +31,7 @@ impl PartialEq for PageSet {
 impl Eq for PageSet {}
 
 impl PageSet {
-    /// An empty set of pages below `pages`.
+    /// Creates an empty set that can hold the page ids below `pages`.
     pub fn new(pages: u64) -> Self {
         let words = usize::try_from(pages.div_ceil(64)).unwrap_or(0);
         Self { words: (0..words).map(|_| AtomicU64::new(0)).collect(), pages }
@@ -79,6 +80,7 @@ impl PageSet {
         })
     }
 
+    /// Returns the word that holds the bit of `id`, or `None` if `id` is not below the limit.
     fn word(&self, id: PageId) -> Option<&AtomicU64> {
         if id.0 >= self.pages {
             return None;

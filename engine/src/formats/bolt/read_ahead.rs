@@ -1,11 +1,16 @@
-//! Names the bytes that a scan of a branch needs next.
+//! Determines which bytes of the file a scan of a branch needs next, so that they can be requested
+//! from the disk in advance.
 
 use std::ops::Range;
 
 use super::{Db, PageId, page::Branch};
 
-/// One request covers two children whose ids differ by at most this. The pages between them are often overflow pages.
-const NEAR: u64 = 3;
+/// One request covers two children whose ids differ by at most this. The pages between them are
+/// often overflow pages.
+const MAX_ID_DISTANCE: u64 = 3;
+/// Children that form fewer runs than this are left to the kernel, which reads adjacent pages
+/// faster by itself, with larger pages in its cache.
+const MIN_RUNS: usize = 3;
 
 /// Calls `request` for the `children` of `branch`, and then for their overflow pages.
 pub(super) fn children(
@@ -16,20 +21,23 @@ pub(super) fn children(
 ) {
     let mut ids: Vec<_> = children.filter_map(|index| branch.child_page(index).ok()).collect();
     ids.sort_unstable();
-    let runs: Vec<_> = ids.chunk_by(|one, next| next.0 - one.0 <= NEAR).collect();
-    // The kernel reads adjacent pages faster by itself, with larger pages in its cache.
-    if runs.len() < 3 {
+    let runs: Vec<_> =
+        ids.chunk_by(|previous, next| next.0 - previous.0 <= MAX_ID_DISTANCE).collect();
+    if runs.len() < MIN_RUNS {
         return;
     }
+
     let offset = |id: u64| usize::try_from(id.saturating_mul(db.page_size())).unwrap_or(usize::MAX);
-    let ends = || runs.iter().filter_map(|run| run.first().zip(run.last()));
-    for (PageId(first), PageId(last)) in ends() {
+    let run_bounds = || runs.iter().filter_map(|run| run.first().zip(run.last()));
+    for (PageId(first), PageId(last)) in run_bounds() {
         db.bytes()
             .get(offset(*first)..offset(last.saturating_add(1)))
             .into_iter()
             .for_each(&mut request);
     }
-    for page in ends().filter_map(|(_, last)| db.page(*last).ok()) {
+
+    // The overflow pages of the last child in each run lie beyond the range that was requested.
+    for page in run_bounds().filter_map(|(_, last)| db.page(*last).ok()) {
         page.bytes()
             .get(offset(1)..)
             .filter(|overflow| !overflow.is_empty())

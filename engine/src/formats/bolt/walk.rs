@@ -1,4 +1,5 @@
-//! Iterates over a bucket in key order. Detects cycles and pages that are referenced more than once.
+//! Iterates over a bucket in key order. Detects cycles and pages that are referenced more than
+//! once.
 
 use std::ops::Range;
 
@@ -9,16 +10,17 @@ use super::{
     page::{Branch, Item, Leaf, Node, PageId},
 };
 
-/// Part of a bucket: everything below some adjacent children of a page, everything below one page, or an inline leaf.
+/// Part of a bucket: everything below some adjacent children of a page, everything below one page,
+/// or an inline leaf.
 #[derive(Clone, Debug)]
 pub struct Subtree<'a> {
     pub(super) db: Db<'a>,
     pub(super) top: Top<'a>,
-    /// Its number in a deferred check, which must pass before the first leaf is read.
-    pub(super) unchecked: Option<usize>,
+    /// The index of this part in a deferred check, which must pass before the first leaf is read.
+    pub(super) deferred_index: Option<usize>,
 }
 
-/// Where a subtree begins.
+/// The top of a subtree: an inline leaf, a whole page, or a range of the children of a branch.
 #[derive(Clone, Debug)]
 pub(super) enum Top<'a> {
     Inline(Leaf<'a>),
@@ -26,7 +28,7 @@ pub(super) enum Top<'a> {
     Children(Reference<'a>, Branch<'a>, Range<usize>),
 }
 
-/// What its ancestors say about a page of a tree.
+/// A reference to a page of a tree, with the depth and the key range that its ancestors give it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reference<'a> {
     pub(super) page: PageId,
@@ -50,18 +52,22 @@ impl<'a> Reference<'a> {
 }
 
 impl<'a> Subtree<'a> {
+    /// Returns the subtree that covers all of `bucket`.
     pub(super) fn of(bucket: &Bucket<'a>) -> Self {
         let top = match bucket.root() {
             Root::Inline(leaf) => Top::Inline(leaf),
             Root::Page(page) => Top::Page(Reference { page, depth: 0, from: None, to: None }),
         };
-        Self { db: *bucket.db(), top, unchecked: None }
+        Self { db: *bucket.db(), top, deferred_index: None }
     }
 
-    /// Its leaves in key order.
+    /// Iterates over the leaves in key order.
+    ///
+    /// Inside [`check_during`](super::check::check_during), this first checks the subtree, and
+    /// yields nothing if the check has failed.
     pub fn leaves(&self) -> Leaves<'a> {
-        let check = self.db.deferred_check().zip(self.unchecked);
-        let is_refused = check.is_some_and(|(check, number)| !check.admits(self, number));
+        let check = self.db.deferred_check().zip(self.deferred_index);
+        let is_refused = check.is_some_and(|(check, index)| !check.check_part(self, index));
         let (next, stack, depth) = match &self.top {
             _ if is_refused => (None, Vec::new(), 0),
             Top::Inline(leaf) => (Some(Root::Inline(*leaf)), Vec::new(), 0),
@@ -71,43 +77,47 @@ impl<'a> Subtree<'a> {
         Leaves { db: self.db, next, stack, depth, budget: self.db.pages_in_file() }
     }
 
-    /// Its elements in key order.
+    /// Iterates over the elements in key order.
     pub fn items(&self) -> Items<'a> {
         Items { leaves: self.leaves(), leaf: None }
     }
 
-    /// Splits this subtree into at least `wanted` smaller ones in key order, or fewer if it has fewer leaves. Calls
-    /// `opened` once for each branch above them.
+    /// Splits this subtree into at least `wanted` smaller ones in key order, or fewer if it has
+    /// fewer leaves. Calls `on_branch` once for each branch above them.
     ///
-    /// A part that cannot be split because of damage stays whole, and reading it reports the error. If splitting
-    /// reported it, the first error would depend on the number of parts, and therefore on the number of threads.
+    /// A part that cannot be split because of damage stays whole, and reading it reports the error.
+    /// If splitting reported it, the first error would depend on the number of parts, and therefore
+    /// on the number of threads.
     pub(super) fn split(
         self,
         wanted: usize,
-        opened: &mut dyn FnMut(Reference<'a>),
+        on_branch: &mut dyn FnMut(Reference<'a>),
     ) -> Vec<Subtree<'a>> {
         let mut budget = self.db.pages_in_file();
         // A tree cannot have more leaves than the file has pages.
         let wanted = wanted.min(usize::try_from(budget).unwrap_or(usize::MAX));
+
         let mut parts = vec![self];
         while parts.len() < wanted {
-            // Branches have hundreds of children. Splitting by all of them would create far too many parts.
-            let each = wanted.div_ceil(parts.len());
-            let mut next = Vec::with_capacity(wanted);
+            // Branches have hundreds of children. Splitting by all of them would create far too
+            // many parts.
+            let pieces_per_part = wanted.div_ceil(parts.len());
+            let mut smaller_parts = Vec::with_capacity(wanted);
             let mut grew = false;
             for part in parts {
-                let Some((top, branch, children)) = part.children(&mut budget, opened) else {
-                    next.push(part);
+                let Some((top, branch, children)) = part.split_children(&mut budget, on_branch)
+                else {
+                    smaller_parts.push(part);
                     continue;
                 };
                 grew = true;
-                let step = children.len().div_ceil(each).max(1);
-                next.extend(children.clone().step_by(step).map(|start| {
+                let step = children.len().div_ceil(pieces_per_part).max(1);
+                smaller_parts.extend(children.clone().step_by(step).map(|start| {
                     let end = start.saturating_add(step).min(children.end);
                     Subtree { top: Top::Children(top, branch, start..end), ..part }
                 }));
             }
-            parts = next;
+            parts = smaller_parts;
             if !grew {
                 break;
             }
@@ -115,12 +125,12 @@ impl<'a> Subtree<'a> {
         parts
     }
 
-    /// Returns the children by which this subtree can be split, or `None` for a leaf or a damaged page. Each child of
-    /// a newly opened branch reduces `budget` by one, which ends cycles.
-    fn children(
+    /// Returns the children by which this subtree can be split, or `None` for a leaf or a damaged
+    /// page. Each child of a newly opened branch reduces `budget` by one, which ends cycles.
+    fn split_children(
         &self,
         budget: &mut u64,
-        opened: &mut dyn FnMut(Reference<'a>),
+        on_branch: &mut dyn FnMut(Reference<'a>),
     ) -> Option<(Reference<'a>, Branch<'a>, Range<usize>)> {
         let top = match &self.top {
             Top::Inline(_) => return None,
@@ -128,52 +138,61 @@ impl<'a> Subtree<'a> {
             Top::Children(top, branch, range) if range.len() > 1 => {
                 return Some((*top, *branch, range.clone()));
             }
-            Top::Children(top, branch, only) => top.child(branch, only.start).ok()?,
+            Top::Children(top, branch, single_child) => {
+                top.child(branch, single_child.start).ok()?
+            }
         };
+
         let Ok(Node::Branch(branch)) = self.db.node(top.page) else { return None };
         if top.depth >= self.db.limits().max_depth {
             return None;
         }
         *budget = budget.checked_sub(u64::try_from(branch.count()).ok()?)?;
-        opened(top);
+        on_branch(top);
         Some((top, branch, 0..branch.count()))
     }
 }
 
-/// How many pages ahead the processor is asked to load.
-pub(super) const AHEAD: usize = 3;
+/// A scan asks the processor to load the page that it will reach this many pages later.
+pub(super) const PREFETCH_DISTANCE: usize = 3;
 
-/// The leaves of a subtree in key order. Ends after the first error.
+/// An iterator over the leaves of a subtree in key order. It ends after the first error.
 #[derive(Debug)]
 pub struct Leaves<'a> {
     db: Db<'a>,
+    /// The top of the subtree, until it has been visited.
     next: Option<Root<'a>>,
     /// The branches on the path, each with the children that are still to be visited.
     stack: Vec<(Branch<'a>, Range<usize>)>,
+    /// The number of ancestors of the subtree's top.
     depth: usize,
-    /// How many physical pages may still be visited: a sound tree visits each page once. Overflow pages count too;
-    /// otherwise a small file could make us read its largest page again and again.
+    /// How many physical pages may still be visited: a sound tree visits each page once. Overflow
+    /// pages count too; otherwise a small file could make us read its largest page again and again.
     budget: u64,
 }
 
 impl<'a> Leaves<'a> {
-    fn advance(&mut self) -> Result<Option<Leaf<'a>>, Error> {
+    /// Continues the depth-first walk until it reaches a leaf. Returns `None` at the end of the
+    /// subtree.
+    fn next_leaf(&mut self) -> Result<Option<Leaf<'a>>, Error> {
         loop {
             let id = match self.next.take() {
-                Some(Root::Inline(leaf)) => return own_bytes(leaf).map(Some),
+                Some(Root::Inline(leaf)) => return require_disjoint(leaf).map(Some),
                 Some(Root::Page(id)) => id,
                 None => match self.next_child()? {
                     Some(id) => id,
                     None => return Ok(None),
                 },
             };
+
             let page = self.db.page(id)?;
             self.budget = self
                 .budget
                 .checked_sub(page.physical())
                 .ok_or(Error::TooManyPages { page: id, pages: self.db.pages_in_file() })?;
+
             match page.node()? {
-                Node::Leaf(leaf) => return own_bytes(leaf).map(Some),
+                Node::Leaf(leaf) => return require_disjoint(leaf).map(Some),
                 Node::Branch(branch) => {
                     let limit = self.db.limits().max_depth;
                     if self.depth + self.stack.len() >= limit {
@@ -185,6 +204,8 @@ impl<'a> Leaves<'a> {
         }
     }
 
+    /// Returns the next unvisited child of the deepest branch that has one, and pops the finished
+    /// branches.
     fn next_child(&mut self) -> Result<Option<PageId>, Error> {
         while let Some((branch, children)) = self.stack.last_mut() {
             if let Some(index) = children.next() {
@@ -198,7 +219,7 @@ impl<'a> Leaves<'a> {
 }
 
 /// Refuses a leaf whose elements overlap, because reading it could cost more than its size.
-fn own_bytes(leaf: Leaf<'_>) -> Result<Leaf<'_>, Error> {
+fn require_disjoint(leaf: Leaf<'_>) -> Result<Leaf<'_>, Error> {
     let index = leaf.disjoint();
     if index < leaf.count() {
         return Err(Error::SharedBytes { page: leaf.page(), index });
@@ -210,7 +231,7 @@ impl<'a> Iterator for Leaves<'a> {
     type Item = Result<Leaf<'a>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let result = self.advance();
+        let result = self.next_leaf();
         if result.is_err() {
             self.stack.clear();
             self.budget = 0;
@@ -219,17 +240,20 @@ impl<'a> Iterator for Leaves<'a> {
     }
 }
 
-/// The elements of a subtree in key order. Ends after the first error.
+/// An iterator over the elements of a subtree in key order. It ends after a damaged page. After a
+/// damaged element, it continues with the next leaf.
 #[derive(Debug)]
 pub struct Items<'a> {
     leaves: Leaves<'a>,
+    /// The current leaf, and the index of its next element.
     leaf: Option<(Leaf<'a>, usize)>,
 }
 
 impl<'a> Iterator for Items<'a> {
     type Item = Result<Item<'a>, Error>;
 
-    // Without the hint, inlining depends on the codegen units. A call for each record slows a scan by up to 10%.
+    // Without the hint, inlining depends on the codegen units. A call for each record slows a scan
+    // by up to 10%.
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         loop {

@@ -1,8 +1,11 @@
 //! Checks the whole file and reports findings in bbolt's words.
 //!
-//! [`check`] first runs a fast parallel check, which almost always finds nothing. Only if something is wrong does
-//! `exact` walk the file in bbolt's order to find out what. Its findings do not depend on the number of threads.
-//! [`check_during`] combines the fast check with a job that reads the same pages.
+//! [`check`] first runs a fast parallel check, which almost always finds nothing. Only if something
+//! is wrong does `exact` walk the file in bbolt's order to find out what. Its findings do not
+//! depend on the number of threads. [`check_during`] combines the fast check with a job that reads
+//! the same pages.
+//!
+//! A page is *regular* if the fast check accepts it. An *irregular* page makes the exact check run.
 
 mod deferred;
 mod exact;
@@ -24,12 +27,13 @@ use crate::{
     base::progress::{Interrupted, Progress},
 };
 
-/// Checks the pages of the whole file: metas, bounds, references, page types, key order, inline buckets, and the
-/// freelist if there is one.
+/// Checks the pages of the whole file: metas, bounds, references, page types, key order, inline
+/// buckets, and the freelist if there is one.
 ///
-/// Returns all findings, causes first. An empty list corresponds to bbolt's `OK`. Source: bbolt `tx_check.go`, whose
-/// wording is kept for everything that it can find. bbolt stops at the first finding in files without a stored
-/// freelist, and panics on wrong page ids; this function reports all of these.
+/// Returns all findings, causes first. An empty list corresponds to bbolt's `OK`. Source: bbolt
+/// `tx_check.go`, whose wording is kept for everything that it can find. bbolt stops at the first
+/// finding in files without a stored freelist, and panics on wrong page ids; this function reports
+/// all of these.
 ///
 /// # Errors
 /// Only [`Interrupted`].
@@ -43,15 +47,17 @@ pub fn check(db: &Db<'_>, progress: &dyn Progress) -> Result<Vec<Finding>, Inter
     Ok(findings)
 }
 
-/// If `finding` only says that a page counts fewer elements than it has, returns the warning that they were removed.
-/// `bbolt surgery clear-page-elements` leaves such a page, but so does damage to the count. Only the caller can know which.
+/// If `finding` only says that a page counts fewer elements than it has, returns the warning that
+/// they were removed. `bbolt surgery clear-page-elements` leaves such a page, but so does damage to
+/// the count. Only the caller can know which.
 pub(crate) fn as_repair(db: &Db<'_>, finding: &Finding) -> Option<Finding> {
     let (Code::Unpacked, &Place::Element { page, .. }) = (finding.code, &finding.place) else {
         return None;
     };
-    let (first, removed) = db.page(PageId(page)).ok()?.node().ok()?.removed_elements()?;
+    let (first_element, removed) = db.page(PageId(page)).ok()?.node().ok()?.removed_elements()?;
+
     // A finding about an inline bucket on this page can have the same place.
-    (finding.message == first.to_string()).then(|| {
+    (finding.message == first_element.to_string()).then(|| {
         let removed = counted(removed, "element was", "elements were");
         let message = format!(
             "page {page}: {removed} removed from the end of the page, as `bbolt surgery clear-page-elements` does. The member no longer had that data. If nobody repaired its db, the page is damaged"
@@ -71,7 +77,7 @@ pub(crate) fn used_pages(
     }
 }
 
-/// The sequential check, which [`check`] must agree with. For tests.
+/// Runs only the sequential, exact check. Tests confirm that [`check`] agrees with it.
 #[cfg(any(test, feature = "testkit"))]
 pub fn check_sequential(db: &Db<'_>) -> Vec<Finding> {
     let mut findings = meta_findings(db);
@@ -84,20 +90,22 @@ pub fn check_sequential(db: &Db<'_>) -> Vec<Finding> {
 
 /// Checks the headers and the content of both meta pages.
 ///
-/// bbolt finds the metas by their content and overwrites both headers with its next commits, so servers and restores
-/// accept any header. But its check asserts the id of both pages, even of an unused one, and that their type exists, and
-/// `etcdutl snapshot status` has run that check since 3.5. So a header that it refuses is damage, and another one that no
-/// commit writes is a warning. A page without a valid meta is normal after a crash during a commit: the other meta is
-/// used, and this is a warning.
+/// bbolt finds the metas by their content and overwrites both headers with its next commits, so
+/// servers and restores accept any header. But its check asserts the id of both pages, even of an
+/// unused one, and that their type exists, and `etcdutl snapshot status` has run that check since
+/// 3.5. So a header that it refuses is damage, and any other header that no commit writes is a
+/// warning.
+///
+/// A page without a valid meta is normal after a crash during a commit: the other meta is used, and
+/// this is a warning.
 pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
     let active = db.meta();
-    let of_slot = |(slot, meta): (usize, &Result<Meta, MetaError>)| {
+    let check_slot = |(slot, meta): (usize, &Result<Meta, MetaError>)| {
         let page = PageId(slot as u64);
         let place = Place::Page(page.0);
         match (meta, db.meta_header(page)) {
-            (Ok(_), Ok(header)) => {
-                unusual(page, header).map(|why| Finding::warning(Code::MetaHeader, place, why))
-            }
+            (Ok(_), Ok(header)) => describe_unusual_header(page, header)
+                .map(|message| Finding::warning(Code::MetaHeader, place, message)),
             (Ok(_), Err(error)) => {
                 Some(Finding::damage(Code::MetaHeader, place, error.bbolt_message()))
             }
@@ -118,13 +126,13 @@ pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
             }
         }
     };
-    db.metas().slots.iter().enumerate().filter_map(of_slot).collect()
+    db.metas().slots.iter().enumerate().filter_map(check_slot).collect()
 }
 
 /// Describes a header that bbolt accepts, although no commit writes it.
-fn unusual(page: PageId, header: PageHeader) -> Option<String> {
+fn describe_unusual_header(page: PageId, header: PageHeader) -> Option<String> {
     let PageHeader { flags, count, overflow, .. } = header;
-    let what = if flags != PageFlags(layout::FLAG_META) {
+    let problem = if flags != PageFlags(layout::FLAG_META) {
         Error::WrongKind { page, found: flags, expected: "meta" }.to_string()
     } else if (count, overflow) != (0, 0) {
         format!(
@@ -133,9 +141,10 @@ fn unusual(page: PageId, header: PageHeader) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("{what}; bbolt and etcd ignore this"))
+    Some(format!("{problem}; bbolt and etcd ignore this"))
 }
 
+/// Returns the finding for a file that ends before its high water mark.
 fn tail_finding(db: &Db<'_>) -> Option<Finding> {
     db.missing_tail().map(|tail| {
         Finding::damage(

@@ -1,12 +1,13 @@
 //! A map of the file: the type of every page, and the bucket that it belongs to.
 //!
-//! The map uses two bytes per page, or 52 MB for a file of 100 GB. [`PageMap::read`] walks all trees: one bucket after
-//! the other, with the pages of each bucket in parallel. Every page has exactly one [`PageUse`], even if the trees are
-//! damaged. If two buckets claim a page, the first one gets it, and a reference to a page takes precedence over an
-//! overflow that covers it. So the result does not depend on the number of threads.
+//! The map uses two bytes per page, or 52 MB for a file of 100 GB. [`PageMap::read`] walks all
+//! trees: one bucket after the other, with the pages of each bucket in parallel. Every page has
+//! exactly one [`PageUse`], even if the trees are damaged. If two buckets claim a page, the first
+//! one gets it, and a reference to a page takes precedence over an overflow that covers it. So the
+//! result does not depend on the number of threads.
 //!
-//! The map lists the problems that it met ([`PageMap::problems`]) but does not judge the file; [`check`](super::check)
-//! does.
+//! The map lists the problems that it met ([`PageMap::problems`]) but does not judge the file;
+//! [`check`](super::check) does.
 
 mod bare;
 mod walk;
@@ -36,15 +37,15 @@ pub enum PageUse {
     Overflow(u16),
     /// A page that this bucket refers to but that cannot be read completely.
     Damaged(u16),
-    /// Free: listed in the freelist or, if none is stored, not reached by any tree.
+    /// A free page: the freelist contains it or, if none is stored, no tree reaches it.
     Free,
-    /// Not reached by any tree, but not known to be free: the stored freelist does not contain it, or part of a tree
-    /// could not be read.
+    /// A page that no tree reaches, but that is not known to be free: the stored freelist does not
+    /// contain it, or part of a tree could not be read.
     Unreachable,
 }
 
 impl PageUse {
-    /// The bucket that the page belongs to.
+    /// Returns the bucket that the page belongs to.
     pub fn bucket(self) -> Option<u16> {
         match self {
             PageUse::Branch(bucket)
@@ -55,7 +56,7 @@ impl PageUse {
         }
     }
 
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn word(self) -> &'static str {
         match self {
             PageUse::Meta => "meta",
@@ -75,6 +76,7 @@ impl Serialize for PageUse {
         serializer.serialize_str(self.word())
     }
 }
+
 /// The pages of one bucket, without those of its nested buckets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketPages {
@@ -100,9 +102,11 @@ pub struct BucketPages {
     pub leaf_pages: u64,
     /// Number of overflow pages of leaves.
     pub leaf_overflow: u64,
-    /// Bytes used on leaf pages: headers, elements, keys and values. For an inline bucket, the length of its page.
+    /// Bytes used on leaf pages: headers, elements, keys and values. For an inline bucket, the
+    /// length of its page.
     pub leaf_used: u64,
-    /// Number of pages that could not be read completely. Partly readable pages also count as branches or leaves.
+    /// Number of pages that could not be read completely. Partly readable pages also count as
+    /// branches or leaves.
     pub damaged_pages: u64,
     /// Number of elements in its leaves, including nested buckets.
     pub elements: u64,
@@ -116,11 +120,12 @@ impl BucketPages {
         self.root.is_none()
     }
 
-    /// Number of physical pages that could be read.
+    /// Returns the number of physical pages that could be read.
     pub fn physical(&self) -> u64 {
         self.branch_pages + self.branch_overflow + self.leaf_pages + self.leaf_overflow
     }
 
+    /// Adds the counters of `other`, which describes another part of the same bucket.
     fn add(&mut self, other: &BucketPages) {
         self.branch_pages += other.branch_pages;
         self.branch_overflow += other.branch_overflow;
@@ -149,14 +154,14 @@ pub struct PageCounts {
     pub overflow: u64,
     /// Free pages.
     pub free: u64,
-    /// See [`PageUse::Unreachable`].
+    /// Pages that are neither in use nor known to be free; see [`PageUse::Unreachable`].
     pub unreachable: u64,
-    /// See [`PageUse::Damaged`].
+    /// Pages that cannot be read completely; see [`PageUse::Damaged`].
     pub damaged: u64,
 }
 
 impl PageCounts {
-    /// The total number of pages.
+    /// Returns the total number of pages.
     pub fn total(&self) -> u64 {
         let Self { meta, freelist, branch, leaf, overflow, damaged, free, unreachable } = *self;
         meta + freelist + branch + leaf + overflow + damaged + free + unreachable
@@ -199,6 +204,7 @@ pub struct Run {
 /// The use of every page of a file.
 #[derive(Clone, Debug)]
 pub struct PageMap {
+    /// The [`PageCode`] of each page, indexed by page id.
     codes: Vec<u16>,
     buckets: Vec<BucketPages>,
     problems: Vec<Error>,
@@ -207,21 +213,22 @@ pub struct PageMap {
     counts: PageCounts,
 }
 
-/// A [`PageUse`] in two bytes: its precedence, whether the page has overflow pages, and the bucket.
+/// A [`PageUse`] packed into two bytes. From the highest bit down, it has four bits for the kind of
+/// use, one that says whether the page has overflow pages, and eleven for the bucket.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Code(u16);
+struct PageCode(u16);
 
-impl Code {
-    const RANK_SHIFT: u32 = 12;
-    /// The page has overflow pages.
-    const CONTINUED: u16 = 1 << 11;
+impl PageCode {
+    const KIND_SHIFT: u32 = 12;
+    const HAS_OVERFLOW: u16 = 1 << 11;
     const BUCKET_BITS: u32 = 11;
     /// All buckets from this number on share it.
     const LAST_BUCKET: u16 = (1 << Self::BUCKET_BITS) - 1;
-    const UNCLAIMED: Code = Code(0);
+    /// The code of a page whose use is not known yet.
+    const UNCLAIMED: PageCode = PageCode(0);
 
     fn new(usage: PageUse) -> Self {
-        let rank: u16 = match usage {
+        let kind: u16 = match usage {
             PageUse::Unreachable => 1,
             PageUse::Free => 2,
             PageUse::Overflow(_) => 3,
@@ -232,24 +239,25 @@ impl Code {
             PageUse::Meta => 8,
         };
         let bucket = usage.bucket().unwrap_or(0).min(Self::LAST_BUCKET);
-        Code(rank << Self::RANK_SHIFT | bucket)
+        PageCode(kind << Self::KIND_SHIFT | bucket)
     }
 
-    fn continued(self, continued: bool) -> Self {
-        if continued { Code(self.0 | Self::CONTINUED) } else { self }
+    fn with_overflow(self, has_overflow: bool) -> Self {
+        if has_overflow { PageCode(self.0 | Self::HAS_OVERFLOW) } else { self }
     }
 
-    fn is_continued(self) -> bool {
-        self.0 & Self::CONTINUED != 0
+    fn has_overflow(self) -> bool {
+        self.0 & Self::HAS_OVERFLOW != 0
     }
 
-    fn rank(self) -> u16 {
-        self.0 >> Self::RANK_SHIFT
+    fn kind(self) -> u16 {
+        self.0 >> Self::KIND_SHIFT
     }
 
+    /// Unpacks the code. This is the inverse of [`PageCode::new`].
     fn usage(self) -> PageUse {
         let bucket = self.0 & Self::LAST_BUCKET;
-        match self.rank() {
+        match self.kind() {
             2 => PageUse::Free,
             3 => PageUse::Overflow(bucket),
             4 => PageUse::Leaf(bucket),
@@ -263,10 +271,11 @@ impl Code {
 }
 
 impl PageMap {
-    /// How many buckets have their own number. All later ones share the last number.
-    pub const NUMBERED_BUCKETS: usize = Code::LAST_BUCKET as usize;
+    /// The number of buckets that have their own number. All later ones share the last number.
+    pub const NUMBERED_BUCKETS: usize = PageCode::LAST_BUCKET as usize;
 
-    /// Maps all pages that the trees of `db` reach. Reads headers and element tables, but no keys and values.
+    /// Maps all pages that the trees of `db` reach. Reads headers and element tables, but no keys
+    /// and values.
     ///
     /// # Errors
     /// Only [`Interrupted`]. Damage is recorded in the map.
@@ -274,13 +283,14 @@ impl PageMap {
         walk::read(db, progress)
     }
 
-    /// Maps a database from `Db::without_meta`, whose trees cannot be followed, by the headers of its pages. Tree
-    /// pages do not belong to any known bucket. `why` explains the missing meta and is the only problem in the map.
+    /// Maps a database from [`Db::without_meta`], whose trees cannot be followed, by the headers of
+    /// its pages. Tree pages do not belong to any known bucket. `why` explains the missing meta and
+    /// is the only problem in the map.
     pub fn by_headers(db: &Db<'_>, why: Error) -> PageMap {
         bare::read(db, why)
     }
 
-    /// Number of pages in the file below the high water mark.
+    /// Returns the number of pages in the file below the high water mark.
     pub fn len(&self) -> u64 {
         self.codes.len() as u64
     }
@@ -290,24 +300,25 @@ impl PageMap {
         self.codes.is_empty()
     }
 
-    /// The use of page `id`, or `None` beyond the last page.
+    /// Returns the use of page `id`, or `None` beyond the last page.
     pub fn usage(&self, id: PageId) -> Option<PageUse> {
         let code = self.codes.get(usize::try_from(id.0).ok()?)?;
-        Some(Code(*code).usage())
+        Some(PageCode(*code).usage())
     }
 
-    /// The pages in file order, with adjacent pages of the same use grouped.
+    /// Iterates over the pages in file order, with adjacent pages of the same use grouped.
     pub fn runs(&self) -> impl Iterator<Item = Run> + '_ {
         let mut next = 0;
-        self.codes.chunk_by(|a, b| Code(*a).usage() == Code(*b).usage()).map(move |run| {
+        self.codes.chunk_by(|a, b| PageCode(*a).usage() == PageCode(*b).usage()).map(move |run| {
             let first = PageId(next);
             next += run.len() as u64;
-            let usage = Code(run.first().copied().unwrap_or_default()).usage();
+            let usage = PageCode(run.first().copied().unwrap_or_default()).usage();
             Run { first, pages: run.len() as u64, usage }
         })
     }
 
-    /// The page that overflow page `id` of `db` belongs to: the nearest earlier page that extends this far.
+    /// Returns the page that overflow page `id` of `db` belongs to: the nearest earlier page that
+    /// extends this far.
     pub fn owner(&self, db: &Db<'_>, id: PageId) -> Option<PageId> {
         if !matches!(self.usage(id)?, PageUse::Overflow(_)) {
             return None;
@@ -317,32 +328,35 @@ impl PageMap {
                 self.usage(*head),
                 None | Some(PageUse::Overflow(_) | PageUse::Free | PageUse::Unreachable)
             );
-            is_head && db.header(*head).is_ok_and(|header| reaches(*head, header, id))
+            is_head && db.header(*head).is_ok_and(|header| overflow_covers(*head, header, id))
         })
     }
 
-    /// All buckets: the root bucket first, then the top-level buckets in key order, then nested buckets.
+    /// Returns all buckets: the root bucket first, then the top-level buckets in key order, then
+    /// nested buckets.
     pub fn buckets(&self) -> &[BucketPages] {
         &self.buckets
     }
 
-    /// The names of bucket `bucket` and its parents, from the top down; empty for the root bucket. If the path is long,
-    /// only its last part is returned: it is complete if it has as many names as the bucket's
-    /// `level`.
+    /// Returns the names of bucket `bucket` and its parents, from the top down. The root bucket has
+    /// none. If the path is long, only its last part is returned: it is complete if it has as many
+    /// names as the bucket's `level`.
     ///
-    /// Buckets nest without limit, so the full paths of all buckets could take the square of the file's size.
+    /// Buckets nest without limit, so the full paths of all buckets could take the square of the
+    /// file's size.
     pub fn path(&self, bucket: usize) -> Vec<&[u8]> {
-        const NAMES: usize = 256;
-        const BYTES: usize = 4096;
+        const MAX_NAMES: usize = 256;
+        const MAX_BYTES: usize = 4096;
+
         let (mut names, mut bytes): (Vec<&[u8]>, usize) = (Vec::new(), 0);
         let mut next = self.buckets.get(bucket);
         while let Some(bucket) = next
             && let Some(parent) = bucket.parent
-            && names.len() < NAMES
+            && names.len() < MAX_NAMES
         {
             bytes = bytes.saturating_add(bucket.name.len());
             // Always include the bucket's own name.
-            if bytes > BYTES && !names.is_empty() {
+            if bytes > MAX_BYTES && !names.is_empty() {
                 break;
             }
             names.push(bucket.name.as_slice());
@@ -352,12 +366,13 @@ impl PageMap {
         names
     }
 
-    /// The number of pages of each type.
+    /// Returns the number of pages of each type.
     pub fn counts(&self) -> &PageCounts {
         &self.counts
     }
 
-    /// The use of pages and bytes in all buckets together.
+    /// Adds up the pages and bytes of all buckets. Inline buckets are already counted in the values
+    /// that contain them.
     pub fn totals(&self) -> Totals {
         let mut totals = Totals { pages: self.counts, ..Totals::default() };
         for bucket in self.buckets.iter().filter(|bucket| !bucket.is_inline()) {
@@ -368,17 +383,19 @@ impl PageMap {
         totals
     }
 
-    /// What could not be read, sorted by place. `Limits` sets the maximum length of the list.
+    /// Returns the errors for what could not be read, sorted by place. `Limits` sets the maximum
+    /// length of the list.
     pub fn problems(&self) -> &[Error] {
         &self.problems
     }
 
-    /// How many problems were left out because the list is full.
+    /// Returns how many problems were left out because the list is full.
     pub fn problems_dropped(&self) -> u64 {
         self.problems_dropped
     }
 
-    /// How many references led to a page that was already in use, because trees share pages or contain cycles.
+    /// Returns how many references led to a page that was already in use, because trees share pages
+    /// or contain cycles.
     pub fn shared(&self) -> u64 {
         self.shared
     }
@@ -390,6 +407,6 @@ impl PageMap {
 }
 
 /// Whether page `id` is an overflow page of `head`, according to the header of `head`.
-fn reaches(head: PageId, header: PageHeader, id: PageId) -> bool {
+fn overflow_covers(head: PageId, header: PageHeader, id: PageId) -> bool {
     header.id == head.0 && head.0.saturating_add(u64::from(header.overflow)) >= id.0
 }

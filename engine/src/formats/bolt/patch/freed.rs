@@ -1,7 +1,7 @@
 //! Adds a freelist to a patch, which spares bbolt a walk over every page when it opens the file.
 //!
-//! A page that is listed by mistake gets overwritten. So this module does not ask the patch what it has replaced: it reads
-//! which old trees the new pages still refer to, and frees the rest.
+//! A page that is listed by mistake gets overwritten. So this module does not ask the patch what it
+//! has replaced: it reads which old trees the new pages still refer to, and frees the rest.
 
 use std::collections::BTreeSet;
 
@@ -17,32 +17,38 @@ use crate::formats::bolt::{
 };
 
 impl Patched {
-    /// The same patch with a stored freelist. `used` must come from a check that found the pages of `db` sound.
+    /// Returns the same patch with a stored freelist. `used` must come from a check that found the
+    /// pages of `db` sound.
     pub(crate) fn with_freelist(&self, db: &Db<'_>, used: &PageSet) -> Result<Self, PatchError> {
-        let (first, end) = (db.meta().high_water_mark, self.meta.high_water_mark);
-        let kept = PageSet::new(end.0);
-        for id in (0..first.0).map(PageId).filter(|id| used.contains(*id)) {
-            kept.insert(id);
+        let (first_new, end) = (db.meta().high_water_mark, self.meta.high_water_mark);
+        let in_use = PageSet::new(end.0);
+        for id in (0..first_new.0).map(PageId).filter(|id| used.contains(*id)) {
+            in_use.insert(id);
         }
-        let (mut shared, mut open) = (BTreeSet::new(), vec![self.meta.root]);
-        while let Some(id) = open.pop() {
-            let Some(number) = id.0.checked_sub(first.0) else {
+
+        // Walk the new pages, and collect the old subtrees that they share.
+        let (mut shared, mut pending) = (BTreeSet::new(), vec![self.meta.root]);
+        while let Some(id) = pending.pop() {
+            let Some(new_index) = id.0.checked_sub(first_new.0) else {
                 shared.insert(id);
                 continue;
             };
-            let bytes = self.pages.get((number * db.page_size()) as usize..).unwrap_or_default();
-            for id in visit(&Page::alone(id, bytes)?, &mut open)? {
-                kept.insert(id);
+            let bytes = self.pages.get((new_index * db.page_size()) as usize..).unwrap_or_default();
+            for id in queue_children(&Page::alone(id, bytes)?, &mut pending)? {
+                in_use.insert(id);
             }
         }
-        open.extend(db.meta().freelist.into_iter().chain([db.meta().root]));
-        while let Some(id) = open.pop() {
-            if !shared.contains(&id) && kept.contains(id) {
-                visit(&db.page(id)?, &mut open)?.for_each(|id| kept.remove(id));
+
+        // Free the old freelist, and all pages of the old tree outside the shared subtrees.
+        pending.extend(db.meta().freelist.into_iter().chain([db.meta().root]));
+        while let Some(id) = pending.pop() {
+            if !shared.contains(&id) && in_use.contains(id) {
+                queue_children(&db.page(id)?, &mut pending)?.for_each(|id| in_use.remove(id));
             }
         }
+
         let mut output = Output::new(self.pages.clone(), PageSize::new(self.meta.page_size)?, end);
-        let freelist = Some(output.freelist(kept.gaps().flatten())?);
+        let freelist = Some(output.write_freelist(in_use.gaps().flatten())?);
         let meta = Meta { freelist, high_water_mark: output.next(), ..self.meta };
         Ok(Self {
             meta,
@@ -53,29 +59,31 @@ impl Patched {
     }
 }
 
-/// Adds the pages that `page` refers to to `open`, and returns those that it covers.
-fn visit(
+/// Adds the children of `page`, or the roots of its buckets, to `pending`. Returns the ids of
+/// `page` itself and of its overflow pages.
+fn queue_children(
     page: &Page<'_>,
-    open: &mut Vec<PageId>,
+    pending: &mut Vec<PageId>,
 ) -> Result<impl Iterator<Item = PageId> + use<>, Error> {
     match (page.header.flags.0 != layout::FLAG_FREELIST).then(|| page.node()).transpose()? {
         Some(Node::Branch(branch)) => {
-            branch.children().try_for_each(|child| child.map(|child| open.push(child.page)))?;
+            branch.children().try_for_each(|child| child.map(|child| pending.push(child.page)))?;
         }
-        Some(Node::Leaf(leaf)) => roots(leaf, open)?,
+        Some(Node::Leaf(leaf)) => queue_bucket_roots(leaf, pending)?,
         None => {}
     }
     Ok((page.id.0..page.id.0 + page.physical()).map(PageId))
 }
 
-/// Adds the root pages of the buckets in `leaf` to `open`.
-fn roots(leaf: Leaf<'_>, open: &mut Vec<PageId>) -> Result<(), Error> {
+/// Adds the root pages of the buckets in `leaf` to `pending`, including those inside inline
+/// buckets.
+fn queue_bucket_roots(leaf: Leaf<'_>, pending: &mut Vec<PageId>) -> Result<(), Error> {
     let mut leaves = vec![leaf];
     while let Some(leaf) = leaves.pop() {
         for item in leaf.items() {
             let item = item?;
             match item.is_bucket().then(|| root_of(&item)).transpose()? {
-                Some((Root::Page(root), _)) => open.push(root),
+                Some((Root::Page(root), _)) => pending.push(root),
                 Some((Root::Inline(inner), _)) => leaves.push(inner),
                 None => {}
             }

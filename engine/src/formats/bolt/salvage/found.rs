@@ -33,7 +33,7 @@ impl<'a> Found<'a> {
         Self { page, own_id, bytes, count }
     }
 
-    /// The leaf inside the value of an inline bucket on page `page`.
+    /// Returns the leaf inside the value of an inline bucket on page `page`.
     pub fn inline(page: PageId, value: &'a [u8]) -> Option<Self> {
         let bytes = value.get(layout::BUCKET_HEADER..)?;
         let raw = Raw::new(bytes);
@@ -47,29 +47,30 @@ impl<'a> Found<'a> {
         })
     }
 
-    /// The number of elements.
+    /// Returns the number of elements.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// The bytes of the page that exist.
+    /// Returns the bytes of the page, as far as they exist.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Offset of the first byte after the last element. The rest of the page is slack space.
+    /// Returns the offset of the first byte after the last element. The rest of the page is slack
+    /// space.
     pub fn end(&self) -> usize {
         let last = self.count.checked_sub(1).and_then(|last| element(self.bytes, last));
         let end = last.and_then(|last| last.start.checked_add(last.ksize)?.checked_add(last.vsize));
         end.unwrap_or(table_end(self.count)).min(self.bytes.len())
     }
 
-    /// All elements in order. Elements that overlap an earlier one are lost.
+    /// Iterates over all elements in order. Elements that overlap an earlier one are lost.
     pub fn pieces(self) -> Pieces<'a> {
-        Pieces { leaf: self, index: 0, free_from: table_end(self.count) }
+        Pieces { leaf: self, index: 0, min_start: table_end(self.count) }
     }
 
-    /// The complete elements among [`Found::pieces`].
+    /// Iterates over the complete elements among [`Found::pieces`].
     pub(crate) fn items(self) -> impl Iterator<Item = Item<'a>> {
         self.pieces().filter_map(|piece| match piece {
             Piece::Whole(item) => Some(item),
@@ -77,42 +78,45 @@ impl<'a> Found<'a> {
         })
     }
 
-    /// Element `index`, even if it overlaps an earlier one.
+    /// Returns element `index`, even if it overlaps an earlier one.
     pub fn piece(&self, index: usize) -> Piece<'a> {
         self.piece_from(index, table_end(self.count))
     }
 
-    fn piece_from(&self, index: usize, free_from: usize) -> Piece<'a> {
+    /// Returns element `index`. It is lost if its data begins before offset `min_start`, if bbolt
+    /// never writes such an element, or if its key is cut off.
+    fn piece_from(&self, index: usize, min_start: usize) -> Piece<'a> {
         let lost = Piece::Lost { index };
-        let Some(at) = element(self.bytes, index) else { return lost };
-        if at.start < free_from || at.flags > layout::LEAF_FLAG_BUCKET || at.ksize == 0 {
+        let Some(entry) = element(self.bytes, index) else { return lost };
+        if entry.start < min_start || entry.flags > layout::LEAF_FLAG_BUCKET || entry.ksize == 0 {
             return lost;
         }
+
         let raw = Raw::new(self.bytes);
-        let Some(key) = raw.slice(at.start, at.ksize) else { return lost };
-        let from = at.start + at.ksize;
-        let item = |value| Item { page: self.page, index, flags: at.flags, key, value };
-        match raw.slice(from, at.vsize) {
+        let Some(key) = raw.slice(entry.start, entry.ksize) else { return lost };
+        let value_start = entry.start + entry.ksize;
+        let item = |value| Item { page: self.page, index, flags: entry.flags, key, value };
+        match raw.slice(value_start, entry.vsize) {
             Some(value) => Piece::Whole(item(value)),
-            None => Piece::Cut(item(raw.tail(from).unwrap_or_default())),
+            None => Piece::Cut(item(raw.tail(value_start).unwrap_or_default())),
         }
     }
 
     /// Whether all elements are complete, in key order, and where bbolt puts them.
     pub fn is_whole(&self) -> bool {
-        let mut expected = table_end(self.count);
-        let mut last: &[u8] = &[];
+        let mut expected_start = table_end(self.count);
+        let mut previous_key: &[u8] = &[];
         (0..self.count).all(|index| {
-            let Some(at) = element(self.bytes, index) else { return false };
+            let Some(entry) = element(self.bytes, index) else { return false };
             let Piece::Whole(item) = self.piece(index) else { return false };
-            let ordered = at.start == expected && last < item.key;
-            expected = at.start.saturating_add(at.ksize).saturating_add(at.vsize);
-            last = item.key;
-            ordered
+            let is_in_place = entry.start == expected_start && previous_key < item.key;
+            expected_start = entry.start.saturating_add(entry.ksize).saturating_add(entry.vsize);
+            previous_key = item.key;
+            is_in_place
         })
     }
 
-    /// The first and the last key, if both exist.
+    /// Returns the first and the last key, if both exist.
     pub fn ends(&self) -> Option<(&'a [u8], &'a [u8])> {
         let key = |index| match self.piece(index) {
             Piece::Whole(item) | Piece::Cut(item) => Some(item.key),
@@ -122,12 +126,13 @@ impl<'a> Found<'a> {
     }
 }
 
-/// The elements of a leaf page, in order.
+/// An iterator over the elements of a leaf page, in order.
 #[derive(Clone, Debug)]
 pub struct Pieces<'a> {
     leaf: Found<'a>,
     index: usize,
-    free_from: usize,
+    /// The end of the data that was returned so far. An element that begins before it overlaps.
+    min_start: usize,
 }
 
 impl<'a> Iterator for Pieces<'a> {
@@ -139,11 +144,12 @@ impl<'a> Iterator for Pieces<'a> {
             return None;
         }
         self.index += 1;
-        let piece = self.leaf.piece_from(index, self.free_from);
+
+        let piece = self.leaf.piece_from(index, self.min_start);
         if let Piece::Whole(item) | Piece::Cut(item) = &piece {
             let len = item.key.len() + item.value.len();
-            let end = element(self.leaf.bytes, index).map(|at| at.start.saturating_add(len));
-            self.free_from = self.free_from.max(end.unwrap_or_default());
+            let end = element(self.leaf.bytes, index).map(|entry| entry.start.saturating_add(len));
+            self.min_start = self.min_start.max(end.unwrap_or_default());
         }
         Some(piece)
     }
@@ -158,20 +164,20 @@ pub(super) struct Element {
     pub(super) vsize: usize,
 }
 
-/// Entry `index` of the element table of the leaf in `bytes`.
+/// Parses entry `index` of the element table of the leaf in `bytes`.
 pub(super) fn element(bytes: &[u8], index: usize) -> Option<Element> {
-    let at = table_end(index);
+    let entry_offset = table_end(index);
     let raw = Raw::new(bytes);
-    let field = |offset| raw.u32_le(at + offset);
+    let field = |offset| raw.u32_le(entry_offset + offset);
     Some(Element {
         flags: field(layout::LEAF_FLAGS)?,
-        start: at.checked_add(usize::try_from(field(layout::LEAF_POS)?).ok()?)?,
+        start: entry_offset.checked_add(usize::try_from(field(layout::LEAF_POS)?).ok()?)?,
         ksize: usize::try_from(field(layout::LEAF_KSIZE)?).ok()?,
         vsize: usize::try_from(field(layout::LEAF_VSIZE)?).ok()?,
     })
 }
 
-/// Offset of the end of a table with `count` elements, from the start of the page.
+/// Returns the offset of the end of a table with `count` elements, from the start of the page.
 pub(super) fn table_end(count: usize) -> usize {
     layout::PAGE_HEADER + count * layout::ELEMENT
 }

@@ -18,10 +18,11 @@ impl fmt::Display for BucketName {
     }
 }
 
-/// Why an entry was refused or writing stopped. Lengths are in bytes.
+/// The reason why an entry was refused or writing stopped. Lengths are in bytes.
 ///
-/// If a key, value or bucket is refused, the writer is in the same state as before the call. After [`WriteError::Io`]
-/// and [`WriteError::TooLarge`], every further call fails with [`WriteError::Broken`].
+/// If a key, value or bucket is refused, the writer is in the same state as before the call. After
+/// [`WriteError::Io`] and [`WriteError::TooLarge`], every further call fails with
+/// [`WriteError::Broken`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {

@@ -26,7 +26,8 @@ pub struct Summary {
     pub size_bytes: u64,
 }
 
-/// A complete file without metas. No reader accepts it as a database until [`Unsealed::seal`] writes them.
+/// A complete file without metas. No reader accepts it as a database until [`Unsealed::seal`]
+/// writes them.
 #[derive(Debug)]
 #[must_use = "the file is not a valid database until the meta pages are written"]
 pub struct Unsealed<W> {
@@ -35,17 +36,18 @@ pub struct Unsealed<W> {
 }
 
 impl<W> Unsealed<W> {
-    /// The output, so that you can sync it before the metas are written.
+    /// Returns the output, so that you can sync it before the metas are written.
     pub fn get_ref(&self) -> &W {
         &self.out
     }
 
-    /// The output, so that you can sync it before the metas are written. Its position may change.
+    /// Returns the output, so that you can sync it before the metas are written. You may change its
+    /// position.
     pub fn get_mut(&mut self) -> &mut W {
         &mut self.out
     }
 
-    /// Pages 0 and 1 as [`Unsealed::seal`] would write them.
+    /// Returns pages 0 and 1 as [`Unsealed::seal`] would write them.
     ///
     /// # Errors
     /// [`WriteError::TxId`] if `txid` is 0 or the highest possible id.
@@ -53,7 +55,7 @@ impl<W> Unsealed<W> {
         sealing_metas(Meta { txid, ..self.meta })
     }
 
-    /// A summary of the file, including the two meta pages.
+    /// Returns a summary of the file, including the two meta pages.
     pub fn summary(&self) -> Summary {
         Summary {
             page_size: PageSize::new(self.meta.page_size).expect("the meta was made of a PageSize"),
@@ -65,6 +67,8 @@ impl<W> Unsealed<W> {
 }
 
 impl<W: Write + Seek> Unsealed<W> {
+    /// Prepares the meta for the pages in `out`. Its transaction id is only set when the file is
+    /// sealed.
     pub(super) fn new(
         out: W,
         options: &Options,
@@ -85,41 +89,42 @@ impl<W: Write + Seek> Unsealed<W> {
         Self { out, meta }
     }
 
-    /// Writes both metas: `txid` to page `txid % 2` and `txid - 1` to the other page, so that the first commit
-    /// overwrites the older one. The caller must sync the file afterwards.
+    /// Writes both metas: `txid` to page `txid % 2` and `txid - 1` to the other page, so that the
+    /// first commit overwrites the older one. The caller must sync the file afterwards.
     ///
     /// # Errors
     /// [`WriteError::TxId`] if `txid` is 0 or the highest possible id; [`WriteError::Io`].
     pub fn seal(mut self, txid: TxId) -> Result<(W, Summary), WriteError> {
         let pages = self.metas(txid)?;
-        let io = |source| WriteError::Io { page: PageId(0), source };
-        self.out.seek(SeekFrom::Start(0)).map_err(io)?;
-        self.out.write_all(&pages.concat()).map_err(io)?;
-        self.out.flush().map_err(io)?;
+        let io_error = |source| WriteError::Io { page: PageId(0), source };
+        self.out.seek(SeekFrom::Start(0)).map_err(io_error)?;
+        self.out.write_all(&pages.concat()).map_err(io_error)?;
+        self.out.flush().map_err(io_error)?;
         let summary = self.summary();
         Ok((self.out, summary))
     }
 }
 
-/// Creates pages 0 and 1 for the state in `meta`. Its transaction id goes to page `txid % 2`; the other page has the
-/// same state with the previous id.
+/// Creates pages 0 and 1 for the state in `meta`. Its transaction id goes to page `txid % 2`; the
+/// other page has the same state with the previous id.
 pub(in crate::formats::bolt) fn sealing_metas(meta: Meta) -> Result<[Vec<u8>; 2], WriteError> {
     let TxId(txid) = meta.txid;
     if txid == 0 || txid == u64::MAX {
         return Err(WriteError::TxId { txid });
     }
     Ok([0, 1].map(|slot: u8| {
-        let own = txid % 2 == u64::from(slot);
-        meta_page(&Meta { slot, txid: TxId(if own { txid } else { txid - 1 }), ..meta })
+        let is_newer = txid % 2 == u64::from(slot);
+        meta_page(&Meta { slot, txid: TxId(if is_newer { txid } else { txid - 1 }), ..meta })
     }))
 }
 
-/// Creates the meta page `meta.slot` from `meta`, with its checksum, and pads it with zeros. If the page size is
-/// smaller than a meta, the result is longer than a page.
+/// Creates the meta page `meta.slot` from `meta`, with its checksum, and pads it with zeros. If the
+/// page size is smaller than a meta, the result is longer than a page.
 pub fn meta_page(meta: &Meta) -> Vec<u8> {
     let mut page = vec![0; (meta.page_size as usize).max(layout::META + layout::META_SIZE)];
     let header = output::header(u64::from(meta.slot), layout::FLAG_META, 0, 0);
     page[..layout::PAGE_HEADER].copy_from_slice(&header);
+
     let body = &mut page[layout::META..layout::META + layout::META_SIZE];
     let freelist = meta.freelist.map_or(layout::NO_FREELIST, |page| page.0);
     LittleEndian::write_u32(&mut body[layout::META_MAGIC..], layout::MAGIC);
@@ -130,6 +135,7 @@ pub fn meta_page(meta: &Meta) -> Vec<u8> {
     LittleEndian::write_u64(&mut body[layout::META_FREELIST..], freelist);
     LittleEndian::write_u64(&mut body[layout::META_HIGH_WATER_MARK..], meta.high_water_mark.0);
     LittleEndian::write_u64(&mut body[layout::META_TXID..], meta.txid.0);
+
     let checksum = layout::fnv1a64(&body[..layout::META_CHECKSUM]);
     LittleEndian::write_u64(&mut body[layout::META_CHECKSUM..], checksum);
     page

@@ -1,13 +1,15 @@
 //! Writes a new bbolt file in one pass, from sorted entries.
 //!
-//! Start at [`Writer`]: open a bucket, add its entries in key order, then open the next bucket. Full pages are written
-//! immediately, in the order of their ids. Only one page per tree level stays in memory, so memory use does not grow
-//! with the file. [`Writer::finish`] returns a file without metas, which no reader accepts as a database. Sync it, then
-//! call [`Unsealed::seal`] to write the metas.
+//! Start at [`Writer`]: open a bucket, add its entries in key order, then open the next bucket.
+//! Full pages are written immediately, in the order of their ids. Only one page per tree level
+//! stays in memory, so memory use does not grow with the file. [`Writer::finish`] returns a file
+//! without metas, which no reader accepts as a database. Sync it, then call [`Unsealed::seal`] to
+//! write the metas.
 //!
-//! bbolt's own writer panics on some input: empty keys, keys out of order, and keys, values and pages that are too
-//! long. Here these are errors ([`WriteError`]). Every branch page has at least two children, because bbolt's
-//! rebalancing asserts that. Unused space is zeroed, so no old memory gets into the file.
+//! bbolt's own writer panics on some input: empty keys, keys out of order, and keys, values and
+//! pages that are too long. Here these are errors ([`WriteError`]). Every branch page has at least
+//! two children, because bbolt's rebalancing asserts that. Unused space is zeroed, so no old memory
+//! gets into the file.
 
 mod error;
 mod estimate;

@@ -11,43 +11,50 @@ use super::{
 
 /// A written page, and the key by which its parent refers to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Written {
+pub(super) struct WrittenPage {
     pub(super) first_key: Vec<u8>,
     pub(super) page: PageId,
 }
 
+/// Encodes a position or a size as a field of an element.
 fn field_bytes(value: usize) -> [u8; 4] {
     // Pages are shorter than 2^31 bytes, so all positions and sizes fit into 32 bits.
     u32::try_from(value).expect("positions and sizes in a page fit 32 bits").to_le_bytes()
 }
 
-/// Appends the table of a leaf. Each element has its flags, and the lengths of its key and its value.
-fn put_table(elements: impl ExactSizeIterator<Item = (u32, usize, usize)>, out: &mut Vec<u8>) {
-    let mut data = elements.len() * layout::ELEMENT;
-    out.reserve(data);
+/// Appends the element table of a leaf to `out`. Each of the `elements` consists of its flags, its
+/// key length and its value length.
+fn append_leaf_table(
+    elements: impl ExactSizeIterator<Item = (u32, usize, usize)>,
+    out: &mut Vec<u8>,
+) {
+    let mut data_offset = elements.len() * layout::ELEMENT;
+    out.reserve(data_offset);
     for (index, (flags, ksize, vsize)) in elements.enumerate() {
-        let position = field_bytes(data - index * layout::ELEMENT);
+        // A position is relative to its own element.
+        let position = field_bytes(data_offset - index * layout::ELEMENT);
         let element = [flags.to_le_bytes(), position, field_bytes(ksize), field_bytes(vsize)];
         out.extend_from_slice(element.as_flattened());
-        data += ksize + vsize;
+        data_offset += ksize + vsize;
     }
 }
 
-/// A leaf for which the writer has only left room.
+/// A leaf for which the writer has only left room. The caller writes its content.
 #[derive(Debug, Hash)]
 pub(crate) struct Reserved {
     pub page: PageId,
-    /// The numbers of its entries among all that were reserved.
+    /// The indexes of its entries among all reserved entries.
     pub entries: Range<usize>,
 }
 
 impl Reserved {
-    /// The length of the page header and the element table.
+    /// Returns the length of the page header and the element table.
     pub fn head_bytes(&self) -> usize {
         OpenLeaf::size_of(self.entries.len(), 0)
     }
 
-    /// Appends the page header and the element table. `sizes` are the lengths of the keys and values.
+    /// Appends the page header and the element table. `sizes` are the lengths of the keys and
+    /// values.
     pub fn head(
         &self,
         page_size: PageSize,
@@ -56,9 +63,10 @@ impl Reserved {
     ) {
         let used = self.head_bytes() + sizes.clone().map(|(key, value)| key + value).sum::<usize>();
         // The writer has checked that both fit.
-        let (count, overflow) = (sizes.len() as u16, (output::pages(used, page_size) - 1) as u32);
+        let (count, overflow) =
+            (sizes.len() as u16, (output::page_count(used, page_size) - 1) as u32);
         out.extend_from_slice(&output::header(self.page.0, layout::FLAG_LEAF, count, overflow));
-        put_table(sizes.map(|(key, value)| (0, key, value)), out);
+        append_leaf_table(sizes.map(|(key, value)| (0, key, value)), out);
     }
 }
 
@@ -72,27 +80,28 @@ pub(super) struct OpenLeaf {
     len: usize,
     /// Keys and values, as they will be on the page.
     data: Vec<u8>,
-    /// Stop copying data after this many bytes. If only sizes are needed, this is the maximum length of an inline
-    /// bucket.
-    most: usize,
+    /// Stop copying data after this many bytes. If only sizes are needed, this is the maximum
+    /// length of an inline bucket.
+    max_data_len: usize,
 }
 
 impl OpenLeaf {
-    /// Creates an empty leaf that stores at most `most` bytes of data.
-    pub(super) fn new(most: usize) -> Self {
-        Self { most, ..Self::default() }
+    /// Creates an empty leaf that stores at most `max_data_len` bytes of data.
+    pub(super) fn new(max_data_len: usize) -> Self {
+        Self { max_data_len, ..Self::default() }
     }
 
     pub(super) fn count(&self) -> usize {
         self.elements.len()
     }
 
-    /// Number of bytes used on the page, including its header.
+    /// Returns the number of bytes used on the page, including its header.
     pub(super) fn size(&self) -> usize {
         Self::size_of(self.elements.len(), self.len)
     }
 
-    /// Number of bytes that a leaf with `count` elements and `data` bytes of keys and values uses.
+    /// Returns the number of bytes that a leaf with `count` elements and `data` bytes of keys and
+    /// values uses.
     pub(super) fn size_of(count: usize, data: usize) -> usize {
         layout::PAGE_HEADER + count * layout::ELEMENT + data
     }
@@ -101,7 +110,7 @@ impl OpenLeaf {
         self.elements.iter().any(|(flags, ..)| flags & layout::LEAF_FLAG_BUCKET != 0)
     }
 
-    /// Adds an element without its bytes. The page is then skipped.
+    /// Adds an element without its bytes. [`OpenLeaf::write`] then skips the page.
     pub(super) fn reserve(&mut self, flags: u32, key: &[u8], value_len: usize) {
         if self.elements.is_empty() {
             self.first_key.extend_from_slice(key);
@@ -110,9 +119,10 @@ impl OpenLeaf {
         self.len += key.len() + value_len;
     }
 
+    /// Adds an element, and copies its key and value unless the leaf exceeds `max_data_len`.
     pub(super) fn push(&mut self, flags: u32, key: &[u8], value: &[u8]) {
         self.reserve(flags, key, value.len());
-        if self.len <= self.most {
+        if self.len <= self.max_data_len {
             self.data.extend_from_slice(key);
             self.data.extend_from_slice(value);
         }
@@ -120,11 +130,11 @@ impl OpenLeaf {
 
     fn table(&self) -> Vec<u8> {
         let mut table = Vec::new();
-        put_table(self.elements.iter().copied(), &mut table);
+        append_leaf_table(self.elements.iter().copied(), &mut table);
         table
     }
 
-    /// The page as it is stored in the value of an inline bucket.
+    /// Returns the page as it is stored in the value of an inline bucket.
     pub(super) fn inline_image(&self) -> Vec<u8> {
         let count = u16::try_from(self.count()).expect("an inline page is smaller than a page");
         let mut image = Vec::with_capacity(self.size());
@@ -134,14 +144,18 @@ impl OpenLeaf {
         image
     }
 
-    /// Writes the page and starts a new leaf.
-    pub(super) fn write<W: Write>(&mut self, out: &mut Output<W>) -> Result<Written, WriteError> {
+    /// Writes the page and starts a new leaf. If not all of its data was stored, the page is only
+    /// allocated.
+    pub(super) fn write<W: Write>(
+        &mut self,
+        out: &mut Output<W>,
+    ) -> Result<WrittenPage, WriteError> {
         let page = if self.data.len() == self.len {
-            out.page(layout::FLAG_LEAF, self.count(), &self.table(), &self.data)?
+            out.write_page(layout::FLAG_LEAF, self.count(), &self.table(), &self.data)?
         } else {
             out.skip(self.count(), self.size())?
         };
-        let written = Written { first_key: std::mem::take(&mut self.first_key), page };
+        let written = WrittenPage { first_key: std::mem::take(&mut self.first_key), page };
         self.elements.clear();
         self.data.clear();
         self.len = 0;
@@ -157,7 +171,7 @@ pub(super) struct OpenBranch {
     /// The keys, as they will be on the page.
     keys: Vec<u8>,
     /// How many elements, from the first on, fill one page.
-    fit: usize,
+    fitting: usize,
 }
 
 /// bbolt's rebalancing asserts that a branch has at least two children.
@@ -168,7 +182,7 @@ impl OpenBranch {
         self.elements.len()
     }
 
-    /// The child, if there is exactly one.
+    /// Returns the child, if there is exactly one.
     pub(super) fn only_child(&self) -> Option<PageId> {
         match self.elements[..] {
             [(_, child)] => Some(child),
@@ -180,27 +194,31 @@ impl OpenBranch {
         layout::PAGE_HEADER + self.elements.len() * layout::ELEMENT + self.keys.len()
     }
 
-    pub(super) fn push(&mut self, child: &Written, threshold: usize) {
-        let all_fit = self.fit == self.elements.len();
+    /// Adds a child. It counts as fitting on the page if the page stays within `threshold` bytes,
+    /// or would have too few children without it.
+    pub(super) fn push(&mut self, child: &WrittenPage, threshold: usize) {
+        let all_fit = self.fitting == self.elements.len();
         self.elements.push((child.first_key.len(), child.page));
         self.keys.extend_from_slice(&child.first_key);
         let count = self.elements.len();
         if all_fit
             && (count <= MIN_CHILDREN || (self.size() <= threshold && count < layout::MAX_COUNT))
         {
-            self.fit = count;
+            self.fitting = count;
         }
     }
 
-    /// How many elements to write now: those of a full page, if enough remain for another page.
-    pub(super) fn full(&self) -> Option<usize> {
-        (self.elements.len() >= self.fit + MIN_CHILDREN).then_some(self.fit)
+    /// Returns how many elements to write as a full page, or `None` until enough of them follow for
+    /// another page.
+    pub(super) fn full_page_count(&self) -> Option<usize> {
+        (self.elements.len() >= self.fitting + MIN_CHILDREN).then_some(self.fitting)
     }
 
-    /// If the remaining elements need two pages, how many go to the first one: all but the minimum for the second page.
-    pub(super) fn last_cut(&self, page_size: usize) -> Option<usize> {
+    /// If the last elements of a level need two pages, returns how many go to the first one: all
+    /// but the minimum for the second page.
+    pub(super) fn final_split(&self, page_size: usize) -> Option<usize> {
         let count = self.elements.len();
-        let too_many = count > self.fit && self.size() > page_size;
+        let too_many = count > self.fitting && self.size() > page_size;
         (too_many && count >= 2 * MIN_CHILDREN).then(|| count - MIN_CHILDREN)
     }
 
@@ -209,27 +227,29 @@ impl OpenBranch {
         &mut self,
         out: &mut Output<W>,
         count: usize,
-    ) -> Result<Written, WriteError> {
+    ) -> Result<WrittenPage, WriteError> {
         let mut table = vec![0; count * layout::ELEMENT];
-        let mut keys = 0;
+        let mut keys_len = 0;
         for (index, &(ksize, child)) in self.elements.iter().take(count).enumerate() {
-            let at = index * layout::ELEMENT;
-            let element = &mut table[at..at + layout::ELEMENT];
-            let pos = (count - index) * layout::ELEMENT + keys;
-            let fits =
+            let offset = index * layout::ELEMENT;
+            let element = &mut table[offset..offset + layout::ELEMENT];
+            let pos = (count - index) * layout::ELEMENT + keys_len;
+            let to_u32 =
                 |size| u32::try_from(size).expect("positions and sizes in a page fit 32 bits");
-            LittleEndian::write_u32(&mut element[layout::BRANCH_POS..], fits(pos));
-            LittleEndian::write_u32(&mut element[layout::BRANCH_KSIZE..], fits(ksize));
+            LittleEndian::write_u32(&mut element[layout::BRANCH_POS..], to_u32(pos));
+            LittleEndian::write_u32(&mut element[layout::BRANCH_KSIZE..], to_u32(ksize));
             LittleEndian::write_u64(&mut element[layout::BRANCH_CHILD..], child.0);
-            keys += ksize;
+            keys_len += ksize;
         }
-        let page = out.page(layout::FLAG_BRANCH, count, &table, &self.keys[..keys])?;
-        let first = self.elements.first().map_or(0, |&(ksize, _)| ksize);
-        let written = Written { first_key: self.keys[..first].to_vec(), page };
+
+        let page = out.write_page(layout::FLAG_BRANCH, count, &table, &self.keys[..keys_len])?;
+        let first_key_len = self.elements.first().map_or(0, |&(ksize, _)| ksize);
+        let written = WrittenPage { first_key: self.keys[..first_key_len].to_vec(), page };
+
         self.elements.drain(..count);
-        self.keys.drain(..keys);
+        self.keys.drain(..keys_len);
         // At most MIN_CHILDREN elements remain, and they always fit.
-        self.fit = self.elements.len();
+        self.fitting = self.elements.len();
         Ok(written)
     }
 }

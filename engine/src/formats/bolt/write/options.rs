@@ -23,12 +23,12 @@ impl PageSize {
         }
     }
 
-    /// The page size in bytes.
+    /// Returns the page size in bytes.
     pub fn bytes(self) -> u32 {
         self.0
     }
 
-    /// The page size in bytes, as a `usize`.
+    /// Returns the page size in bytes, as a `usize`.
     pub(in crate::formats::bolt) fn len(self) -> usize {
         self.0 as usize
     }
@@ -40,18 +40,25 @@ impl Default for PageSize {
     }
 }
 
-/// How full pages are made: 10 to 100 percent. The file does not store this value.
+/// The percentage of a page that the writer fills, from 10 to 100. The file does not store this
+/// value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fill(u8, bool);
+pub struct Fill(
+    /// The percentage.
+    u8,
+    /// Whether a leaf may grow by overflow pages in order to waste less space.
+    bool,
+);
 
 impl Fill {
-    /// Full pages. This gives the smallest file and suits data that is only read.
+    /// Fills pages completely. This gives the smallest file and suits data that is only read.
     pub const FULL: Fill = Fill(100, false);
-    /// Full pages, and leaves that span several pages if that wastes less. Records of a few kilobytes need a fifth less space.
+    /// Fills pages completely, and lets a leaf span several pages if that wastes less. Records of a
+    /// few kilobytes need a fifth less space.
     pub(crate) const TIGHT: Fill = Fill(100, true);
-    /// 90 percent: little waste, and the first changes do not split pages.
+    /// Fills pages to 90 percent. This wastes little, and the first changes do not split pages.
     pub const DENSE: Fill = Fill(90, false);
-    /// 50 percent, bbolt's default, for keys in random order.
+    /// Fills pages to 50 percent. This is bbolt's default, and suits keys in random order.
     pub const HALF: Fill = Fill(50, false);
 
     /// Creates a fill of `percent` percent.
@@ -71,7 +78,7 @@ impl Fill {
         self.1
     }
 
-    /// The number of bytes to use on a page of `page_size`.
+    /// Returns the number of bytes to use on a page of `page_size`.
     pub(in crate::formats::bolt) fn threshold(self, page_size: PageSize) -> usize {
         page_size.len() * usize::from(self.0) / 100
     }
@@ -86,10 +93,11 @@ impl Default for Fill {
 /// Whether the file stores a freelist. A new file has no free pages in any case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum FreelistKind {
-    /// Not stored: bbolt finds free pages by walking the trees. This is what etcd writes on Linux.
+    /// No freelist is stored, so bbolt finds free pages by walking the trees. This is what etcd
+    /// writes on Linux.
     #[default]
     Absent,
-    /// An empty freelist page.
+    /// An empty freelist page is stored.
     Stored,
 }
 
@@ -106,9 +114,10 @@ pub struct Options {
     pub root_fill: Fill,
     /// Sequence number of the root bucket, 0 in practice.
     pub root_sequence: u64,
-    /// `max_depth` limits how deeply buckets can be nested.
+    /// The limits, of which `max_depth` determines how deeply buckets can be nested.
     pub limits: Limits,
-    /// Only compute where the pages will be. Leaves are not written, and the output is not a database.
+    /// Whether to compute only where the pages will be. Leaves are not written, and the output is
+    /// not a database.
     pub sizes_only: bool,
 }
 

@@ -10,7 +10,7 @@ use super::{
 
 /// A bucket that is being filled.
 #[derive(Debug)]
-struct Open {
+struct OpenBucket {
     name: BucketName,
     sequence: u64,
     tree: Tree,
@@ -40,11 +40,11 @@ pub struct Writer<W: Write> {
     out: Output<W>,
     freelist: Option<PageId>,
     /// The root bucket, followed by the nested buckets that are currently open.
-    open: Vec<Open>,
+    open: Vec<OpenBucket>,
 }
 
-/// A bucket that is being filled. It ends with [`BucketWriter::close`], or implicitly when it is dropped and the writer
-/// is used again. In that case, the next call returns any error.
+/// A bucket that is being filled. It ends with [`BucketWriter::close`], or implicitly when it is
+/// dropped and the writer is used again. In that case, the next call returns any error.
 #[derive(Debug)]
 pub struct BucketWriter<'w, W: Write> {
     writer: &'w mut Writer<W>,
@@ -59,23 +59,26 @@ impl<W: Write + Seek> Writer<W> {
     /// [`WriteError::Io`] if seeking or writing fails.
     pub fn new(mut out: W, options: Options) -> Result<Self, WriteError> {
         // Pages 0 and 1 stay empty until the metas are written.
-        out.seek(SeekFrom::Start(2 * u64::from(options.page_size.bytes())))
-            .map_err(|source| WriteError::Io { page: PageId(2), source })?;
-        let mut writer = Self::starting_at_page(out, options, PageId(2));
+        out.seek(SeekFrom::Start(layout::META_PAGES * u64::from(options.page_size.bytes())))
+            .map_err(|source| WriteError::Io { page: PageId(layout::META_PAGES), source })?;
+
+        let mut writer = Self::starting_at_page(out, options, PageId(layout::META_PAGES));
         writer.freelist = match options.freelist {
             FreelistKind::Absent => None,
-            FreelistKind::Stored => Some(writer.out.freelist(std::iter::empty())?),
+            FreelistKind::Stored => Some(writer.out.write_freelist(std::iter::empty())?),
         };
         Ok(writer)
     }
 
-    /// Writes only the pages from `first` on to `out`, and no freelist. A bucket can adopt leaves among the earlier pages.
+    /// Creates a writer that writes only the pages from `first` on to `out`, and no freelist. A
+    /// bucket can include leaves among the earlier pages with
+    /// [`BucketWriter::reuse_existing_leaf`].
     pub(crate) fn starting_at_page(out: W, options: Options, first: PageId) -> Self {
         let out = Output::new(out, options.page_size, first);
-        let root = Open {
+        let root = OpenBucket {
             name: BucketName::default(),
             sequence: options.root_sequence,
-            tree: tree(&options, options.root_fill),
+            tree: new_tree(&options, options.root_fill),
         };
         Self { options, out, freelist: None, open: vec![root] }
     }
@@ -92,7 +95,7 @@ impl<W: Write + Seek> Writer<W> {
         self.open_bucket(0, name, options)
     }
 
-    /// The leaves that [`BucketWriter::reserve`] has left out of the closed buckets.
+    /// Returns the leaves that [`BucketWriter::reserve`] has left out of the closed buckets.
     pub(crate) fn take_reserved(&mut self) -> Vec<Reserved> {
         self.out.take_reserved()
     }
@@ -102,7 +105,7 @@ impl<W: Write + Seek> Writer<W> {
     /// # Errors
     /// [`WriteError::Io`], [`WriteError::Broken`] or [`WriteError::TooLarge`].
     pub fn finish(mut self) -> Result<Unsealed<W>, WriteError> {
-        self.close_to(0)?;
+        self.close_below(0)?;
         let root = self.open.pop().expect("the root bucket is never closed");
         let root = root.tree.finish(&mut self.out)?;
         let high_water_mark = self.out.next();
@@ -112,31 +115,34 @@ impl<W: Write + Seek> Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
+    /// Opens bucket `name` inside the open bucket at depth `parent`, after closing all deeper ones.
+    /// The parent only gets its element when the new bucket is closed.
     fn open_bucket(
         &mut self,
         parent: usize,
         name: &[u8],
         options: BucketOptions,
     ) -> Result<BucketWriter<'_, W>, WriteError> {
-        self.close_to(parent)?;
+        self.close_below(parent)?;
         let limit = self.options.limits.max_depth;
         if parent >= limit {
             return Err(WriteError::TooDeep { name: name.to_vec(), limit });
         }
+
         let parent_bucket = &mut self.open[parent];
-        parent_bucket.tree.accept(&parent_bucket.name, name, 0)?;
-        self.open.push(Open {
+        parent_bucket.tree.accept_key(&parent_bucket.name, name, 0)?;
+        self.open.push(OpenBucket {
             name: BucketName(name.to_vec()),
             sequence: options.sequence,
-            tree: tree(&self.options, options.fill),
+            tree: new_tree(&self.options, options.fill),
         });
         Ok(BucketWriter { writer: self, depth: parent + 1 })
     }
 
     /// Closes all buckets deeper than `depth` and adds each one to its parent.
-    fn close_to(&mut self, depth: usize) -> Result<(), WriteError> {
+    fn close_below(&mut self, depth: usize) -> Result<(), WriteError> {
         while self.open.len() > depth + 1
-            && let Some(Open { name: BucketName(name), sequence, tree }) = self.open.pop()
+            && let Some(OpenBucket { name: BucketName(name), sequence, tree }) = self.open.pop()
         {
             let value = bucket_value(tree, sequence, self.options.inline, &mut self.out)?;
             let parent = self.open.last_mut().expect("the root bucket is never closed");
@@ -146,12 +152,13 @@ impl<W: Write> Writer<W> {
     }
 }
 
-fn tree(options: &Options, fill: Fill) -> Tree {
-    let new = if options.sizes_only { Tree::of_sizes } else { Tree::new };
+fn new_tree(options: &Options, fill: Fill) -> Tree {
+    let new = if options.sizes_only { Tree::sizes_only } else { Tree::new };
     new(options.page_size, fill)
 }
 
-/// Finishes the tree of a bucket. Returns the value that defines the bucket.
+/// Finishes the tree of a bucket, and returns the value that defines the bucket: its root page and
+/// its sequence. An inline bucket has root 0, and its page follows.
 pub(in crate::formats::bolt) fn bucket_value<W: Write>(
     tree: Tree,
     sequence: u64,
@@ -172,20 +179,21 @@ impl<W: Write> BucketWriter<'_, W> {
     /// # Errors
     /// If key or value is refused; [`WriteError::Io`].
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), WriteError> {
-        self.writer.close_to(self.depth)?;
+        self.writer.close_below(self.depth)?;
         let bucket = &mut self.writer.open[self.depth];
-        bucket.tree.accept(&bucket.name, key, value.len())?;
+        bucket.tree.accept_key(&bucket.name, key, value.len())?;
         bucket.tree.put(&mut self.writer.out, 0, key, value)
     }
 
-    /// Reserves room for an entry, whose leaf the caller writes. The bucket must have only reserved entries, and must not be inline.
+    /// Reserves room for an entry, whose leaf the caller writes. The bucket must have only reserved
+    /// entries, and must not be inline.
     pub(crate) fn reserve(&mut self, key: &[u8], value_len: usize) -> Result<(), WriteError>
     where
         W: Seek,
     {
-        self.writer.close_to(self.depth)?;
+        self.writer.close_below(self.depth)?;
         let (bucket, out) = (&mut self.writer.open[self.depth], &mut self.writer.out);
-        bucket.tree.accept(&bucket.name, key, value_len)?;
+        bucket.tree.accept_key(&bucket.name, key, value_len)?;
         out.leave_gaps();
         bucket.tree.leaf_for(out, key.len() + value_len).map(|leaf| leaf.reserve(0, key, value_len))
     }
@@ -196,10 +204,10 @@ impl<W: Write> BucketWriter<'_, W> {
         page: PageId,
         ends: (&[u8], &[u8]),
     ) -> Result<(), WriteError> {
-        self.writer.close_to(self.depth)?;
+        self.writer.close_below(self.depth)?;
         let bucket = &mut self.writer.open[self.depth];
-        bucket.tree.accept(&bucket.name, ends.0, 0)?;
-        bucket.tree.adopt(&mut self.writer.out, page, ends)
+        bucket.tree.accept_key(&bucket.name, ends.0, 0)?;
+        bucket.tree.add_existing_leaf(&mut self.writer.out, page, ends)
     }
 
     /// Opens the nested bucket `name`, which must be greater than the previous key.
@@ -219,6 +227,6 @@ impl<W: Write> BucketWriter<'_, W> {
     /// # Errors
     /// [`WriteError::Io`], [`WriteError::Broken`] or [`WriteError::TooLarge`].
     pub fn close(self) -> Result<(), WriteError> {
-        self.writer.close_to(self.depth - 1)
+        self.writer.close_below(self.depth - 1)
     }
 }
