@@ -1,13 +1,14 @@
-//! Parses the JSON of a v2 store in a snapfile. It does not recurse, because directories can be nested to any depth.
+//! Parses the JSON of a v2 store in a snapfile. It does not recurse, because directories can be
+//! nested to any depth.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::tree::{At, Content, ROOT, Tree};
+use super::tree::{Content, NodeId, ROOT, Tree};
 use crate::base::time::Time;
 
-/// Why the JSON is not a valid v2 store.
+/// The reason why the JSON is not a valid v2 store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("at byte {offset} of its JSON: expected {expected}")]
 pub struct NotAStore {
@@ -17,26 +18,29 @@ pub struct NotAStore {
     pub expected: &'static str,
 }
 
-/// Parses a v2 store.
+/// Parses the nodes and the current index of a v2 store, and skips all other fields.
 pub fn read(json: &[u8]) -> Result<Tree, NotAStore> {
     let mut reader = Reader { json, offset: 0 };
     let mut tree = Tree::default();
-    let mut found = false;
+    let mut has_root = false;
+
     reader.expect(b'{', "an object")?;
-    let mut first = true;
-    while let Some(field) = reader.next_name(&mut first)? {
+    let mut is_first = true;
+    while let Some(field) = reader.next_name(&mut is_first)? {
         match field.as_str() {
             "Root" => {
-                found = true;
-                reader.nodes(&mut tree)?;
+                has_root = true;
+                reader.read_root(&mut tree)?;
             }
             "CurrentIndex" => tree.set_index(reader.value("an index")?),
-            _ => reader.skip()?,
+            _ => reader.skip_value()?,
         }
     }
-    if found { Ok(tree) } else { Err(reader.error("a field Root")) }
+    if has_root { Ok(tree) } else { Err(reader.error("a field Root")) }
 }
 
+/// A cursor in the JSON. It parses the nesting of objects itself, and leaves all other values to
+/// `serde_json`.
 struct Reader<'j> {
     json: &'j [u8],
     offset: usize,
@@ -44,38 +48,40 @@ struct Reader<'j> {
 
 impl Reader<'_> {
     /// Parses a node with all its descendants into the root of `tree`.
-    fn nodes(&mut self, tree: &mut Tree) -> Result<(), NotAStore> {
-        // For each open object: its node, whether it contains the node's children, and whether it is still empty.
-        let mut open: Vec<(At, bool, bool)> = vec![(ROOT, false, true)];
+    fn read_root(&mut self, tree: &mut Tree) -> Result<(), NotAStore> {
+        // For each open JSON object: its node, whether it is the node's `Children` map, and whether
+        // its first member is still to come.
+        let mut open_objects: Vec<(NodeId, bool, bool)> = vec![(ROOT, false, true)];
         self.expect(b'{', "a node")?;
-        while let Some((at, within, first)) = open.last_mut() {
-            let (at, within) = (*at, *within);
-            let Some(name) = self.next_name(first)? else {
-                open.pop();
+        while let Some((id, in_children, is_first)) = open_objects.last_mut() {
+            let (id, in_children) = (*id, *in_children);
+            let Some(name) = self.next_name(is_first)? else {
+                open_objects.pop();
                 continue;
             };
-            if within {
+            if in_children {
                 self.expect(b'{', "a node")?;
-                let child = tree.adopt(at, name.as_bytes());
-                open.push((child, false, true));
+                let child = tree.add_empty_file(id, name.as_bytes());
+                open_objects.push((child, false, true));
                 continue;
             }
+
             match name.as_str() {
                 "CreatedIndex" => {
                     let index = self.value("an index")?;
-                    tree.edit(at, |node| node.created = index);
+                    tree.edit(id, |node| node.created = index);
                 }
                 "ModifiedIndex" => {
                     let index = self.value("an index")?;
-                    tree.edit(at, |node| node.modified = index);
+                    tree.edit(id, |node| node.modified = index);
                 }
                 "ExpireTime" => {
                     let text: String = self.value("a time")?;
-                    tree.set_expiry(at, Time::parse(&text).and_then(Time::nanos));
+                    tree.set_expiry(id, Time::parse(&text).and_then(Time::nanos));
                 }
                 "Value" => {
                     let text: String = self.value("a string")?;
-                    tree.edit(at, |node| {
+                    tree.edit(id, |node| {
                         if let Content::File(value) = &mut node.content {
                             *value = text.into_bytes();
                         }
@@ -84,14 +90,14 @@ impl Reader<'_> {
                 // For files, this is `null`.
                 "Children" if self.peek() == Some(b'{') => {
                     self.expect(b'{', "nodes")?;
-                    tree.edit(at, |node| {
+                    tree.edit(id, |node| {
                         if !node.is_dir() {
                             node.content = Content::Dir(BTreeMap::new());
                         }
                     });
-                    open.push((at, true, true));
+                    open_objects.push((id, true, true));
                 }
-                _ => self.skip()?,
+                _ => self.skip_value()?,
             }
         }
         Ok(())
@@ -105,15 +111,16 @@ impl Reader<'_> {
         self.json.get(self.offset..).unwrap_or_default()
     }
 
-    /// The next byte that is not white space.
+    /// Skips white space, and returns the next byte without consuming it.
     fn peek(&mut self) -> Option<u8> {
         let rest = self.rest();
-        let blank = rest.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
-        let next = rest.get(blank).copied();
-        self.offset = self.offset.saturating_add(blank);
+        let white_space = rest.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
+        let next = rest.get(white_space).copied();
+        self.offset = self.offset.saturating_add(white_space);
         next
     }
 
+    /// Consumes `byte` after any white space. `expected` describes it in the error.
     fn expect(&mut self, byte: u8, expected: &'static str) -> Result<(), NotAStore> {
         if self.peek() != Some(byte) {
             return Err(self.error(expected));
@@ -122,14 +129,14 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Parses the next name in an object, including the comma before it unless it is the `first`. Returns `None` at the
-    /// end of the object.
-    fn next_name(&mut self, first: &mut bool) -> Result<Option<String>, NotAStore> {
+    /// Parses the next name in an object, including the comma before it unless `is_first` is set.
+    /// Returns `None` at the end of the object.
+    fn next_name(&mut self, is_first: &mut bool) -> Result<Option<String>, NotAStore> {
         if self.peek() == Some(b'}') {
             self.offset = self.offset.saturating_add(1);
             return Ok(None);
         }
-        if !std::mem::replace(first, false) {
+        if !std::mem::replace(is_first, false) {
             self.expect(b',', "a comma or the end of the object")?;
         }
         let name = self.value("a name")?;
@@ -137,11 +144,12 @@ impl Reader<'_> {
         Ok(Some(name))
     }
 
-    fn skip(&mut self) -> Result<(), NotAStore> {
+    fn skip_value(&mut self) -> Result<(), NotAStore> {
         // serde_json skips ignored values without recursion.
         self.value::<IgnoredAny>("a value").map(|_| ())
     }
 
+    /// Parses the next value as a `T`. `expected` describes it in the error.
     fn value<T: for<'de> Deserialize<'de>>(
         &mut self,
         expected: &'static str,

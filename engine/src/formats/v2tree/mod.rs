@@ -1,6 +1,7 @@
-//! The tree of etcd's v2 API, its operations, and its JSON in a snapfile. This module knows no log.
+//! The tree of etcd's v2 API, its operations, and its JSON in a snapfile. This module knows nothing
+//! about the WAL.
 //!
-//! Start at `tree::Tree`.
+//! Start at [`tree::Tree`].
 
 pub mod json;
 pub mod path;

@@ -1,6 +1,7 @@
 //! Cleans paths of the v2 store, as Go's package `path` does.
 
-/// The names in `path` after `path.Clean(path.Join("/", path))`. Empty for the root.
+/// Splits `path` into its components, after cleaning it like Go's
+/// `path.Clean(path.Join("/", path))`. The root has no components.
 pub fn names(path: &[u8]) -> Vec<&[u8]> {
     let mut names = Vec::new();
     for name in path.split(|byte| *byte == b'/') {

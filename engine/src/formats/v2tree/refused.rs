@@ -1,28 +1,28 @@
-//! The errors of the operations.
+//! The errors of the v2 store's operations.
 
-/// Why the store refuses a request. A refused request changes nothing.
+/// The reason why the store refuses a request. A refused request changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// etcd's code 100.
+    /// The node does not exist (etcd's code 100).
     #[error("Key not found")]
     KeyNotFound,
-    /// etcd's code 101.
+    /// The value or the index does not match the condition (etcd's code 101).
     #[error("Compare failed")]
     TestFailed,
-    /// etcd's code 102.
+    /// The operation needs a file, but the node is a directory (etcd's code 102).
     #[error("Not a file")]
     NotFile,
-    /// etcd's code 104.
+    /// The path leads through a file (etcd's code 104).
     #[error("Not a directory")]
     NotDir,
-    /// etcd's code 105.
+    /// The node to create exists already (etcd's code 105).
     #[error("Key already exists")]
     NodeExist,
-    /// etcd's code 107.
+    /// The path is `/`, `/0` or `/1`, which cannot be changed (etcd's code 107).
     #[error("Root is read only")]
     RootReadOnly,
-    /// etcd's code 108.
+    /// The directory to delete has children (etcd's code 108).
     #[error("Directory not empty")]
     DirNotEmpty,
 }

@@ -1,21 +1,23 @@
-//! The nodes and operations of the store. Source: etcd `api/v2store/{store,node}.go`, unchanged from 2.0 to 3.5.
+//! The nodes and operations of the store. Source: etcd `api/v2store/{store,node}.go`, unchanged
+//! from 2.0 to 3.5.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{path::names, refused::Refused};
 
 /// Index of a node in the tree's list of nodes.
-pub(super) type At = usize;
+pub(super) type NodeId = usize;
 
-pub(super) const ROOT: At = 0;
+pub(super) const ROOT: NodeId = 0;
 
-/// Expirations before this, the year 2000, mean that a new node has none (etcd's `minExpireTime`).
-const EARLIEST: i64 = 946_684_800_000_000_000;
+/// The start of the year 2000. A new node with an earlier expiration never expires (etcd's
+/// `minExpireTime`).
+const MIN_EXPIRE_NANOS: i64 = 946_684_800_000_000_000;
 
 /// A node: a file or a directory.
 #[derive(Clone, Debug)]
 pub struct Node {
-    parent: At,
+    parent: NodeId,
     /// Its name, or empty for the root.
     name: Vec<u8>,
     /// Index of the request that created it.
@@ -34,7 +36,7 @@ pub enum Content {
     /// The value of a file.
     File(Vec<u8>),
     /// The children of a directory, by name.
-    Dir(BTreeMap<Vec<u8>, At>),
+    Dir(BTreeMap<Vec<u8>, NodeId>),
 }
 
 impl Node {
@@ -43,7 +45,7 @@ impl Node {
         matches!(self.content, Content::Dir(_))
     }
 
-    fn child(&self, name: &[u8]) -> Option<At> {
+    fn child(&self, name: &[u8]) -> Option<NodeId> {
         match &self.content {
             Content::Dir(children) => children.get(name).copied(),
             Content::File(_) => None,
@@ -69,15 +71,15 @@ pub struct Condition<'r> {
     pub index: u64,
 }
 
-/// The whole store, as a list of nodes that refer to each other by index. This avoids recursion for deeply nested
-/// nodes.
+/// The whole store, as a list of nodes that refer to each other by index. This avoids recursion for
+/// deeply nested nodes.
 #[derive(Clone, Debug)]
 pub struct Tree {
     nodes: Vec<Node>,
     /// Unused indexes in `nodes`.
-    free: Vec<At>,
+    free: Vec<NodeId>,
     /// Nodes that expire, sorted by time.
-    ending: BTreeSet<(i64, At)>,
+    expirations: BTreeSet<(i64, NodeId)>,
     /// Number of requests that changed the store.
     index: u64,
     /// Whether an update of a directory can set its expiration. Since 3.5 it is refused.
@@ -85,7 +87,7 @@ pub struct Tree {
 }
 
 impl Default for Tree {
-    /// The store of a new cluster.
+    /// Returns the store of a new cluster, which has the empty directories `/0` and `/1`.
     fn default() -> Self {
         let root = Node {
             parent: ROOT,
@@ -98,7 +100,7 @@ impl Default for Tree {
         let mut tree = Self {
             nodes: vec![root],
             free: Vec::new(),
-            ending: BTreeSet::new(),
+            expirations: BTreeSet::new(),
             index: 0,
             updates_dirs: true,
         };
@@ -110,7 +112,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// The number of requests that changed the store.
+    /// Returns the number of requests that changed the store.
     pub fn index(&self) -> u64 {
         self.index
     }
@@ -124,12 +126,12 @@ impl Tree {
         self.updates_dirs = updates_dirs;
     }
 
-    /// The node at `path`.
+    /// Returns the node at `path`.
     pub fn get(&self, path: &[u8]) -> Option<&Node> {
         self.nodes.get(self.find(&names(path)).ok()?)
     }
 
-    /// The value of the file at `path`.
+    /// Returns the value of the file at `path`.
     pub fn value(&self, path: &[u8]) -> Option<&[u8]> {
         match &self.get(path)?.content {
             Content::File(value) => Some(value),
@@ -137,156 +139,169 @@ impl Tree {
         }
     }
 
-    /// The names and nodes in the directory `node`.
+    /// Iterates over the names and nodes in the directory `node`. A file has none.
     pub fn children<'t>(&'t self, node: &'t Node) -> impl Iterator<Item = (&'t [u8], &'t Node)> {
         let children =
             if let Content::Dir(children) = &node.content { Some(children) } else { None };
         children
             .into_iter()
             .flatten()
-            .filter_map(|(name, at)| Some((&**name, self.nodes.get(*at)?)))
+            .filter_map(|(name, id)| Some((&**name, self.nodes.get(*id)?)))
     }
 
-    /// Calls `each` with the path and the node of everything below `path`, sorted by path.
+    /// Calls `visit` with the relative path and the node of everything below `path`, sorted by
+    /// path.
     ///
     /// # Errors
-    /// Those of `each`.
+    /// Those of `visit`.
     pub fn walk<'t, E>(
         &'t self,
         path: &[u8],
-        mut each: impl FnMut(&[u8], &'t Node) -> Result<(), E>,
+        mut visit: impl FnMut(&[u8], &'t Node) -> Result<(), E>,
     ) -> Result<(), E> {
         let Ok(start) = self.find(&names(path)) else { return Ok(()) };
-        // What to visit next: a node, or its children. The number is the length of the parent's path.
         let mut path = Vec::new();
+        // A node and its children are separate steps, because siblings can sort between them.
         let mut pending = vec![(start, 0, true)];
-        while let Some((at, depth, below)) = pending.pop() {
-            let Some(node) = self.nodes.get(at) else { continue };
-            path.truncate(depth);
-            if at != start {
+        while let Some((id, parent_len, visits_children)) = pending.pop() {
+            let Some(node) = self.nodes.get(id) else { continue };
+            path.truncate(parent_len);
+            if id != start {
                 path.push(b'/');
                 path.extend_from_slice(&node.name);
             }
-            if !below {
-                each(&path, node)?;
+            if !visits_children {
+                visit(&path, node)?;
                 continue;
             }
+
             let Content::Dir(children) = &node.content else { continue };
-            let mut next: Vec<(&[u8], bool, At)> = Vec::with_capacity(children.len());
+            let mut steps: Vec<(&[u8], bool, NodeId)> = Vec::with_capacity(children.len());
             for (name, child) in children {
-                next.push((name, false, *child));
-                let dir = self.nodes.get(*child).is_some_and(Node::is_dir);
-                next.extend(dir.then_some((name.as_slice(), true, *child)));
+                steps.push((name, false, *child));
+                let is_dir = self.nodes.get(*child).is_some_and(Node::is_dir);
+                steps.extend(is_dir.then_some((name.as_slice(), true, *child)));
             }
+
             // Children of `a` come after `a-b`, because `/` sorts after `-`.
-            let bytes = |(name, below, _): &(&[u8], bool, At)| {
-                let slash = below.then_some(&b'/');
+            let sort_key = |(name, visits_children, _): &(&[u8], bool, NodeId)| {
+                let slash = visits_children.then_some(&b'/');
                 name.iter().chain(slash).copied().collect::<Vec<u8>>()
             };
-            next.sort_by_cached_key(bytes);
-            let depth = path.len();
-            pending.extend(next.into_iter().rev().map(|(_, below, child)| (child, depth, below)));
+            steps.sort_by_cached_key(sort_key);
+            let parent_len = path.len();
+            pending.extend(
+                steps
+                    .into_iter()
+                    .rev()
+                    .map(|(_, visits_children, child)| (child, parent_len, visits_children)),
+            );
         }
         Ok(())
     }
 
-    fn node(&self, at: At) -> Result<&Node, Refused> {
-        self.nodes.get(at).ok_or(Refused::KeyNotFound)
+    fn node(&self, id: NodeId) -> Result<&Node, Refused> {
+        self.nodes.get(id).ok_or(Refused::KeyNotFound)
     }
 
-    fn find(&self, names: &[&[u8]]) -> Result<At, Refused> {
-        let mut at = ROOT;
+    /// Follows the path components `names` from the root.
+    fn find(&self, names: &[&[u8]]) -> Result<NodeId, Refused> {
+        let mut id = ROOT;
         for name in names {
-            let node = self.node(at)?;
+            let node = self.node(id)?;
             if !node.is_dir() {
                 return Err(Refused::NotDir);
             }
-            at = node.child(name).ok_or(Refused::KeyNotFound)?;
+            id = node.child(name).ok_or(Refused::KeyNotFound)?;
         }
-        Ok(at)
+        Ok(id)
     }
 
+    /// Adds a node to the directory `parent`, and returns its id. It reuses the id of a removed
+    /// node if there is one.
     pub(super) fn add(
         &mut self,
-        parent: At,
+        parent: NodeId,
         name: &[u8],
         created: u64,
         modified: u64,
         expires: Option<i64>,
         content: Content,
-    ) -> At {
+    ) -> NodeId {
         let name = name.to_vec();
         let node = Node { parent, name: name.clone(), created, modified, expires, content };
-        let free = self.free.pop();
-        let at = match free.and_then(|at| Some((at, self.nodes.get_mut(at)?))) {
-            Some((at, place)) => {
-                *place = node;
-                at
+        let free_id = self.free.pop();
+        let id = match free_id.and_then(|id| Some((id, self.nodes.get_mut(id)?))) {
+            Some((id, slot)) => {
+                *slot = node;
+                id
             }
             None => {
                 self.nodes.push(node);
                 self.nodes.len() - 1
             }
         };
+
         if let Some(Content::Dir(children)) =
             self.nodes.get_mut(parent).map(|node| &mut node.content)
         {
-            children.insert(name, at);
+            children.insert(name, id);
         }
-        self.ending.extend(expires.map(|time| (time, at)));
-        at
+        self.expirations.extend(expires.map(|time| (time, id)));
+        id
     }
 
     /// Adds an empty file to `parent`. Replaces an existing node with the same name.
-    pub(super) fn adopt(&mut self, parent: At, name: &[u8]) -> At {
+    pub(super) fn add_empty_file(&mut self, parent: NodeId, name: &[u8]) -> NodeId {
         if let Some(old) = self.nodes.get(parent).and_then(|node| node.child(name)) {
             self.remove(old);
         }
         self.add(parent, name, 0, 0, None, Content::File(Vec::new()))
     }
 
-    /// Changes the node at `at`. Use [`Tree::set_expiry`] for its expiration.
-    pub(super) fn edit(&mut self, at: At, change: impl FnOnce(&mut Node)) {
-        if let Some(node) = self.nodes.get_mut(at) {
+    /// Changes node `id`. Use [`Tree::set_expiry`] for its expiration.
+    pub(super) fn edit(&mut self, id: NodeId, change: impl FnOnce(&mut Node)) {
+        if let Some(node) = self.nodes.get_mut(id) {
             change(node);
         }
     }
 
     /// Removes a node with all its descendants.
-    fn remove(&mut self, at: At) {
+    fn remove(&mut self, id: NodeId) {
         if let Some((parent, name)) =
-            self.nodes.get(at).map(|node| (node.parent, node.name.clone()))
+            self.nodes.get(id).map(|node| (node.parent, node.name.clone()))
             && let Some(Content::Dir(children)) =
                 self.nodes.get_mut(parent).map(|node| &mut node.content)
         {
             children.remove(&name);
         }
-        let mut pending = vec![at];
-        while let Some(at) = pending.pop() {
-            let Some(node) = self.nodes.get_mut(at) else { continue };
+
+        let mut pending = vec![id];
+        while let Some(id) = pending.pop() {
+            let Some(node) = self.nodes.get_mut(id) else { continue };
             if let Some(time) = node.expires.take() {
-                self.ending.remove(&(time, at));
+                self.expirations.remove(&(time, id));
             }
             node.name = Vec::new();
             match std::mem::replace(&mut node.content, Content::File(Vec::new())) {
                 Content::Dir(children) => pending.extend(children.into_values()),
                 Content::File(_) => {}
             }
-            self.free.push(at);
+            self.free.push(id);
         }
     }
 
-    /// Sets when the node at `at` expires.
-    pub(super) fn set_expiry(&mut self, at: At, expires: Option<i64>) {
-        let Some(node) = self.nodes.get_mut(at) else { return };
+    /// Sets when node `id` expires, and keeps `expirations` up to date.
+    pub(super) fn set_expiry(&mut self, id: NodeId, expires: Option<i64>) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
         if let Some(time) = std::mem::replace(&mut node.expires, expires) {
-            self.ending.remove(&(time, at));
+            self.expirations.remove(&(time, id));
         }
-        self.ending.extend(expires.map(|time| (time, at)));
+        self.expirations.extend(expires.map(|time| (time, id)));
     }
 
-    /// `/`, `/0` and `/1` cannot be changed.
-    fn writable(names: &[&[u8]]) -> Result<(), Refused> {
+    /// Refuses the paths `/`, `/0` and `/1`, which cannot be changed.
+    fn require_writable(names: &[&[u8]]) -> Result<(), Refused> {
         match names {
             [] | [b"0" | b"1"] => Err(Refused::RootReadOnly),
             _ => Ok(()),
@@ -294,28 +309,37 @@ impl Tree {
     }
 
     /// Creates a node and missing parent directories. `replace` allows replacing a file.
-    fn make(
+    fn create_node(
         &mut self,
         names: &[&[u8]],
         content: Content,
         replace: bool,
         expires: Option<i64>,
     ) -> Result<(), Refused> {
-        Self::writable(names)?;
-        let expires = expires.filter(|time| *time >= EARLIEST);
-        let next = self.index.saturating_add(1);
-        let Some((name, above)) = names.split_last() else { return Err(Refused::RootReadOnly) };
+        Self::require_writable(names)?;
+        let expires = expires.filter(|time| *time >= MIN_EXPIRE_NANOS);
+        let next_index = self.index.saturating_add(1);
+        let Some((name, ancestors)) = names.split_last() else { return Err(Refused::RootReadOnly) };
+
         let mut parent = ROOT;
-        for name in above {
+        for name in ancestors {
             let node = self.node(parent)?;
             if !node.is_dir() {
                 return Err(Refused::NotDir);
             }
             parent = match node.child(name) {
                 Some(child) => child,
-                None => self.add(parent, name, next, next, None, Content::Dir(BTreeMap::new())),
+                None => self.add(
+                    parent,
+                    name,
+                    next_index,
+                    next_index,
+                    None,
+                    Content::Dir(BTreeMap::new()),
+                ),
             };
         }
+
         let node = self.node(parent)?;
         if !node.is_dir() {
             return Err(Refused::NotDir);
@@ -329,8 +353,9 @@ impl Tree {
             }
             self.remove(existing);
         }
-        self.add(parent, name, next, next, expires, content);
-        self.index = next;
+
+        self.add(parent, name, next_index, next_index, expires, content);
+        self.index = next_index;
         Ok(())
     }
 
@@ -338,7 +363,8 @@ impl Tree {
         if dir { Content::Dir(BTreeMap::new()) } else { Content::File(value.to_vec()) }
     }
 
-    /// Creates the node at `path`, or replaces a file.
+    /// Creates the node at `path`, or replaces a file. A refresh needs an existing node, and keeps
+    /// its value.
     ///
     /// # Errors
     /// The same as on the server.
@@ -350,22 +376,22 @@ impl Tree {
         expiry: Expiry,
     ) -> Result<(), Refused> {
         let names = names(path);
-        let old = self.find(&names);
-        let kept = match old {
+        let existing = self.find(&names);
+        let kept_value = match existing {
             Err(error @ Refused::NotDir) => return Err(error),
             Err(error) if expiry.refresh => return Err(error),
-            Ok(at) if expiry.refresh => match &self.node(at)?.content {
+            Ok(id) if expiry.refresh => match &self.node(id)?.content {
                 Content::File(value) => Some(value.clone()),
                 Content::Dir(_) => None,
             },
             _ => None,
         };
-        let value = kept.as_deref().unwrap_or(if expiry.refresh { b"" } else { value });
-        self.make(&names, Self::content(dir, value), true, expiry.at)
+        let value = kept_value.as_deref().unwrap_or(if expiry.refresh { b"" } else { value });
+        self.create_node(&names, Self::content(dir, value), true, expiry.at)
     }
 
-    /// Creates the node at `path`, which must not exist. With `unique`, creates a node below it, named by the next
-    /// index.
+    /// Creates the node at `path`, which must not exist. With `unique`, creates a node below it,
+    /// named by the next index.
     ///
     /// # Errors
     /// The same as on the server.
@@ -378,11 +404,11 @@ impl Tree {
         expiry: Expiry,
     ) -> Result<(), Refused> {
         let mut names = names(path);
-        let own = format!("{:020}", self.index.saturating_add(1));
+        let unique_name = format!("{:020}", self.index.saturating_add(1));
         if unique {
-            names.push(own.as_bytes());
+            names.push(unique_name.as_bytes());
         }
-        self.make(&names, Self::content(dir, value), false, expiry.at)
+        self.create_node(&names, Self::content(dir, value), false, expiry.at)
     }
 
     /// Changes the value and expiration of a file, or the expiration of a directory.
@@ -391,33 +417,39 @@ impl Tree {
     /// The same as on the server.
     pub fn update(&mut self, path: &[u8], value: &[u8], expiry: Expiry) -> Result<(), Refused> {
         let names = names(path);
-        Self::writable(&names)?;
-        let at = self.find(&names)?;
-        let next = self.index.saturating_add(1);
+        Self::require_writable(&names)?;
+        let id = self.find(&names)?;
+
+        let next_index = self.index.saturating_add(1);
         let updates_dirs = self.updates_dirs;
-        let node = self.nodes.get_mut(at).ok_or(Refused::KeyNotFound)?;
+        let node = self.nodes.get_mut(id).ok_or(Refused::KeyNotFound)?;
         match &mut node.content {
             Content::Dir(_) if !value.is_empty() || !updates_dirs => return Err(Refused::NotFile),
             Content::Dir(_) => {}
-            Content::File(old) => {
+            Content::File(old_value) => {
                 if !expiry.refresh {
-                    *old = value.to_vec();
+                    *old_value = value.to_vec();
                 }
-                node.modified = next;
+                node.modified = next_index;
             }
         }
-        self.set_expiry(at, expiry.at);
-        self.index = next;
+        self.set_expiry(id, expiry.at);
+        self.index = next_index;
         Ok(())
     }
 
-    fn compared(&self, names: &[&[u8]], condition: Condition<'_>) -> Result<At, Refused> {
-        let at = self.find(names)?;
-        let node = self.node(at)?;
+    /// Returns the file at `names` if its index and its value meet `condition`.
+    fn find_matching_file(
+        &self,
+        names: &[&[u8]],
+        condition: Condition<'_>,
+    ) -> Result<NodeId, Refused> {
+        let id = self.find(names)?;
+        let node = self.node(id)?;
         let Content::File(value) = &node.content else { return Err(Refused::NotFile) };
-        let fits = (condition.index == 0 || condition.index == node.modified)
+        let is_match = (condition.index == 0 || condition.index == node.modified)
             && (condition.value.is_empty() || condition.value == value);
-        if fits { Ok(at) } else { Err(Refused::TestFailed) }
+        if is_match { Ok(id) } else { Err(Refused::TestFailed) }
     }
 
     /// Changes the value and expiration of the file at `path` if `condition` is met.
@@ -432,29 +464,31 @@ impl Tree {
         expiry: Expiry,
     ) -> Result<(), Refused> {
         let names = names(path);
-        Self::writable(&names)?;
-        let at = self.compared(&names, condition)?;
-        let next = self.index.saturating_add(1);
-        if let Some(node) = self.nodes.get_mut(at) {
+        Self::require_writable(&names)?;
+        let id = self.find_matching_file(&names, condition)?;
+
+        let next_index = self.index.saturating_add(1);
+        if let Some(node) = self.nodes.get_mut(id) {
             if !expiry.refresh {
                 node.content = Content::File(value.to_vec());
             }
-            node.modified = next;
+            node.modified = next_index;
         }
-        self.set_expiry(at, expiry.at);
-        self.index = next;
+        self.set_expiry(id, expiry.at);
+        self.index = next_index;
         Ok(())
     }
 
-    /// Deletes the node at `path`. By default it must be a file; `dir` allows an empty directory, `recursive` any node.
+    /// Deletes the node at `path`. By default it must be a file; `dir` allows an empty directory,
+    /// `recursive` any node.
     ///
     /// # Errors
     /// The same as on the server.
     pub fn delete(&mut self, path: &[u8], dir: bool, recursive: bool) -> Result<(), Refused> {
         let names = names(path);
-        Self::writable(&names)?;
-        let at = self.find(&names)?;
-        if let Content::Dir(children) = &self.node(at)?.content {
+        Self::require_writable(&names)?;
+        let id = self.find(&names)?;
+        if let Content::Dir(children) = &self.node(id)?.content {
             if !dir && !recursive {
                 return Err(Refused::NotFile);
             }
@@ -462,7 +496,7 @@ impl Tree {
                 return Err(Refused::DirNotEmpty);
             }
         }
-        self.remove(at);
+        self.remove(id);
         self.index = self.index.saturating_add(1);
         Ok(())
     }
@@ -476,19 +510,19 @@ impl Tree {
         path: &[u8],
         condition: Condition<'_>,
     ) -> Result<(), Refused> {
-        let at = self.compared(&names(path), condition)?;
-        self.remove(at);
+        let id = self.find_matching_file(&names(path), condition)?;
+        self.remove(id);
         self.index = self.index.saturating_add(1);
         Ok(())
     }
 
     /// Deletes all nodes that have expired at `now`, in nanoseconds since 1970, the oldest first.
     pub fn expire(&mut self, now: i64) {
-        while let Some((time, at)) = self.ending.first().copied()
+        while let Some((time, id)) = self.expirations.first().copied()
             && time <= now
         {
-            self.ending.remove(&(time, at));
-            self.remove(at);
+            self.expirations.remove(&(time, id));
+            self.remove(id);
             self.index = self.index.saturating_add(1);
         }
     }
@@ -624,6 +658,6 @@ mod tests {
             tree.delete(b"/1/d", true, true).unwrap();
         }
         assert!(tree.nodes.len() < 8, "{}", tree.nodes.len());
-        assert!(tree.ending.is_empty());
+        assert!(tree.expirations.is_empty());
     }
 }
