@@ -1,4 +1,5 @@
-//! The files of etcd, each by itself: pages, log records and messages. Nothing here knows what a record of the db means.
+//! Decodes each of etcd's file formats on its own: bbolt's pages, the WAL's records and protobuf
+//! messages. Nothing here knows what a record of the db means.
 
 pub mod bolt;
 pub(crate) mod magic;

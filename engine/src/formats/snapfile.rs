@@ -1,7 +1,8 @@
 //! Raft's `.snap` files. This project calls them "snapfiles", because a snapshot is a backup.
 //!
-//! A snapfile is a single message with a checksum. Servers up to 3.7 write one for each snapshot mark in the log, and
-//! servers up to 3.6 also start from it. Its data is the v2 store as JSON, which `v2store` reads.
+//! A snapfile is a single message with a checksum. Servers up to 3.7 write one for each snapshot
+//! mark in the WAL, and servers up to 3.6 also start from it. Its data is the v2 store as JSON,
+//! which `v2store` reads.
 
 use std::fmt;
 
@@ -12,7 +13,8 @@ use crate::{
     formats::pb::{raftpb, snappb},
 };
 
-/// Why a file is not a valid snapfile. A server renames such a file to `*.broken` and tries the next older one.
+/// The reason why a file is not a valid snapfile. A server renames such a file to `*.broken` and
+/// tries the next older one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -48,17 +50,20 @@ pub enum Error {
 /// Decodes a snapfile.
 ///
 /// # Errors
-/// The checks run in etcd's order: empty file, invalid message, missing data, checksum, invalid data.
+/// The checks run in etcd's order: empty file, invalid message, missing data, checksum, invalid
+/// data.
 pub fn decode(bytes: &[u8]) -> Result<raftpb::Snapshot, Error> {
     if bytes.is_empty() {
         return Err(Error::NoBytes);
     }
+
     let envelope = snappb::Snapshot::decode(bytes).map_err(Error::Envelope)?;
     let stored = envelope.crc();
     let data = envelope.data.unwrap_or_default();
     if data.is_empty() || stored == 0 {
         return Err(Error::Empty { data_bytes: data.len(), stored });
     }
+
     let computed = crc32c(&data);
     if computed != stored {
         return Err(Error::Checksum { stored, computed });
@@ -66,7 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<raftpb::Snapshot, Error> {
     raftpb::Snapshot::decode(data.as_slice()).map_err(Error::Message)
 }
 
-/// Encodes a snapfile.
+/// Encodes a raft snapshot with its CRC-32C checksum, as the content of a snapfile.
 pub fn encode(snapshot: &raftpb::Snapshot) -> Vec<u8> {
     let data = snapshot.encode_to_vec();
     snappb::Snapshot { crc: Some(crc32c(&data)), data: Some(data) }.encode_to_vec()
@@ -82,8 +87,8 @@ pub struct SnapfileName {
 }
 
 impl SnapfileName {
-    /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as `*.snap.db` or
-    /// `*.broken`.
+    /// Parses a file name in the form that etcd uses. Returns `None` for anything else, such as
+    /// `*.snap.db` or `*.broken`.
     pub fn parse(file_name: &str) -> Option<Self> {
         let (term, index) = crate::base::ids::hex_pair(file_name.strip_suffix(".snap")?)?;
         Some(Self { term, index })
