@@ -1,9 +1,10 @@
 //! Chooses how the kernel reads a file from the disk during a scan of all pages.
 //!
-//! The kernel reads several times faster in blocks of 2 MiB than in small pages. Blocks are best if the file fits into the
-//! page cache, or if its leaves are in order. But compactions scatter the leaves over the file. If such a file does not fit,
-//! the kernel evicts a block before the scan needs the rest of it, and reads the file many times. So the scan then asks for
-//! exactly the pages that it needs.
+//! The kernel reads several times faster in blocks of 2 MiB than in small pages. Blocks are best if
+//! the file fits into the page cache, or if its leaves are in order. But compactions scatter the
+//! leaves over the file. If such a file does not fit, the kernel evicts a block before the scan
+//! needs the rest of it, and reads the file many times. So the scan then asks for exactly the pages
+//! that it needs.
 //!
 //! This module knows no file format. Start at [`during`].
 
@@ -22,38 +23,44 @@ use std::{
     thread,
 };
 
-use self::regions::{REGION, Window};
+use self::regions::{REGION_BYTES, Window};
 use crate::base::source::{exceeds_cache, read_in_blocks, read_single_pages};
 
 /// Up to this length in bytes, the kernel's own choice is good enough.
-const SMALL: usize = 64 << 20;
+const SMALL_FILE_BYTES: usize = 64 << 20;
 /// The size of a huge page on x86-64 and aarch64, in bytes.
-const BLOCK: u64 = 2 << 20;
-/// Pages are in order if this many bytes of them lie in at most [`MOST_BLOCKS`] blocks.
-const SAMPLE: u64 = 256 << 20;
-const MOST_BLOCKS: usize = (SAMPLE / BLOCK * 3 / 2) as usize;
+const BLOCK_BYTES: u64 = 2 << 20;
+/// Pages are in order if this many bytes of them lie in at most [`MAX_SAMPLE_BLOCKS`] blocks.
+const SAMPLE_BYTES: u64 = 256 << 20;
+const MAX_SAMPLE_BLOCKS: usize = (SAMPLE_BYTES / BLOCK_BYTES * 3 / 2) as usize;
+/// The number of visited regions that may wait for the thread that loads and evicts them.
+const QUEUED_REGIONS: usize = 16;
 
-/// Runs a `scan` of all pages of the mapped `bytes`.
+/// Runs a `scan` of all pages of the mapped `bytes`, and tells the kernel how to read them. If the
+/// file exceeds the page cache, a second thread loads regions ahead of the scan and evicts those
+/// behind it.
 pub fn during<T>(bytes: &[u8], others: &Others, scan: impl FnOnce(ReadAhead) -> T) -> T {
-    if bytes.len() <= SMALL {
+    if bytes.len() <= SMALL_FILE_BYTES {
         return scan(ReadAhead(None));
     }
     if !exceeds_cache(bytes.len() as u64) {
         read_in_blocks(bytes, true);
         return scan(ReadAhead(None));
     }
+
     let result = thread::scope(|scope| {
-        let (window, (visited, regions)) = (Window::of(bytes), sync_channel(16));
-        // Without this thread, the scan only waits longer.
+        let (window, (visited, regions)) = (Window::of(bytes), sync_channel(QUEUED_REGIONS));
+        // If the thread cannot be started, the scan only waits longer for the disk.
         let _refused =
             thread::Builder::new().spawn_scoped(scope, || window.follow(bytes, regions, others));
-        scan(ReadAhead(Some(Tight {
+        scan(ReadAhead(Some(LargeFileScan {
             recent: Mutex::default(),
             is_in_order: false.into(),
             visited,
             others: others.clone(),
         })))
     });
+
     // A later lookup of one page must not read a whole block into a full cache.
     read_in_blocks(bytes, false);
     read_single_pages(bytes, false);
@@ -62,15 +69,15 @@ pub fn during<T>(bytes: &[u8], others: &Others, scan: impl FnOnce(ReadAhead) -> 
 
 /// The state of one scan. [`during`] waits until it is dropped.
 #[derive(Debug)]
-pub struct ReadAhead(Option<Tight>);
+pub struct ReadAhead(Option<LargeFileScan>);
 
 /// The state for a file that does not fit into the page cache.
 #[derive(Debug)]
-struct Tight {
-    /// The pages since the last decision.
-    recent: Mutex<Trail>,
+struct LargeFileScan {
+    /// The pages that were visited since `is_in_order` was last decided.
+    recent: Mutex<VisitedPages>,
     is_in_order: AtomicBool,
-    /// The regions that the scan has reached.
+    /// Sends the regions that the scan has reached to the [`Window`].
     visited: SyncSender<u64>,
     others: Others,
 }
@@ -78,45 +85,48 @@ struct Tight {
 impl ReadAhead {
     /// Whether the scan should ask for the pages that it needs next.
     pub fn is_scattered(&self) -> bool {
-        self.0.as_ref().is_some_and(|tight| !tight.is_in_order.load(Ordering::Relaxed))
+        self.0.as_ref().is_some_and(|scan| !scan.is_in_order.load(Ordering::Relaxed))
     }
 
-    /// Called if the job only looks up single records after its scan. Their pages may have left the cache. With
-    /// one block for each record, the kernel would read the file many times.
+    /// Makes the kernel read single pages, for a job that only looks up single records after its
+    /// scan. Their pages may have left the cache. With one block for each record, the kernel would
+    /// read the file many times.
     pub fn before_lookups(&self, bytes: &[u8]) {
-        if self.0.as_ref().is_some_and(|tight| tight.others.passes == Passes::One) {
+        if self.0.as_ref().is_some_and(|scan| scan.others.passes == Passes::One) {
             read_in_blocks(bytes, false);
             read_single_pages(bytes, true);
         }
     }
 
-    /// Adds a page of `bytes` at `offset` to `trail`, unless the file fits into the page cache.
+    /// Adds a page of `bytes` at `offset` to `pages`, unless the file fits into the page cache.
     #[inline]
-    pub fn visit(&self, trail: &mut Trail, offset: u64, bytes: u64) {
+    pub fn visit(&self, pages: &mut VisitedPages, offset: u64, bytes: u64) {
         if self.0.is_some() {
-            trail.add(offset, bytes);
+            pages.add(offset, bytes);
         }
     }
 
-    /// Called after the scan has visited the pages of `trail`. Empties it. May wait for another reader.
-    pub fn after(&self, bytes: &[u8], trail: &mut Trail) {
-        let Some(tight) = &self.0 else { return };
-        if tight.judge(bytes, trail)
-            && let Some(offset) = trail.blocks.last().map(|block| block * BLOCK)
+    /// Takes note of the `pages` that the scan has visited below a branch, and clears them. If the
+    /// pages are in order, this moves the window on, and may wait for the sequential reader.
+    pub fn after_branch(&self, bytes: &[u8], pages: &mut VisitedPages) {
+        let Some(scan) = &self.0 else { return };
+        if scan.update_order(bytes, pages)
+            && let Some(offset) = pages.blocks.last().map(|block| block * BLOCK_BYTES)
         {
             // If the queue is full, the disk is busy anyway.
-            let _full = tight.visited.try_send(offset / REGION);
-            tight.others.wait_at(offset);
+            let _full = scan.visited.try_send(offset / REGION_BYTES);
+            scan.others.wait_for_reader(offset);
         }
-        trail.clear();
+        pages.clear();
     }
 }
 
-impl Tight {
-    /// Returns whether the pages are in order, including those of `trail`. Tells the kernel if that has changed.
-    fn judge(&self, bytes: &[u8], trail: &Trail) -> bool {
+impl LargeFileScan {
+    /// Returns whether the pages are in order, including those of `pages`. Tells the kernel if that
+    /// has changed.
+    fn update_order(&self, bytes: &[u8], pages: &VisitedPages) -> bool {
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(is_in_order) = recent.judge(trail)
+        if let Some(is_in_order) = recent.add_to_sample(pages)
             && self.is_in_order.swap(is_in_order, Ordering::Relaxed) != is_in_order
         {
             read_in_blocks(bytes, is_in_order);
@@ -125,30 +135,32 @@ impl Tight {
     }
 }
 
-/// Some visited pages: the blocks in which they begin, and their size.
+/// A summary of visited pages: the blocks in which they begin, and their total size.
 #[derive(Debug, Default)]
-pub struct Trail {
+pub struct VisitedPages {
     blocks: Vec<u64>,
     bytes: u64,
 }
 
-impl Trail {
+impl VisitedPages {
     /// Adds a page of `bytes` at `offset`.
     fn add(&mut self, offset: u64, bytes: u64) {
-        if self.blocks.last() != Some(&(offset / BLOCK)) {
-            self.blocks.push(offset / BLOCK);
+        if self.blocks.last() != Some(&(offset / BLOCK_BYTES)) {
+            self.blocks.push(offset / BLOCK_BYTES);
         }
         self.bytes += bytes;
     }
 
-    /// Adds `more`. With enough pages, returns whether they are in order, and forgets them.
-    fn judge(&mut self, more: &Trail) -> Option<bool> {
+    /// Adds the pages of `more`. Once the sample is complete or spans too many blocks, returns
+    /// whether its pages are in order, and starts a new one.
+    fn add_to_sample(&mut self, more: &VisitedPages) -> Option<bool> {
         self.blocks.extend(&more.blocks);
         self.blocks.sort_unstable();
         self.blocks.dedup();
         self.bytes += more.bytes;
-        let is_in_order = self.blocks.len() <= MOST_BLOCKS;
-        (!is_in_order || self.bytes >= SAMPLE).then(|| {
+
+        let is_in_order = self.blocks.len() <= MAX_SAMPLE_BLOCKS;
+        (!is_in_order || self.bytes >= SAMPLE_BYTES).then(|| {
             self.clear();
             is_in_order
         })
@@ -166,11 +178,11 @@ mod tests {
 
     /// Returns the decisions during a scan of 1 GiB, in branches of 100 leaves. `place` gives the page of each leaf.
     fn decisions(place: impl Fn(u64) -> u64) -> Vec<bool> {
-        let mut recent = Trail::default();
+        let mut recent = VisitedPages::default();
         let branch = |first: u64| {
-            let mut trail = Trail::default();
-            (first..first + 100).for_each(|leaf| trail.add(place(leaf) * 4096, 4096));
-            recent.judge(&trail)
+            let mut pages = VisitedPages::default();
+            (first..first + 100).for_each(|leaf| pages.add(place(leaf) * 4096, 4096));
+            recent.add_to_sample(&pages)
         };
         (0..1 << 18).step_by(100).filter_map(branch).collect()
     }

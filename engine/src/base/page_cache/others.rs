@@ -1,60 +1,70 @@
-//! Describes the other readers of a file during and after a scan. This only matters if the file does not fit into the page cache.
+//! Describes the other readers of a file during and after a scan. This only matters if the file
+//! does not fit into the page cache.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-/// A scan may be this many bytes ahead of the reader beside it. The page cache must keep them for that reader.
-const LEAD: u64 = 128 << 20;
-/// A scan that is this many bytes ahead does not wait: the scan and the reader would run one after the other.
-const APART: u64 = 1 << 30;
+/// A scan may be this many bytes ahead of the reader beside it. The page cache must keep them for
+/// that reader.
+const MAX_LEAD_BYTES: u64 = 128 << 20;
+/// A scan that is this many bytes ahead does not wait: the scan and the reader would run one after
+/// the other.
+const GIVE_UP_LEAD_BYTES: u64 = 1 << 30;
 
-/// How often a job reads the pages of a file.
+/// The number of times that a job reads the pages of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Passes {
-    /// Once. The scan may evict the pages that it has loaded.
+    /// The job reads each page once, so the scan may evict the pages that it has loaded.
     One,
-    /// More than once: after the scan, or in another thread.
+    /// The job reads the pages again, after the scan, or in another thread.
     #[default]
     Several,
 }
 
-/// The other readers of a file.
+/// Describes who else reads a file during or after a scan, so that the scan does not evict the
+/// pages that they need.
 #[derive(Clone, Debug, Default)]
 pub struct Others {
     pub(super) passes: Passes,
-    beside: Option<Arc<Position>>,
+    sequential_reader: Option<Arc<Position>>,
 }
 
 impl From<Passes> for Others {
     fn from(passes: Passes) -> Self {
-        Self { passes, beside: None }
+        Self { passes, sequential_reader: None }
     }
 }
 
 impl Others {
-    /// Adds a reader that goes from the start of the file to its end. The scan waits for this reader, so the reader must
-    /// never wait for the scan or for a thread of the pool.
+    /// Adds a reader that goes from the start of the file to its end. The scan waits for this
+    /// reader, so the reader must never wait for the scan or for a thread of the pool.
     pub(crate) fn with_sequential(passes: Passes) -> (Self, Sequential) {
         let position = Arc::<Position>::default();
-        (Self { passes, beside: Some(position.clone()) }, Sequential(position))
+        (Self { passes, sequential_reader: Some(position.clone()) }, Sequential(position))
     }
 
     /// Returns the offset from which another reader still needs the file.
     pub(super) fn needed_from(&self) -> u64 {
         match self.passes {
-            Passes::One => self.beside.as_ref().map_or(u64::MAX, |position| *position.offset()),
+            Passes::One => {
+                self.sequential_reader.as_ref().map_or(u64::MAX, |position| *position.offset())
+            }
             Passes::Several => 0,
         }
     }
 
-    /// Waits until the sequential reader is near `offset`.
-    pub(super) fn wait_at(&self, offset: u64) {
-        if let Some(position) = &self.beside {
-            let is_ahead = |at: &mut u64| (LEAD..APART).contains(&offset.saturating_sub(*at));
+    /// Waits until the sequential reader is near the scan's `offset`, unless it is too far behind.
+    pub(super) fn wait_for_reader(&self, offset: u64) {
+        if let Some(position) = &self.sequential_reader {
+            let is_ahead = |reader_offset: &mut u64| {
+                (MAX_LEAD_BYTES..GIVE_UP_LEAD_BYTES)
+                    .contains(&offset.saturating_sub(*reader_offset))
+            };
             drop(position.moved.wait_while(position.offset(), is_ahead));
         }
     }
 }
 
+/// The offset that the sequential reader has reached, and the signal that it has advanced.
 #[derive(Debug, Default)]
 struct Position {
     offset: Mutex<u64>,
@@ -96,21 +106,23 @@ mod tests {
         let ((others, sequential), (passed, offsets)) =
             (Others::with_sequential(Passes::One), channel());
         thread::spawn(move || {
-            for offset in [LEAD - 1, APART, 2 * LEAD, 4 * LEAD] {
-                others.wait_at(offset);
+            for offset in
+                [MAX_LEAD_BYTES - 1, GIVE_UP_LEAD_BYTES, 2 * MAX_LEAD_BYTES, 4 * MAX_LEAD_BYTES]
+            {
+                others.wait_for_reader(offset);
                 passed.send(offset).unwrap();
             }
         });
         let next = || offsets.recv_timeout(Duration::from_secs(60)).unwrap();
         let waits = || offsets.recv_timeout(Duration::from_millis(100)).is_err();
-        assert_eq!([next(), next()], [LEAD - 1, APART]);
-        sequential.reached(LEAD);
+        assert_eq!([next(), next()], [MAX_LEAD_BYTES - 1, GIVE_UP_LEAD_BYTES]);
+        sequential.reached(MAX_LEAD_BYTES);
         assert!(waits());
-        sequential.reached(LEAD + 1);
-        assert_eq!(next(), 2 * LEAD);
+        sequential.reached(MAX_LEAD_BYTES + 1);
+        assert_eq!(next(), 2 * MAX_LEAD_BYTES);
         assert!(waits());
         drop(sequential);
-        assert_eq!(next(), 4 * LEAD);
+        assert_eq!(next(), 4 * MAX_LEAD_BYTES);
     }
 
     #[test]
