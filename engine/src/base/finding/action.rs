@@ -1,6 +1,7 @@
 //! Commands that help after a finding.
 
-/// A command to run after a finding. Each front end translates it into its own commands and options.
+/// A command to run after a finding. Each front end translates it into its own commands and
+/// options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Action {
@@ -10,13 +11,13 @@ pub enum Action {
     CancelDowngrade,
     /// List what is wrong with the pages.
     Check,
-    /// Compare the db with the state that its complete log makes.
+    /// Compare the db with the result of replaying its complete WAL.
     CompareWithLog,
-    /// Judge the data dir.
+    /// Diagnose the data dir.
     Diagnose,
-    /// Judge the data dirs of all members together.
+    /// Diagnose the data dirs of all members together.
     DiagnoseAll,
-    /// Judge a data dir whose log is in another directory.
+    /// Diagnose a data dir whose WAL is in another directory.
     DiagnoseWithLog,
     /// Compare the keys of two inputs.
     Diff,
@@ -26,11 +27,11 @@ pub enum Action {
     ExportV2,
     /// Show every revision of a key.
     History,
-    /// Show revision, marks and counts.
+    /// Show the revision, the marks and the counts of the db.
     Info,
     /// List keys.
     Keys,
-    /// Write a data dir whose db lists the members that the log has.
+    /// Write a data dir whose db lists the members that the WAL has.
     RepairMembership,
     /// Restore into a new data dir.
     Restore,
@@ -48,15 +49,15 @@ pub enum Action {
     Salvage,
     /// Save a snapshot.
     Save,
-    /// Save a snapshot of the db alone, without its log.
+    /// Save a snapshot of the db alone, without its WAL.
     SaveDbAlone,
-    /// Save a snapshot of what the log alone makes.
+    /// Save a snapshot of the state that is rebuilt from the WAL alone.
     SaveLogAlone,
-    /// Save a snapshot up to an entry of the log.
+    /// Save a snapshot up to an entry of the WAL.
     SaveUpTo,
     /// List the leases.
     ShowLeases,
-    /// List the records of the log.
+    /// List the records of the WAL.
     ShowLog,
     /// List the members.
     ShowMembers,
@@ -68,9 +69,9 @@ pub enum Action {
     SnapshotFromServer,
     /// List everything that is wrong.
     Verify,
-    /// Write the best state of several paths.
+    /// Recover the best state that several inputs give together.
     Recover,
-    /// The same, with the bump of an earlier restore.
+    /// Recover with the revision bump of an earlier restore.
     RecoverWithBump,
     /// Write a snapshot in another form.
     Convert,

@@ -1,6 +1,6 @@
 //! Areas: the parts of the data that findings are about.
 
-/// What a finding is about. The catalogue lists the areas in this order.
+/// The part of the data that a finding is about. The catalogue lists the areas in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Area {
@@ -12,7 +12,7 @@ pub enum Area {
     Records,
     /// The history of the keys.
     History,
-    /// The files of one member: db, log, snapfiles.
+    /// The files of one member: its db, its WAL and its snapfiles.
     Member,
     /// The members of a cluster, compared with each other.
     Cluster,

@@ -1,6 +1,7 @@
 //! The catalogue of findings: for each kind its code, what it means and what to do.
 //!
-//! Entries are sorted by code. That is also the order in which findings at the same place are listed.
+//! New entries go last. [`Code::ALL`] is sorted by the words of the codes, which is also the order
+//! in which findings with the same severity and place are listed.
 
 use super::{action::Action, area::Area, severity::Severity};
 
@@ -22,6 +23,8 @@ pub struct Entry {
     pub actions: &'static [Action],
 }
 
+/// Defines [`Code`] and the [`Entry`] of each code. The doc comment of a code is also its summary,
+/// so users see it.
 macro_rules! catalogue {
     ($(
         $(#[doc = $summary:literal])+
@@ -39,17 +42,17 @@ macro_rules! catalogue {
         }
 
         impl Code {
-            /// Every code, sorted by its word.
+            /// All codes, sorted by their words.
             pub const ALL: &'static [Code] = &super::code::sorted([$(Code::$code,)+]);
 
-            /// The stable word for scripts.
+            /// Returns the stable word for scripts.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Code::$code => $text,)+
                 }
             }
 
-            /// The catalogue entry of this code.
+            /// Returns the catalogue entry of this code.
             pub fn entry(self) -> Entry {
                 match self {
                     $(Code::$code => Entry {

@@ -19,16 +19,16 @@ pub struct Cause<'f> {
 /// If the cause of a finding is not in the list, the finding becomes an item of its own.
 pub fn causes(findings: &[Finding]) -> Vec<Cause<'_>> {
     let mut causes: Vec<Cause<'_>> = Vec::new();
-    let mut at: BTreeMap<&Place, usize> = BTreeMap::new();
+    let mut index_by_place: BTreeMap<&Place, usize> = BTreeMap::new();
     for finding in findings {
-        match finding.follows.as_ref().and_then(|place| at.get(place)) {
-            Some(cause) => {
-                if let Some(cause) = causes.get_mut(*cause) {
+        match finding.follows.as_ref().and_then(|place| index_by_place.get(place)) {
+            Some(index) => {
+                if let Some(cause) = causes.get_mut(*index) {
                     cause.consequences.push(finding);
                 }
             }
             None => {
-                at.entry(&finding.place).or_insert(causes.len());
+                index_by_place.entry(&finding.place).or_insert(causes.len());
                 causes.push(Cause { finding, consequences: Vec::new() });
             }
         }

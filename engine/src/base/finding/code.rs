@@ -1,4 +1,4 @@
-//! Conversion of codes to and from text, and which damage matters for which purpose.
+//! Converts codes to and from text, and decides which damage matters for which purpose.
 
 use std::{fmt, str::FromStr};
 
@@ -11,7 +11,7 @@ use super::catalogue::Code;
 #[error("unknown finding code {0:?}")]
 pub struct UnknownCode(pub String);
 
-/// What a database is needed for.
+/// The purpose for which a database is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
     /// Reading its records.
@@ -23,9 +23,9 @@ pub enum Purpose {
 impl Code {
     /// Whether damage of this kind prevents the database from being used for `purpose`.
     ///
-    /// Almost all damage does. A wrong meta header does not: servers find the meta by its content and overwrite the
-    /// header, and only bbolt's checks refuse it. A damaged freelist matters only to a server: reading needs no
-    /// freelist, but bbolt panics on a damaged one.
+    /// Almost all damage does. A wrong meta header does not: servers find the meta by its content
+    /// and overwrite the header, and only bbolt's checks refuse it. A damaged freelist matters only
+    /// to a server: reading needs no freelist, but bbolt panics on a damaged one.
     pub fn hinders(self, purpose: Purpose) -> bool {
         match self {
             Code::MetaHeader => false,
@@ -46,7 +46,9 @@ impl FromStr for Code {
 
     fn from_str(text: &str) -> Result<Self, UnknownCode> {
         let found = Code::ALL.binary_search_by(|code| code.as_str().cmp(text)).ok();
-        found.and_then(|at| Code::ALL.get(at).copied()).ok_or_else(|| UnknownCode(text.to_owned()))
+        found
+            .and_then(|index| Code::ALL.get(index).copied())
+            .ok_or_else(|| UnknownCode(text.to_owned()))
     }
 }
 
@@ -68,25 +70,29 @@ impl PartialOrd for Code {
     }
 }
 
-/// Sorts `codes` by their words, at compile time.
+/// Sorts `codes` by their words at compile time. The standard sort is not `const`, so this moves
+/// each code backwards until it is in place.
 pub(super) const fn sorted<const N: usize>(mut codes: [Code; N]) -> [Code; N] {
-    let mut at = 1;
-    while at < N {
-        if at > 0 && is_before(codes[at].as_str().as_bytes(), codes[at - 1].as_str().as_bytes()) {
-            codes.swap(at, at - 1);
-            at -= 1;
+    let mut index = 1;
+    while index < N {
+        if index > 0
+            && is_before(codes[index].as_str().as_bytes(), codes[index - 1].as_str().as_bytes())
+        {
+            codes.swap(index, index - 1);
+            index -= 1;
         } else {
-            at += 1;
+            index += 1;
         }
     }
     codes
 }
 
-const fn is_before(one: &[u8], other: &[u8]) -> bool {
-    match (one, other) {
-        ([first, one @ ..], [second, other @ ..]) if *first == *second => is_before(one, other),
+/// Whether `left` sorts before `right`. This is `<` for slices, which is not `const`.
+const fn is_before(left: &[u8], right: &[u8]) -> bool {
+    match (left, right) {
+        ([first, left @ ..], [second, right @ ..]) if *first == *second => is_before(left, right),
         ([first, ..], [second, ..]) => *first < *second,
-        (_, other) => !other.is_empty(),
+        (_, right) => !right.is_empty(),
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::fmt::Display;
 
-/// A number with its noun: `1 entry`, `2 entries`.
-pub fn counted(count: u64, one: &str, several: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { several })
+/// Formats a number with its noun: `1 entry`, `2 entries`.
+pub fn counted(count: u64, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
-/// An inclusive range with its noun: `entry 5`, `entries 5 to 9`.
+/// Formats an inclusive range with its noun: `entry 5`, `entries 5 to 9`.
 pub(crate) fn describe_range(singular: &str, plural: &str, first: u64, last: u64) -> String {
     if first == last {
         format!("{singular} {first}")
@@ -23,13 +23,13 @@ pub(crate) fn join_first_of_total(count: u64, names: &[String]) -> String {
     if more == 0 { names } else { format!("{names} and {more} more") }
 }
 
-/// Joins the first `most` of `names` with commas, and says how many more there are.
+/// Joins the first `limit` of `names` with commas, and says how many more there are.
 pub(crate) fn comma_list_up_to(
     names: impl IntoIterator<Item = impl Display>,
-    most: usize,
+    limit: usize,
 ) -> String {
     let mut names = names.into_iter();
-    let first: Vec<String> = names.by_ref().take(most).map(|name| name.to_string()).collect();
+    let first: Vec<String> = names.by_ref().take(limit).map(|name| name.to_string()).collect();
     match names.count() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
@@ -40,7 +40,7 @@ pub(crate) fn comma_list_up_to(
 pub(crate) fn joined_with_and(words: &[String]) -> String {
     match words {
         [] => String::new(),
-        [one] => one.clone(),
+        [only] => only.clone(),
         [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
 }

@@ -4,6 +4,7 @@ use serde::{Serialize, Serializer};
 
 use super::{Code, Finding, causes};
 
+/// A finding as it appears in JSON.
 #[derive(Serialize)]
 struct Json<'a> {
     severity: String,
@@ -36,7 +37,8 @@ impl<'a> From<&'a Finding> for Json<'a> {
     }
 }
 
-/// Serialises `severity`, `code`, `where` and `message`, and `follows` if another finding explains this one.
+/// Serialises `severity`, `code`, `where` and `message`, and `follows` if another finding explains
+/// this one.
 impl Serialize for Finding {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Json::from(self).serialize(serializer)
@@ -49,14 +51,14 @@ impl Serialize for Finding {
 /// Those of `serializer`.
 pub fn by_cause<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
     let causes = causes(findings);
-    let first = causes
+    let cause_items = causes
         .iter()
         .map(|cause| Json { consequences: cause.consequences.len(), ..Json::from(cause.finding) });
-    let rest = causes.iter().flat_map(|cause| &cause.consequences);
-    serializer.collect_seq(first.chain(rest.map(|finding| Json::from(*finding))))
+    let consequences = causes.iter().flat_map(|cause| &cause.consequences);
+    serializer.collect_seq(cause_items.chain(consequences.map(|finding| Json::from(*finding))))
 }
 
-/// Serialises findings without their causes.
+/// Serialises findings in the given order, and omits the field `follows`.
 ///
 /// # Errors
 /// Those of `serializer`.

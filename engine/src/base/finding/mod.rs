@@ -1,8 +1,8 @@
 //! Findings: what is wrong with data that could still be read.
 //!
-//! A [`Finding`] has a [`Place`], a severity, a message, and a [`Code`] for its kind. The catalogue explains each kind
-//! and says what to do ([`Code::entry`]); `docs/findings.md` is generated from it. This module knows no file format.
-//! Start reading at [`Finding`].
+//! A [`Finding`] has a [`Place`], a severity, a message, and a [`Code`] for its kind. The catalogue
+//! explains each kind and says what to do ([`Code::entry`]); `docs/findings.md` is generated from
+//! it. This module knows no file format. Start reading at [`Finding`].
 
 mod action;
 mod area;

@@ -35,8 +35,8 @@ pub enum Place {
 }
 
 impl Place {
-    /// The page that contains this place, or `None` if the place names no bytes of the file. For a record or a
-    /// revision, use `schema::Store::page_of`.
+    /// Returns the page that contains this place, or `None` if the place names no bytes of the
+    /// file. For a record or a revision, use `schema::Store::page_of`.
     pub fn page(&self, page_size: u64) -> Option<u64> {
         match self {
             Place::Page(page) | Place::Element { page, .. } => Some(*page),

@@ -6,27 +6,28 @@ use super::{catalogue::Code, code::Purpose, place::Place, severity::Severity};
 
 /// Something that is wrong, or worth knowing, at one place.
 ///
-/// Findings are totally ordered: causes before consequences, then by severity, place, code and message. Use [`sort`] to
-/// sort them.
+/// Findings are totally ordered: causes before consequences, then by severity, place, code and
+/// message. Use [`sort`] to sort them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Finding {
     /// The place of the finding that explains this one, or `None` if this one is itself a cause.
     pub follows: Option<Place>,
-    /// How bad it is.
+    /// How serious the finding is.
     pub severity: Severity,
-    /// Where it is.
+    /// The place that the finding is about.
     pub place: Place,
     /// The kind of finding.
     pub code: Code,
-    /// What was expected and what was found, for users. Findings about the page tree use bbolt's wording.
+    /// What was expected and what was found, for users. Findings about the page tree use bbolt's
+    /// wording.
     pub message: String,
     /// The message for [`Finding::without_loss`], if it differs.
     pub(crate) message_if_loss_is_ruled_out: Option<Box<str>>,
 }
 
 impl Finding {
-    /// A finding without a cause.
+    /// Creates a finding without a cause.
     pub fn new(severity: Severity, code: Code, place: Place, message: impl Into<String>) -> Self {
         Self {
             follows: None,
@@ -38,28 +39,29 @@ impl Finding {
         }
     }
 
-    /// A finding of severity damage.
+    /// Creates a finding with the severity [`Severity::Damage`].
     pub fn damage(code: Code, place: Place, message: impl Into<String>) -> Self {
         Self::new(Severity::Damage, code, place, message)
     }
 
-    /// A finding of severity warning.
+    /// Creates a finding with the severity [`Severity::Warning`].
     pub fn warning(code: Code, place: Place, message: impl Into<String>) -> Self {
         Self::new(Severity::Warning, code, place, message)
     }
 
-    /// A finding of severity note.
+    /// Creates a finding with the severity [`Severity::Note`].
     pub fn note(code: Code, place: Place, message: impl Into<String>) -> Self {
         Self::new(Severity::Note, code, place, message)
     }
 
-    /// A finding for an input, or part of one, that could not be read.
+    /// Creates a finding for an input, or part of one, that could not be read.
     pub fn unreadable(reason: impl Into<String>) -> Self {
         Self::damage(Code::Unreadable, Place::File, reason)
     }
 
-    /// Returns this finding without the statement that the entries after the damage of a WAL are lost. A recovery may find these
-    /// entries in another input, and otherwise reports the loss itself.
+    /// Returns this finding without the statement that the entries after the damage of a WAL are
+    /// lost. A recovery may find these entries in another input, and otherwise reports the loss
+    /// itself.
     #[must_use]
     pub fn without_loss(&self) -> Self {
         let mut finding = self.clone();
@@ -76,7 +78,7 @@ impl Finding {
 }
 
 impl fmt::Display for Finding {
-    /// On one line: severity, code, place and message.
+    /// Writes the severity, the code, the place and the message on one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { severity, code, place, message, .. } = self;
         write!(f, "{severity} ({code}): {place}: {message}")
@@ -88,11 +90,14 @@ impl fmt::Display for Finding {
 /// The order depends only on the findings, never on threads or hash seeds.
 pub fn sort(findings: &mut Vec<Finding>) {
     findings.sort_unstable();
-    // A cause and a consequence that repeats it are not always adjacent.
-    let mut said = BTreeSet::new();
+
+    // `dedup` is not enough: a cause and a consequence that repeats it are not always adjacent.
+    let mut seen = BTreeSet::new();
     let repeated: Vec<bool> = findings
         .iter()
-        .map(|one| !said.insert((&one.place, one.code, one.severity, &one.message)))
+        .map(|finding| {
+            !seen.insert((&finding.place, finding.code, finding.severity, &finding.message))
+        })
         .collect();
     let mut repeated = repeated.into_iter();
     findings.retain(|_| !repeated.next().unwrap_or_default());

@@ -9,7 +9,7 @@ pub enum Severity {
     Damage,
     /// The data works, but needs attention.
     Warning,
-    /// Worth knowing.
+    /// Nothing is wrong, but the fact is worth knowing.
     Note,
 }
 
