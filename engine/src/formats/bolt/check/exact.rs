@@ -8,7 +8,7 @@
 //! of later findings on that page and below it. Unreachable pages are a consequence of the damage
 //! in the trees.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::collections::BTreeMap;
 
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -658,15 +658,8 @@ const MAX_SHOWN_BYTES: usize = 256;
 /// Formats a key in hexadecimal for a message. A long key is cut, and its length is appended.
 fn key_hex(bytes: &[u8]) -> String {
     let (shown, rest) = bytes.split_at(bytes.len().min(MAX_SHOWN_BYTES));
-    let mut text = String::with_capacity(shown.len() * 2);
-    for byte in shown {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    if !rest.is_empty() {
-        let _ = write!(text, "... ({} bytes)", bytes.len());
-    }
-    text
+    let text = hex::encode(shown);
+    if rest.is_empty() { text } else { format!("{text}... ({} bytes)", bytes.len()) }
 }
 
 /// Formats page ids as Go prints a slice: `[3 7 9]`.
