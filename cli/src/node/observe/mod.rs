@@ -263,7 +263,7 @@ fn analyse_log(node: &Node, log: &str) -> EtcdLogFindings {
                 .any(|it| it.trim_start_matches('-') == setting.trim_start_matches('-'))
         };
         let config_file =
-            node.settings_files.iter().find(|file| edited::read_text(file).is_ok_and(has_setting))?;
+            node.settings_files.iter().find(|file| read_text(file).is_ok_and(has_setting))?;
         Some(RejectedSetting { config_file: config_file.clone(), setting: setting.to_owned() })
     });
     EtcdLogFindings {
