@@ -11,7 +11,7 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
-    mistakes::{misunderstanding, with_tips},
+    mistakes::{misunderstanding, with_one_dash, with_tips},
     overview::{Wrap, grouped},
     summary::summary,
     topics::topic_help,
@@ -25,7 +25,7 @@ use super::{
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
     let typed_words = Vec::from_iter(env::args_os());
     let (words, parsed) = try_parse(typed_words.clone());
-    parsed.map_err(|error| {
+    parsed.and_then(|arguments| require_two_dashes(&words).map(|()| arguments)).map_err(|error| {
         let help = match error.kind() {
             ErrorKind::DisplayHelp if asks_for_summary(&words) => short_help(&words, wrap, true),
             ErrorKind::DisplayHelp => grouped(documented(), wrap).try_get_matches_from(words).err(),
@@ -44,6 +44,18 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
             None => error,
         }
     })
+}
+
+/// Refuses a long flag with one dash that clap has accepted as a short flag with a value. It reads
+/// `-dry-run` as `-d ry-run`, so the command would really write.
+fn require_two_dashes(words: &[OsString]) -> Result<(), Error> {
+    // Building all commands is slow, and two letters are more likely two short flags.
+    let is_suspect =
+        |word: &OsString| matches!(word.as_encoded_bytes(), [b'-', b'a'..=b'z', _, _, ..]);
+    match words.iter().any(is_suspect).then(|| with_line(words, with_one_dash)).flatten() {
+        Some(tip) => Err(Error::raw(ErrorKind::UnknownArgument, format!("{tip}\n"))),
+        None => Ok(()),
+    }
 }
 
 /// Returns a tip if clap has accepted the command line, but not as it was meant. For example, clap

@@ -249,7 +249,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
 
 /// Finds a flag of the command with only one dash, as Go's programs take it. clap reads such a word
 /// as short flags, so `-data-dir` becomes `-d ata-dir`.
-pub(super) fn with_one_dash(line: &Line<'_>) -> Option<String> {
+pub(in super::super) fn with_one_dash(line: &Line<'_>) -> Option<String> {
     let (flags, _) = line.split();
     let mut names = flags.iter().map(|flag| add_dash(&line.rest[flag.words.start]));
     let name = names.find(|name| line.flag(name).is_some())?;

@@ -17,6 +17,7 @@ use clap::{
 };
 
 use self::examples::nearest_examples;
+pub(super) use self::flags::with_one_dash;
 use super::{
     Connection,
     line::{Line, is_flag},
@@ -69,7 +70,7 @@ pub(super) fn with_tips(mut error: Error, line: &Line<'_>) -> Error {
 /// accept such a line, so that only the command fails.
 pub(super) fn misunderstanding(line: &Line<'_>) -> Option<String> {
     data_dir_as_output(line)
-        .or_else(|| flags::with_one_dash(line))
+        .or_else(|| with_one_dash(line))
         .or_else(|| commands::of_other_tool(line))
 }
 

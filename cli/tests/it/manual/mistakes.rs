@@ -49,6 +49,7 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("info --data-dir data", "the first positional argument"),
     ("restore snapshot.db --datadir new", "tip: use --data-dir\n"),
     ("restore snapshot.db -data-dir new", "write --data-dir with two dashes"),
+    ("restore snapshot.db -dry-run", "write --dry-run with two dashes"),
     ("restore snapshot.db --force", "Pass a new directory to --data-dir"),
     ("restore latest --repo . --data-dir new", "no repository"),
     ("get data /a --revision 5", "tip: use --rev\n"),
