@@ -1,5 +1,5 @@
-//! Finds the histories that a restore has left, among the parts that the caller did not name, or
-//! that lie aside in a data dir.
+//! Finds the histories that a restore has abandoned, among the parts that the caller did not name,
+//! or that lie aside in a data dir.
 //!
 //! Such a part is a possible loss until the present history has a backup of its own: by then,
 //! somebody has chosen to live with the restore.
@@ -14,7 +14,7 @@ use super::{
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError, RecoveryInput},
     reason::LossCheckOutcome,
-    requests::highest_revision_named_in_requests,
+    requests::highest_named_revision,
     wal_match::WalMatch,
 };
 use crate::{
@@ -23,36 +23,34 @@ use crate::{
     recovery::input_index::PerInput,
 };
 
-/// Stands for a revision that nothing shows. etcd's own begin at 1.
+/// Stands for an unknown revision. Real revisions begin at 1.
 pub(super) const UNKNOWN_REVISION: i64 = 0;
 
 impl DataLossLedger {
-    /// The reports from `first_report_index` on are the results for one backup or one copy of a
-    /// member. Returns whether a restore could explain them: they report writes that the recovered
-    /// data may lack, and none of them rules a restore out. A report does that if it shows entries
-    /// of the recovered data's own raft log, or if the WAL shows that the recovered data itself has
-    /// lost writes.
-    pub(super) fn may_restore_explain_reports_since(&self, first_report_index: usize) -> bool {
+    /// Whether the reports on one backup or member, from `first_report_index` on, have possible
+    /// losses that a restore could explain.
+    ///
+    /// A report rules a restore out if it shows entries of the recovered data's own raft log, or if
+    /// the WAL shows that the recovered data itself has lost writes.
+    pub(super) fn may_restore_explain_losses(&self, first_report_index: usize) -> bool {
         let has_other_cause = |report: &LedgerLine| {
-            let is_recovered_data_itself_suspect =
-                report.cause.wal_replay_contradicts_recovered_data();
+            let is_recovered_data_itself_suspect = report.cause.is_simulation_mismatch();
             let has_no_restore_in_between = report.shares_raft_log_with_recovered_data();
             is_recovered_data_itself_suspect || has_no_restore_in_between
         };
-        self.has_possible_loss_in_reports_since(first_report_index)
-            && !self.possible_losses_in_reports_since(first_report_index).any(has_other_cause)
+        self.has_possible_loss_since(first_report_index)
+            && !self.possible_losses_since(first_report_index).any(has_other_cause)
     }
 
-    /// The reports from `first_report_index` on are the results for one backup or one copy of a
-    /// member. Returns whether they prove writes that the recovered data lacks, and do not only
-    /// report a lack of evidence.
-    pub(super) fn has_proven_loss_in_reports_since(&self, first_report_index: usize) -> bool {
-        self.possible_losses_in_reports_since(first_report_index).any(|report| {
+    /// Whether the reports on one backup or member, from `first_report_index` on, show writes that
+    /// the recovered data lacks, and not only a lack of evidence.
+    pub(super) fn has_proven_loss_since(&self, first_report_index: usize) -> bool {
+        self.possible_losses_since(first_report_index).any(|report| {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if report.has_diverged() {
-                let would_differ_even_after_lossless_restore = report.part == LedgerPart::Wal;
-                !would_differ_even_after_lossless_restore
+                let is_wal_report = report.part == LedgerPart::Wal;
+                !is_wal_report
             } else {
                 report.contradicts_recovered_data()
             }
@@ -61,7 +59,7 @@ impl DataLossLedger {
 }
 
 /// A backup or a copy of a member that may be from before a restore.
-struct OldBackupOrMemberDir {
+struct OldCopy {
     facts: BackupFacts,
     has_db: bool,
     /// Whether it is a renamed member dir beside the present one.
@@ -73,31 +71,30 @@ struct OldBackupOrMemberDir {
 }
 
 impl UnusedFileChecker<'_> {
-    /// The user may give a data dir, and also an old member dir inside it, as `input`. That must
-    /// not give a worse answer than the data dir alone. So if this old dir is from before a
-    /// deliberate restore, a note replaces its results, which are the reports from
-    /// `first_report_index` on.
+    /// Replaces the reports on `input`, from `first_report_index` on, by a note, if it is an old
+    /// member dir from before a deliberate restore, inside a data dir that the user gave too.
+    /// Giving both must not have a worse result than giving the data dir alone.
     ///
-    /// That is only done for a lack of evidence. If the results prove writes that the recovered
-    /// data lacks, they stay, because a user who names this dir may want those writes back.
-    pub fn excuse_losses_of_member_dir_replaced_by_restore(
+    /// That is only done for a lack of evidence. Reports that prove a loss stay, because a user who
+    /// names this dir may want those writes back.
+    pub fn excuse_replaced_member_dir(
         &self,
         ledger: &mut DataLossLedger,
         input: &RecoveryInput<'_>,
         first_report_index: usize,
     ) -> Result<(), LedgerError> {
-        let is_leftover_in_given_data_dir = self.input_being_checked.member_files().is_some()
+        let is_leftover_in_given_data_dir = self.enclosing_input.member_files().is_some()
             && self.given_inputs.iter().any(|data_dir| input.path.parent() == Some(data_dir.path));
         if !is_leftover_in_given_data_dir {
             return Ok(());
         }
 
-        let has_unrecovered_writes = ledger.has_proven_loss_in_reports_since(first_report_index);
-        if has_unrecovered_writes || !ledger.may_restore_explain_reports_since(first_report_index) {
+        let has_unrecovered_writes = ledger.has_proven_loss_since(first_report_index);
+        if has_unrecovered_writes || !ledger.may_restore_explain_losses(first_report_index) {
             return Ok(());
         }
 
-        if self.is_superseded_by_deliberate_restore(input, has_unrecovered_writes)? {
+        if self.is_superseded_by_restore(input, has_unrecovered_writes)? {
             ledger.replace_reports_from(
                 first_report_index,
                 input.path,
@@ -112,7 +109,7 @@ impl UnusedFileChecker<'_> {
     /// clearly accepted, because the cluster has been backed up since. Its later writes are then no
     /// loss. `has_unrecovered_writes` says whether it is proven to have writes that the recovered
     /// data lacks.
-    pub fn is_superseded_by_deliberate_restore(
+    pub fn is_superseded_by_restore(
         &self,
         input: &RecoveryInput<'_>,
         has_unrecovered_writes: bool,
@@ -120,20 +117,17 @@ impl UnusedFileChecker<'_> {
         let archived_wal = None;
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
 
-        // `cause_of_revision_drop_between_backups` is set if the next backup in the folder has a
+        // `revision_drop_cause` is set if the next backup in the folder has a
         // lower revision than `input`. If that backup shows a restore, it is the later backup that
         // is needed here. If the cluster went back for another reason, nobody has accepted that. If
         // the files may only be in the wrong order, because copying them changed their times, the
         // fall says nothing.
-        let is_restore_accepted = match self.cause_of_revision_drop_between_backups {
+        let is_restore_accepted = match self.revision_drop_cause {
             Some(RevisionDropCause::Restore) => true,
             Some(RevisionDropCause::MemberRollback | RevisionDropCause::Unknown) => false,
-            Some(RevisionDropCause::UnreliableFileTimes) | None => self
-                .was_cluster_restored_and_backed_up_since(
-                    input,
-                    &db_and_wal,
-                    has_unrecovered_writes,
-                )?,
+            Some(RevisionDropCause::UnreliableFileTimes) | None => {
+                self.has_backup_since_restore(input, &db_and_wal, has_unrecovered_writes)?
+            }
         };
 
         match &db_and_wal.db {
@@ -146,7 +140,7 @@ impl UnusedFileChecker<'_> {
     /// written; the cluster was restored from a snapshot; and a new backup was taken, which the
     /// recovered data contains. That shows that the admin has accepted the restore, so the caller
     /// need not report the writes that it discarded as lost.
-    fn was_cluster_restored_and_backed_up_since(
+    fn has_backup_since_restore(
         &self,
         input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
@@ -156,14 +150,14 @@ impl UnusedFileChecker<'_> {
         else {
             return Ok(false);
         };
-        if self.has_divergence_that_no_restore_explains(&old_copy, db_and_wal)? {
+        if self.has_unexplained_divergence(&old_copy, db_and_wal)? {
             return Ok(false);
         }
-        let predates_restore_that_began_current_wal = old_copy.was_moved_aside_by_admin
-            && self.evidence.is_outside_raft_log_begun_by_restore(db_and_wal)?;
+        let predates_current_wal =
+            old_copy.was_moved_aside_by_admin && self.evidence.predates_restored_log(db_and_wal)?;
 
         let backups_in_recovered_data =
-            self.evidence.inputs_with_db_in_recovered_data.iter().filter(|input| input.is_backup());
+            self.evidence.contained_inputs.iter().filter(|input| input.is_backup());
         for backup in backups_in_recovered_data {
             let Some(backup_db) = &backup.db else { continue };
             let Some(backup_input) = self.given_inputs.for_input(backup.input_index) else {
@@ -174,10 +168,10 @@ impl UnusedFileChecker<'_> {
 
             // A restore clears the list of removed members. If the backup has an old member there,
             // it may simply continue the old copy.
-            let has_removals_that_restore_would_clear =
+            let has_removed_old_member =
                 !old_copy.facts.members.is_disjoint(&backup_db.removed_members);
             if self.is_written_after_backup(&old_copy, opened_backup, backup_facts.time)
-                || has_removals_that_restore_would_clear
+                || has_removed_old_member
             {
                 continue;
             }
@@ -188,8 +182,8 @@ impl UnusedFileChecker<'_> {
             // A restore that keeps the ids and the revision only shows in the WAL that it began. It
             // lies between the two if the old copy is from before that WAL, and the entries of that
             // WAL produced the backup.
-            if predates_restore_that_began_current_wal
-                && self.evidence.match_db_with_recovered_log(backup_db, backup_db.position())?
+            if predates_current_wal
+                && self.evidence.match_with_recovered_log(backup_db, backup_db.position())?
                     == WalMatch::Confirmed
             {
                 return Ok(true);
@@ -207,17 +201,17 @@ impl UnusedFileChecker<'_> {
         input: &RecoveryInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
-    ) -> Option<OldBackupOrMemberDir> {
+    ) -> Option<OldCopy> {
         let time = input.opened.ok().and_then(|opened| last_write_time(opened, self.options));
         let facts = db_and_wal.backup_facts(time)?;
 
         let was_moved_aside_by_admin =
-            db_and_wal.wal.is_some() && self.is_next_to_current_member_dir(input.path);
+            db_and_wal.wal.is_some() && self.is_renamed_member_dir(input.path);
         // If such a dir is not on disk, it lies in a tar file, and `time` may only be the time of
         // that file.
         let is_dir_inside_tar = was_moved_aside_by_admin && !input.path.exists();
         let has_db = db_and_wal.db.is_some();
-        Some(OldBackupOrMemberDir {
+        Some(OldCopy {
             facts,
             has_db,
             was_moved_aside_by_admin,
@@ -232,15 +226,15 @@ impl UnusedFileChecker<'_> {
     /// The sign is that this db had diverged from the recovered data even before the last restore.
     /// Two things still show a decision: somebody has renamed the member dir, or another backup in
     /// the folder shows an earlier restore.
-    fn has_divergence_that_no_restore_explains(
+    fn has_unexplained_divergence(
         &self,
-        old_copy: &OldBackupOrMemberDir,
+        old_copy: &OldCopy,
         db_and_wal: &DbAndWal<'_>,
     ) -> Result<bool, LedgerError> {
         let Some(db) = &db_and_wal.db else { return Ok(false) };
         Ok(!old_copy.was_moved_aside_by_admin
-            && self.evidence.had_diverged_from_recovered_data_before_last_restore(db)?
-            && !self.did_earlier_restore_discard_writes_of(&old_copy.facts))
+            && self.evidence.diverged_before_last_restore(db)?
+            && !self.is_discarded_by_earlier_restore(&old_copy.facts))
     }
 
     /// Whether the timestamps show that `old_copy`, a backup or member dir that is suspected to be
@@ -251,20 +245,19 @@ impl UnusedFileChecker<'_> {
     /// must also be later than the modification time of the backup's file.
     fn is_written_after_backup(
         &self,
-        old_copy: &OldBackupOrMemberDir,
+        old_copy: &OldCopy,
         backup: &Opened,
         taken_at: Option<Time>,
     ) -> bool {
         let backup_file = self.options.unpacking.file_metadata(&backup.located().db).ok().flatten();
-        let later_of_mtime_and_taken_at = backup_file.map(|file| file.modified).max(taken_at);
-        old_copy.is_last_write_time_reliable
-            && is_clearly_later(old_copy.facts.time, later_of_mtime_and_taken_at)
+        let backup_time = backup_file.map(|file| file.modified).max(taken_at);
+        old_copy.is_last_write_time_reliable && is_clearly_later(old_copy.facts.time, backup_time)
     }
 
     /// Whether another backup in the directory shows that the cluster was restored to a revision
     /// below that of `old_backup`, before the last restore of the recovered data. That earlier
     /// restore then explains why the last writes of `old_backup` are missing.
-    fn did_earlier_restore_discard_writes_of(&self, old_backup: &BackupFacts) -> bool {
+    fn is_discarded_by_earlier_restore(&self, old_backup: &BackupFacts) -> bool {
         let last_restored_revision =
             Some(self.evidence.recovered_db.min_revision_at_raft_log_start());
         let mut other_backups = self
@@ -290,7 +283,7 @@ impl UnusedFileChecker<'_> {
     /// the revisions do.
     fn is_restore_between(
         &self,
-        old_copy: &OldBackupOrMemberDir,
+        old_copy: &OldCopy,
         backup_db: &IntactDb<'_>,
         backup_facts: &BackupFacts,
     ) -> bool {
@@ -303,20 +296,18 @@ impl UnusedFileChecker<'_> {
         // A later restore may have had a lower bump, so revisions alone do not order two timelines.
         // A member's WAL shows the current one.
         let are_timelines_different = old_copy.has_unrecovered_writes;
-        let does_member_wal_show_current_timeline = self.evidence.has_wal_of_recovered_db();
-        let may_old_copy_be_current_timeline =
-            are_timelines_different && !does_member_wal_show_current_timeline;
+        let is_current_timeline_known = self.evidence.has_wal_of_recovered_db();
+        let may_be_current_timeline = are_timelines_different && !is_current_timeline_known;
 
         backup_facts.shows_restore_since(&[&old_copy.facts])
-            && self.looks_older_by_revision_or_members(old_copy, backup_db)
-            && !may_old_copy_be_current_timeline
+            && self.looks_older_than_backup(old_copy, backup_db)
+            && !may_be_current_timeline
     }
 
-    fn looks_older_by_revision_or_members(
-        &self,
-        old_copy: &OldBackupOrMemberDir,
-        backup_db: &IntactDb<'_>,
-    ) -> bool {
+    /// Whether the revision of `old_copy` suggests that it is older than `backup_db`. If that
+    /// revision is unknown, it must be a renamed member dir with none of the backup's members, and
+    /// the backup must have the members of the recovered data.
+    fn looks_older_than_backup(&self, old_copy: &OldCopy, backup_db: &IntactDb<'_>) -> bool {
         let old_revision = old_copy.facts.revision.unwrap_or(UNKNOWN_REVISION);
         let can_compare_only_members = old_revision <= UNKNOWN_REVISION;
         if can_compare_only_members {
@@ -327,8 +318,8 @@ impl UnusedFileChecker<'_> {
             return is_old_from_replaced_cluster && is_backup_from_current_cluster;
         }
 
-        let may_backup_descend_from_old_db = old_copy.has_db && !old_copy.has_unrecovered_writes;
-        if may_backup_descend_from_old_db {
+        let may_be_ancestor = old_copy.has_db && !old_copy.has_unrecovered_writes;
+        if may_be_ancestor {
             return old_revision < backup_db.revision;
         }
 
@@ -339,7 +330,7 @@ impl UnusedFileChecker<'_> {
     /// Whether `path` may be a member dir that an admin has renamed to make room for a new one,
     /// such as `member.old`: it is not called `member`, and its folder also has a member dir
     /// with that name.
-    fn is_next_to_current_member_dir(&self, path: &Path) -> bool {
+    fn is_renamed_member_dir(&self, path: &Path) -> bool {
         let has_current_member_dir =
             |dir: &Path| self.options.unpacking.is_member_dir(&dir.join("member"));
         !path.ends_with("member") && path.parent().is_some_and(has_current_member_dir)
@@ -368,11 +359,10 @@ impl DbAndWal<'_> {
         }
 
         let wal = self.wal.as_ref()?;
-        let revision = highest_revision_named_in_requests(wal);
+        let revision = highest_named_revision(wal);
         // An index is only of use beside a revision, because their distance shows a restore.
-        let can_detect_restore_from_index_and_revision = revision > UNKNOWN_REVISION;
-        let index = can_detect_restore_from_index_and_revision
-            .then_some(wal.last_index_including_unreadable);
+        let is_revision_known = revision > UNKNOWN_REVISION;
+        let index = is_revision_known.then_some(wal.last_index_including_unreadable);
         Some(BackupFacts {
             time,
             revision: Some(revision),

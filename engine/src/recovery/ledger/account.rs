@@ -1,4 +1,5 @@
-//! Goes through the inputs, the best proven first, and writes the reports.
+//! Checks all inputs and collects their reports. The inputs with the strongest evidence come first,
+//! because each contained input is evidence for the next.
 
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
@@ -10,7 +11,7 @@ use super::{
     member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, InputWithDb, LedgerError, RecoveryInput},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::LossCheckOutcome,
     requests::MAX_PLAUSIBLE_REVISION,
 };
@@ -24,46 +25,48 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// A finished state, and what it claims to be made of.
+/// The result of a recovery, and the inputs from which it claims to be built.
 pub struct RecoveredData<'s> {
     pub opened: &'s Opened,
-    /// Index of the input whose db it begins with.
+    /// The base, which is the input whose db the recovery started from.
     pub base_input: InputIndex,
     /// The logs of other inputs that were applied, in order.
     pub applied_wals: &'s [AppliedWal],
     /// Whether the caller says that the cluster was restored from that db.
     pub is_restore_from_base_confirmed: bool,
-    /// If it is joined from parts of several inputs: its entries. It then has no base, so every
-    /// input needs evidence.
+    /// Its raft entries, if it was joined from the intact parts of several damaged inputs. It then
+    /// has no base, so every input needs evidence.
     pub entries_merged_from_damaged_inputs: Option<&'s [EntryRef<'s>]>,
-    /// If its base was rebuilt by repeating an earlier recovery: the reports of that recovery.
+    /// The reports of an earlier recovery, if the base was rebuilt by repeating that recovery.
     pub reports_of_earlier_recovery: &'s [LedgerLine],
 }
 
 impl RecoveredData<'_> {
-    fn is_merged_from_damaged_inputs(&self) -> bool {
+    fn is_joined(&self) -> bool {
         self.entries_merged_from_damaged_inputs.is_some()
     }
 
     fn is_built_on_db_of(&self, input_index: InputIndex) -> bool {
-        input_index == self.base_input && !self.is_merged_from_damaged_inputs()
+        input_index == self.base_input && !self.is_joined()
     }
 
+    /// Whether the data comes from WAL entries alone, without any db file.
     fn is_rebuilt_from_wal(&self, inputs: &[DbAndWal<'_>]) -> bool {
         let was_replayed_on_empty_db =
             self.opened.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         let is_base_rebuilt =
             inputs.for_input(self.base_input).is_some_and(|base| base.is_rebuilt_from_wal);
-        was_replayed_on_empty_db || (is_base_rebuilt && !self.is_merged_from_damaged_inputs())
+        was_replayed_on_empty_db || (is_base_rebuilt && !self.is_joined())
     }
 }
 
-/// Says for each file of the inputs whether the recovered data has its writes.
+/// The ledger: a list of reports, which say for each file of the inputs whether the recovered data
+/// has its writes.
 #[derive(Clone, Debug, Default)]
 pub struct DataLossLedger {
-    /// In the order of the inputs.
+    /// The reports, in the order of the inputs.
     pub reports: Vec<LedgerLine>,
-    /// No revision that can be read anywhere is higher.
+    /// An upper bound of the revisions that can be read in any input.
     pub highest_revision: i64,
     /// Whether an input may have had a much higher revision than `highest_revision`.
     pub is_highest_served_revision_unknown: bool,
@@ -71,15 +74,15 @@ pub struct DataLossLedger {
     pub has_mismatched_wal: bool,
 }
 
-/// What must be read of an input besides its opened state.
-struct ArchivedWalAndDamagedDb {
+/// The files of an input that the check needs, but that opening the input did not keep.
+struct ExtraFiles {
     /// The entries of the run, if the input is a continuous archive.
     archived_wal: Option<ArchivedWal>,
     /// The db file as it is on disk, if entries were applied to it although it has lost writes.
     damaged_db: Option<Source>,
 }
 
-impl ArchivedWalAndDamagedDb {
+impl ExtraFiles {
     /// Reads what opening `input` did not keep. The applied entries of a continuous archive are
     /// only of use if there are other inputs to compare them with.
     fn read(
@@ -96,8 +99,8 @@ impl ArchivedWalAndDamagedDb {
         // counts.
         let was_wal_replayed_on_db =
             opened.wal_replay().is_some_and(|replay| replay.base == Base::Db && replay.applied > 0);
-        let was_wal_replayed_on_damaged_db = was_wal_replayed_on_db && !input.is_intact;
-        if was_wal_replayed_on_damaged_db {
+        let is_replay_unreliable = was_wal_replayed_on_db && !input.is_intact;
+        if is_replay_unreliable {
             files.damaged_db = Some(opened.reopen_db_file(options.access)?);
         }
         Ok(files)
@@ -119,16 +122,11 @@ impl DataLossLedger {
     ) -> Result<Self, LedgerError> {
         let applied_entries =
             if given_inputs.len() > 1 { AppliedEntries::Included } else { AppliedEntries::Omitted };
-        let mut archived_wals_and_damaged_dbs = Vec::new();
+        let mut extra_files = Vec::new();
         for input in given_inputs {
-            archived_wals_and_damaged_dbs.push(ArchivedWalAndDamagedDb::read(
-                input,
-                applied_entries,
-                options,
-            )?);
+            extra_files.push(ExtraFiles::read(input, applied_entries, options)?);
         }
-        let dbs_and_wals =
-            read_dbs_and_wals(recovered, given_inputs, &archived_wals_and_damaged_dbs)?;
+        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &extra_files)?;
 
         let recovered_db = IntactDb::from_opened(recovered.opened)?;
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
@@ -139,7 +137,7 @@ impl DataLossLedger {
 
         let mut replay_warnings =
             ledger.check_applied_wals(&mut evidence, recovered, given_inputs)?;
-        evidence.record_wals_with_last_recovered_entry()?;
+        evidence.record_matching_wals()?;
         let mut db_reports = check_intact_dbs(&mut evidence, recovered)?;
 
         for (db_and_wal, input) in dbs_and_wals.iter().zip(given_inputs) {
@@ -148,21 +146,21 @@ impl DataLossLedger {
             let finished_checks = DbAndReplayChecks {
                 intact_db_report: db_reports.remove(&input_index),
                 replay_warning: replay_warnings.remove(&input_index),
-                recovered_wal_prefix: evidence.recovered_wal_prefix_of(input_index),
+                recovered_wal_prefix: evidence.recovered_prefix_of(input_index),
             };
             let is_whole_wal_recovered =
                 ledger.report_db_and_wal(&evidence, db_and_wal, finished_checks)?;
 
             match input.opened {
                 Ok(opened) => {
-                    // A report of a loss already names the revisions that are lacking.
-                    let has_input_no_possible_loss =
-                        !ledger.has_possible_loss_in_reports_since(first_report_index);
-                    if has_input_no_possible_loss {
-                        ledger.report_applied_deltas_as_recovered(opened);
+                    // After a possible loss the deltas get no report, because the report of that
+                    // loss already names the missing revisions.
+                    let is_input_contained = !ledger.has_possible_loss_since(first_report_index);
+                    if is_input_contained {
+                        ledger.report_applied_deltas(opened);
                     }
                     ledger.check_for_lost_bolt_commit(&evidence, db_and_wal, opened, options)?;
-                    if may_recovered_data_come_from(recovered, &recovered_db, input_index, opened) {
+                    if may_be_replay_source(recovered, &recovered_db, input_index, opened) {
                         ledger.check_for_entries_applied_twice(
                             &evidence, db_and_wal, opened, options,
                         )?;
@@ -176,12 +174,12 @@ impl DataLossLedger {
                         given_inputs,
                         options,
                     );
-                    file_checker.excuse_losses_of_member_dir_replaced_by_restore(
+                    file_checker.excuse_replaced_member_dir(
                         &mut ledger,
                         input,
                         first_report_index,
                     )?;
-                    ledger.report_data_unused_by_recovery(&file_checker)?;
+                    ledger.report_unused_data(&file_checker)?;
                 }
                 Err(error) => ledger.report_unreadable(input.path, error),
             }
@@ -192,24 +190,27 @@ impl DataLossLedger {
             }
         }
 
-        ensure_damaged_dbs_unchanged(given_inputs, &archived_wals_and_damaged_dbs)?;
+        ensure_damaged_dbs_unchanged(given_inputs, &extra_files)?;
         Ok(ledger)
     }
 
-    /// The results for those dbs, WALs and files whose writes the recovered data lacks or may lack.
-    /// It is complete only if there is none.
+    /// The reports on files whose writes the recovered data lacks or may lack. The recovered data
+    /// is complete only if there is none.
     pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.possible_losses_in_reports_since(0)
+        self.possible_losses_since(0)
     }
 
-    pub(super) fn possible_losses_in_reports_since(
+    /// The possible losses among the reports from `first_report_index` on. Callers note that index
+    /// before they check a file, so these are the reports on that file.
+    pub(super) fn possible_losses_since(
         &self,
         first_report_index: usize,
     ) -> impl Iterator<Item = &LedgerLine> {
         self.reports.iter().skip(first_report_index).filter(|report| report.is_possible_loss())
     }
 
-    fn report_applied_deltas_as_recovered(&mut self, opened: &Opened) {
+    /// Reports each delta snapshot that was applied to `opened` as contained.
+    fn report_applied_deltas(&mut self, opened: &Opened) {
         for delta_path in opened.applied_deltas() {
             let report = LedgerLine::new(LossCheckOutcome::DeltaSnapshotInRecoveredData);
             self.add_report(
@@ -220,8 +221,8 @@ impl DataLossLedger {
         }
     }
 
-    pub(super) fn has_possible_loss_in_reports_since(&self, first_report_index: usize) -> bool {
-        self.possible_losses_in_reports_since(first_report_index).next().is_some()
+    pub(super) fn has_possible_loss_since(&self, first_report_index: usize) -> bool {
+        self.possible_losses_since(first_report_index).next().is_some()
     }
 
     pub(super) fn add_report(&mut self, path: &Path, kind: LedgerPart, report: LedgerLine) {
@@ -280,12 +281,10 @@ impl DataLossLedger {
 fn read_dbs_and_wals<'a>(
     recovered: &RecoveredData<'a>,
     given_inputs: &[RecoveryInput<'a>],
-    archived_wals_and_damaged_dbs: &'a [ArchivedWalAndDamagedDb],
+    extra_files: &'a [ExtraFiles],
 ) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
-    for ((input_index, input), files) in
-        given_inputs.with_input_indexes().zip(archived_wals_and_damaged_dbs)
-    {
+    for ((input_index, input), files) in given_inputs.with_input_indexes().zip(extra_files) {
         let mut db_and_wal = DbAndWal::read(input, files.archived_wal.as_ref())?;
         db_and_wal.input_index = input_index;
         if let Some(db_file) = &files.damaged_db {
@@ -295,23 +294,23 @@ fn read_dbs_and_wals<'a>(
     }
 
     if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
-        let merged_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
+        let joined_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
         let index_after_last_input = InputIndex::new(given_inputs.len());
         dbs_and_wals.push(DbAndWal {
             input_index: index_after_last_input,
-            wal: Some(merged_wal),
+            wal: Some(joined_wal),
             ..DbAndWal::default()
         });
     }
     Ok(dbs_and_wals)
 }
 
-/// The results are void if a file has changed while it was read.
+/// Fails if a damaged db file has changed while it was read, because its report is then void.
 fn ensure_damaged_dbs_unchanged(
     given_inputs: &[RecoveryInput<'_>],
-    archived_wals_and_damaged_dbs: &[ArchivedWalAndDamagedDb],
+    extra_files: &[ExtraFiles],
 ) -> Result<(), LedgerError> {
-    for (input, files) in given_inputs.iter().zip(archived_wals_and_damaged_dbs) {
+    for (input, files) in given_inputs.iter().zip(extra_files) {
         if let Ok(opened) = input.opened
             && let Some(db_file) = &files.damaged_db
         {
@@ -326,13 +325,13 @@ fn ensure_damaged_dbs_unchanged(
 ///
 /// Data that was joined from several damaged inputs may have the replay of any input that ends at
 /// the same revision.
-fn may_recovered_data_come_from(
+fn may_be_replay_source(
     recovered: &RecoveredData<'_>,
     recovered_db: &IntactDb<'_>,
     input_index: InputIndex,
     input_after_wal_replay: &Opened,
 ) -> bool {
-    if recovered.is_merged_from_damaged_inputs() {
+    if recovered.is_joined() {
         input_after_wal_replay.known_current_revision() == Some(recovered_db.revision)
     } else {
         input_index == recovered.base_input
@@ -359,13 +358,13 @@ fn check_intact_dbs(
 
     let mut db_reports = BTreeMap::new();
     for InputWithDb { input, db } in intact_dbs {
-        let mut recovered_wal_prefix = evidence.recovered_wal_prefix_of(input.input_index);
-        let covers_entries_of_db = |recovered_wal_prefix: Option<WalPrefixInRecoveredData>| {
+        let mut recovered_wal_prefix = evidence.recovered_prefix_of(input.input_index);
+        let covers_entries_of_db = |recovered_wal_prefix: Option<RecoveredPrefix>| {
             recovered_wal_prefix
                 .is_some_and(|recovered_prefix| recovered_prefix.last_index >= db.applied_index)
         };
 
-        // The db that the recovery started from needs no comparison. The exceptions are data that
+        // The db of the base needs no comparison. The exceptions are data that
         // was joined from several inputs, and data in which another WAL has replaced the last
         // entries that were replayed onto that db.
         let is_base = recovered.is_built_on_db_of(input.input_index);
@@ -374,19 +373,19 @@ fn check_intact_dbs(
         let report = if is_base && are_replayed_entries_kept {
             LedgerLine::new(LossCheckOutcome::BaseOfRecoveredData)
         } else {
-            evidence.check_db_for_lost_writes(input, db, &mut recovered_wal_prefix)?
+            evidence.check_db(input, db, &mut recovered_wal_prefix)?
         };
 
         if let Some(recovered_prefix) = recovered_wal_prefix {
-            evidence.record_recovered_wal_prefix(input.input_index, recovered_prefix);
+            evidence.record_recovered_prefix(input.input_index, recovered_prefix);
         }
-        let has_unrecovered_uncommitted_entries =
+        let has_unrecovered_tail =
             input.has_replayed_uncommitted_entries() && !covers_entries_of_db(recovered_wal_prefix);
-        if !report.is_possible_loss() && !has_unrecovered_uncommitted_entries {
-            evidence.inputs_with_db_in_recovered_data.push(input);
+        if !report.is_possible_loss() && !has_unrecovered_tail {
+            evidence.contained_inputs.push(input);
         }
-        if report.cause.is_assumed_to_precede_restored_backup() {
-            evidence.inputs_with_unproven_db.insert(input.input_index);
+        if report.cause.is_assumed_before_backup() {
+            evidence.assumed_inputs.insert(input.input_index);
         }
         db_reports.insert(input.input_index, report);
     }

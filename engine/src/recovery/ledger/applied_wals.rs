@@ -1,4 +1,4 @@
-//! Checks the claim of a state that certain logs were applied to its db.
+//! Checks that the WALs which a recovery has applied really continue the db that it started from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,9 @@ use super::{
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::{LossCheckOutcome, WalEvidence},
-    requests::{
-        RevisionCondition, highest_revision_named_in_requests, may_put_key, revision_conditions,
-    },
+    requests::{RevisionCondition, highest_named_revision, may_put_key, revision_conditions},
     wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
 };
 use crate::{
@@ -24,7 +22,8 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// The claim that the log of an input was applied to another db than its own. The ledger checks it.
+/// The claim that the WAL of an input was applied to another db than its own.
+/// [`DataLossLedger::check_inputs`] verifies that the two belong together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppliedWal {
     /// Index of the input.
@@ -54,7 +53,8 @@ impl AppliedWal {
         self.revision_before - backup_revision
     }
 
-    fn starts_at_snapshot_restore_in(self, wal: &WalEntries<'_>) -> bool {
+    /// Whether the replay began right after the entries that a restore wrote into `wal`.
+    fn starts_at_restore(self, wal: &WalEntries<'_>) -> bool {
         wal.restore_index == Some(self.consistent_index_before)
     }
 }
@@ -73,36 +73,31 @@ impl DataLossLedger {
         given_inputs: &[RecoveryInput<'_>],
     ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
         let inputs = evidence.inputs;
-        let starting_db_input = inputs.for_input(recovered.base_input);
+        let base_input = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
-        if let Some(merged_entries) = recovered.entries_merged_from_damaged_inputs {
-            if let Some(last_index) = index_up_to_which_merged_entries_are_applied(
-                evidence.recovered_db,
-                merged_entries,
-                starting_db_input,
-            )? {
-                let index_of_appended_merged_wal = InputIndex::new(given_inputs.len());
-                evidence.record_applied_wal(index_of_appended_merged_wal, last_index);
+        if let Some(joined_entries) = recovered.entries_merged_from_damaged_inputs {
+            if let Some(last_index) =
+                last_applied_joined_index(evidence.recovered_db, joined_entries, base_input)?
+            {
+                let joined_wal_index = InputIndex::new(given_inputs.len());
+                evidence.record_applied_wal(joined_wal_index, last_index);
             }
             return Ok(warnings);
         }
 
         // The db before any other input's WAL was applied to it is not available if it was opened
         // with such a WAL.
-        let replay_of_separately_given_wal = replay_on_standalone_db_file(recovered, given_inputs);
+        let standalone_replay = replay_on_standalone_db_file(recovered, given_inputs);
         let mut db_before_replay = None;
-        if replay_of_separately_given_wal.is_none()
-            && let Some(starting_db_input) = starting_db_input
+        if standalone_replay.is_none()
+            && let Some(base_input) = base_input
         {
-            db_before_replay = starting_db_input.db.as_ref();
-            evidence.add_wal_of_starting_db_to_recovered_log(
-                starting_db_input,
-                recovered.applied_wals.first(),
-            );
+            db_before_replay = base_input.db.as_ref();
+            evidence.record_base_wal(base_input, recovered.applied_wals.first());
         }
 
-        for &replay in replay_of_separately_given_wal.iter().chain(recovered.applied_wals) {
+        for &replay in standalone_replay.iter().chain(recovered.applied_wals) {
             let Some(input) = inputs.for_input(replay.input_index) else { continue };
             let Some(wal) = &input.wal else { continue };
 
@@ -125,10 +120,10 @@ impl DataLossLedger {
             // Without a confirmed match, the real cluster may have had any revision.
             self.is_highest_served_revision_unknown |= wal_match != WalMatch::Confirmed;
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
-            let may_clients_have_seen_higher_revisions =
+            let may_have_higher_revisions =
                 wal_match != WalMatch::Confirmed || restore_may_have_bumped_revision;
-            if may_clients_have_seen_higher_revisions {
-                self.raise_highest_revision(highest_revision_named_in_requests(wal));
+            if may_have_higher_revisions {
+                self.raise_highest_revision(highest_named_revision(wal));
             }
             evidence.record_applied_wal(replay.input_index, replay.last_index);
         }
@@ -136,22 +131,22 @@ impl DataLossLedger {
     }
 }
 
-/// The raft index up to which `recovered_db` counts as having applied `merged_entries`. Both were
+/// The raft index up to which `recovered_db` counts as having applied `joined_entries`. Both were
 /// joined from the intact parts of several damaged inputs, of which `input_with_newest_db` has the
 /// newest db. Returns `None` if the recovered data's revisions contradict the entries.
 ///
 /// If the log ends before the recovered data does, the recovered data has normally applied all of
 /// it, unless there was a forced start, or the db belongs to another cluster.
-fn index_up_to_which_merged_entries_are_applied(
+fn last_applied_joined_index(
     recovered_db: &IntactDb<'_>,
-    merged_entries: &[EntryRef<'_>],
+    joined_entries: &[EntryRef<'_>],
     input_with_newest_db: Option<&DbAndWal<'_>>,
 ) -> Result<Option<u64>, LedgerError> {
     let applied_index = recovered_db.applied_index;
     let ends_at_applied_index =
-        merged_entries.last().is_some_and(|entry| entry.index == applied_index);
+        joined_entries.last().is_some_and(|entry| entry.index == applied_index);
     if ends_at_applied_index {
-        let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, merged_entries)?;
+        let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, joined_entries)?;
         return Ok((wal_match != WalMatch::Contradicted).then_some(applied_index));
     }
 
@@ -161,38 +156,41 @@ fn index_up_to_which_merged_entries_are_applied(
         let commit_index = input_with_newest_db
             .and_then(|input| input.wal.as_ref())
             .map_or(0, |wal| wal.commit_index);
-        let last_index_matched_to_record = find_last_applied_write(recovered_db, merged_entries)?
+        let last_matched_index = find_last_applied_write(recovered_db, joined_entries)?
             .map_or(0, |write| write.raft_index);
-        let last_surely_kept_index = last_index_matched_to_record.max(commit_index);
+        let last_surely_kept_index = last_matched_index.max(commit_index);
         return Ok(Some(last_surely_kept_index.min(applied_index)));
     }
 
     // Someone may have copied an old db into a cluster that had just started. Then the WAL begins
     // at index 1, and the db has none of its puts, although the db's index is higher.
-    let starts_at_bootstrap = merged_entries.first().is_some_and(|entry| entry.index == 1);
+    let starts_at_bootstrap = joined_entries.first().is_some_and(|entry| entry.index == 1);
     let has_put =
-        merged_entries.iter().filter_map(EntryRef::request).any(|request| may_put_key(&request));
+        joined_entries.iter().filter_map(EntryRef::request).any(|request| may_put_key(&request));
     let is_db_from_other_cluster = starts_at_bootstrap
         && has_put
-        && find_last_applied_write(recovered_db, merged_entries)?.is_none();
+        && find_last_applied_write(recovered_db, joined_entries)?.is_none();
     Ok((!is_db_from_other_cluster).then_some(applied_index))
 }
 
-fn starts_at_plausible_bump_from(backup: &IntactDb<'_>, replay: AppliedWal) -> bool {
+/// Whether a restore of `backup` with a usual bump gives the revision at which `replay` began.
+fn has_plausible_bump(backup: &IntactDb<'_>, replay: AppliedWal) -> bool {
     let is_plausible_bump_from =
-        |revision: i64| looks_like_bump_chosen_by_admin(replay.revision_bump_from(revision));
+        |revision: i64| is_plausible_bump(replay.revision_bump_from(revision));
     is_plausible_bump_from(backup.revision)
         || is_plausible_bump_from(backup.key_space.last_record())
 }
 
-/// A restore keeps the revision, or people add a round number to it. Any other distance suggests
-/// the wrong backup.
-fn looks_like_bump_chosen_by_admin(added_revisions: i64) -> bool {
+/// Whether a restore is likely to have added this many revisions. It keeps the revision, or people
+/// add a round number to it. Any other distance suggests the wrong backup.
+fn is_plausible_bump(added_revisions: i64) -> bool {
     const ROUND_NUMBER: i64 = 1000;
     added_revisions % ROUND_NUMBER == 0
 }
 
-/// The caller may have given a db file together with the WAL of some member.
+/// The replay on the db that the recovery started from, if that is not in a data dir. The caller
+/// may have given a db file together with the WAL of some member, so the two need not belong
+/// together.
 fn replay_on_standalone_db_file(
     recovered: &RecoveredData<'_>,
     given_inputs: &[RecoveryInput<'_>],
@@ -212,7 +210,7 @@ fn warning_about_replay(
     let reason = match wal_match {
         WalMatch::Confirmed => return None,
         WalMatch::Contradicted => LossCheckOutcome::AppliedToDivergedTimeline,
-        WalMatch::Unknown if replay.starts_at_snapshot_restore_in(wal) => {
+        WalMatch::Unknown if replay.starts_at_restore(wal) => {
             LossCheckOutcome::AppliedToUnprovenBackup
         }
         WalMatch::Unknown => LossCheckOutcome::AppliedToUnprovenDb,
@@ -229,29 +227,25 @@ fn warning_about_replay(
 }
 
 impl<'a> RecoveryEvidence<'_, 'a> {
+    /// Records that the recovered data itself has applied the WAL of an input up to `last_index`.
     pub fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
-        let recovered_prefix =
-            WalPrefixInRecoveredData::in_same_raft_log(last_index, WalEvidence::Applied);
-        self.record_recovered_wal_prefix(input_index, recovered_prefix);
+        let recovered_prefix = RecoveredPrefix::in_same_raft_log(last_index, WalEvidence::Applied);
+        self.record_recovered_prefix(input_index, recovered_prefix);
     }
 
-    /// The WAL of the db that the recovery began with is a part of the recovered raft log, unless a
-    /// restore has begun a new log after it.
-    fn add_wal_of_starting_db_to_recovered_log(
-        &mut self,
-        starting_db_input: &DbAndWal<'_>,
-        first_replay_of_other_wal: Option<&AppliedWal>,
-    ) {
-        let is_own_wal_from_before_restore = first_replay_of_other_wal.is_some_and(|replay| {
+    /// Records the WAL of `base_input`, whose db the recovery started from, as a part of the
+    /// recovered log, unless `next_replay` applies a new log that a restore began.
+    fn record_base_wal(&mut self, base_input: &DbAndWal<'_>, next_replay: Option<&AppliedWal>) {
+        let is_before_restore = next_replay.is_some_and(|replay| {
             let next_wal =
                 self.inputs.for_input(replay.input_index).and_then(|input| input.wal.as_ref());
-            next_wal.is_some_and(|wal| replay.starts_at_snapshot_restore_in(wal))
+            next_wal.is_some_and(|wal| replay.starts_at_restore(wal))
         });
 
-        if starting_db_input.is_wal_replayed && !is_own_wal_from_before_restore {
-            let last_index = first_replay_of_other_wal
+        if base_input.is_wal_replayed && !is_before_restore {
+            let last_index = next_replay
                 .map_or(self.recovered_db.applied_index, |replay| replay.consistent_index_before);
-            self.record_applied_wal(starting_db_input.input_index, last_index);
+            self.record_applied_wal(base_input.input_index, last_index);
         }
     }
 
@@ -267,7 +261,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         db_before_replay: Option<&IntactDb<'_>>,
         has_user_confirmed_restore: bool,
     ) -> Result<WalMatch, mvcc::Error> {
-        if self.first_conflicting_recovered_entry(wal).is_some() {
+        if self.first_conflict(wal).is_some() {
             return Ok(WalMatch::Contradicted);
         }
 
@@ -276,18 +270,17 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         let starts_on_empty_db = replay.revision_before <= EMPTY_DB_REVISION
             && wal_begins_with_new_cluster
             && !has_write(entries_before_replay);
-        if starts_on_empty_db || self.shares_entries_with_recovered_log(wal) {
+        if starts_on_empty_db || self.shares_recovered_entries(wal) {
             return Ok(WalMatch::Confirmed);
         }
 
         // The WAL of a restored cluster has no entry from before the restore that could be compared
         // with the db.
-        if replay.starts_at_snapshot_restore_in(wal) {
+        if replay.starts_at_restore(wal) {
             let may_be_restored_backup =
-                db_before_replay.is_none_or(|db| starts_at_plausible_bump_from(db, replay));
+                db_before_replay.is_none_or(|db| has_plausible_bump(db, replay));
             let is_proven = has_user_confirmed_restore
-                || (may_be_restored_backup
-                    && self.txn_compares_confirm_replayed_revisions(wal, replay)?);
+                || (may_be_restored_backup && self.compares_confirm_replay(wal, replay)?);
             return Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown });
         }
 
@@ -305,7 +298,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
             }
         }
 
-        let is_proven = self.txn_compares_confirm_replayed_revisions(wal, replay)?;
+        let is_proven = self.compares_confirm_replay(wal, replay)?;
         Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown })
     }
 
@@ -315,7 +308,7 @@ impl<'a> RecoveryEvidence<'_, 'a> {
     /// Their transactions compare keys with revisions. If most of those that lie after the start of
     /// the replay exist in the recovered data, with the same keys, then the WAL was applied to the
     /// right db.
-    fn txn_compares_confirm_replayed_revisions(
+    fn compares_confirm_replay(
         &self,
         wal: &WalEntries<'_>,
         replay: AppliedWal,
@@ -360,13 +353,12 @@ impl<'a> RecoveryEvidence<'_, 'a> {
         db_before_replay: Option<&IntactDb<'_>>,
     ) -> Result<bool, mvcc::Error> {
         let Some(damaged_db) = input.damaged_db else { return Ok(false) };
-        let starts_at_unbumped_backup_revision =
-            db_before_replay.is_some_and(|db| db.revision == replay.revision_before);
-        if !starts_at_unbumped_backup_revision {
+        let is_unbumped = db_before_replay.is_some_and(|db| db.revision == replay.revision_before);
+        if !is_unbumped {
             return Ok(false);
         }
 
         let page_scan = DamagedDbScan::read(self, damaged_db)?;
-        Ok(page_scan.agrees_with_recovered_db_after(replay.revision_before))
+        Ok(page_scan.agrees_after(replay.revision_before))
     }
 }

@@ -1,4 +1,4 @@
-//! The report on a damaged db, from the leaves that can still be read.
+//! Checks whether the recovered data has the writes on the readable leaf pages of a damaged db.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,7 @@ use super::{
     intact_db::{IntactDb, RevisionRange},
     leases_and_auth::RecordId,
     leaves::{
-        compact_revision_in_meta_bucket, consistent_index_in_meta_bucket,
-        is_difference_from_disk_damage,
+        compact_revision_in_meta_bucket, consistent_index_in_meta_bucket, differs_by_disk_damage,
     },
     line::{LedgerLine, MAX_LISTED},
     proof::RecoveryEvidence,
@@ -30,28 +29,30 @@ use crate::{
     },
 };
 
-/// Damage changes the keys of a few records. More show another history.
-const MAX_RECORDS_CHANGED_BY_DAMAGE: usize = 4;
+/// Damage may change this many records. More differences show another history.
+const MAX_DAMAGED_RECORDS: usize = 4;
 
-/// The records on all leaves of a file, whether its tree reaches them or not.
+/// The result of comparing the records on all leaf pages of a damaged db with the recovered data,
+/// whether the B+tree reaches these pages or not.
 #[derive(Default)]
 pub struct DamagedDbScan<'a> {
     /// The highest revision that can be read, or `None` without any record.
     pub highest_revision: Option<i64>,
     /// The first and the last revision after the recovered data's. A revision counts if its record
     /// or its neighbour confirms it.
-    revisions_after_recovered_data: Option<RevisionRange>,
+    later_revisions: Option<RevisionRange>,
     /// The keys of those revisions.
-    keys_written_after_recovered_data: BTreeSet<&'a [u8]>,
+    later_keys: BTreeSet<&'a [u8]>,
     /// The newest revision at which the recovered data has an equal record.
-    last_revision_shared_with_recovered_db: i64,
+    last_shared_revision: i64,
     /// The revisions at which the recovered data has another key.
     revisions_with_conflicting_key: BTreeSet<i64>,
     /// The first records that the recovered data has with other content, by their keys in the
     /// bucket.
     differing_records: BTreeMap<&'a [u8], DifferingRecord<'a>>,
-    /// What the tree says, if its ends and its small buckets can be read.
-    db_read_via_btree: Option<IntactDb<'a>>,
+    /// The db as its B+tree shows it, if both meta pages are intact, and its revision, members and
+    /// leases can be read.
+    tree_db: Option<IntactDb<'a>>,
     /// The consistent index and the term in its tree, if they can be read.
     consistent_index: Option<u64>,
     term: Option<u64>,
@@ -59,7 +60,7 @@ pub struct DamagedDbScan<'a> {
     has_both_meta_pages: bool,
     /// The highest consistent index in any root page, also in a free one. It may be from before a
     /// restore.
-    highest_index_in_live_or_freed_pages: Option<u64>,
+    highest_scanned_index: Option<u64>,
     /// The highest revision of a compaction in any root page, also in a free one.
     pub compact_revision: Option<i64>,
     /// Set if an earlier salvage wrote the file. Its pages are then intact, but it has gaps.
@@ -114,9 +115,11 @@ impl<'a> DamagedDbScan<'a> {
         Ok(page_scan)
     }
 
+    /// Notes the consistent index and the compacted revision, if `item` is etcd's inline bucket
+    /// `meta`.
     fn read_if_meta_bucket(&mut self, item: &Item<'_>) {
-        self.highest_index_in_live_or_freed_pages =
-            self.highest_index_in_live_or_freed_pages.max(consistent_index_in_meta_bucket(item));
+        self.highest_scanned_index =
+            self.highest_scanned_index.max(consistent_index_in_meta_bucket(item));
         self.compact_revision = self.compact_revision.max(compact_revision_in_meta_bucket(item));
     }
 
@@ -124,7 +127,7 @@ impl<'a> DamagedDbScan<'a> {
     /// consistent index, the term, and the compacted revision, which the db must have reached. What
     /// cannot be read stays unset.
     ///
-    /// The revision, members and leases go into `db_read_via_btree` only if both meta pages are
+    /// The revision, members and leases go into `tree_db` only if both meta pages are
     /// intact, because a lost one may hide a later commit.
     fn from_readable_metadata(db_file: &'a [u8]) -> Self {
         let mut page_scan = Self::default();
@@ -140,7 +143,7 @@ impl<'a> DamagedDbScan<'a> {
         page_scan.salvage_record = SalvageRecord::read(&Store::new(db));
         page_scan.has_both_meta_pages = db.metas().slots.iter().all(Result::is_ok);
         if page_scan.has_both_meta_pages {
-            page_scan.db_read_via_btree = IntactDb::read(db).ok();
+            page_scan.tree_db = IntactDb::read(db).ok();
         }
         page_scan
     }
@@ -169,7 +172,7 @@ impl<'a> DamagedDbScan<'a> {
         let Some(recovered_item) = recovered_db.raw_record(item.key)? else { return Ok(()) };
         // Another page has taken the place of a part of this value, so it says nothing.
         if item.value != recovered_item.value
-            && is_difference_from_disk_damage(pages, item.value, recovered_item.value)
+            && differs_by_disk_damage(pages, item.value, recovered_item.value)
         {
             return Ok(());
         }
@@ -183,8 +186,7 @@ impl<'a> DamagedDbScan<'a> {
             && recovered_kv.lease == kv.lease
             && recovered_db.value_equals(&recovered_kv, kv.value);
         if are_equal {
-            self.last_revision_shared_with_recovered_db =
-                self.last_revision_shared_with_recovered_db.max(revision);
+            self.last_shared_revision = self.last_shared_revision.max(revision);
         } else if self.differing_records.len() < MAX_LISTED && !record.key.tombstone {
             self.differing_records
                 .insert(item.key, DifferingRecord { damaged_db_value: item.value, recovered_kv });
@@ -192,32 +194,32 @@ impl<'a> DamagedDbScan<'a> {
         Ok(())
     }
 
+    /// Notes a record whose revision is above that of the recovered data.
     fn add_later_record(&mut self, revision: i64, key: &'a [u8]) {
-        let range = self
-            .revisions_after_recovered_data
-            .get_or_insert(RevisionRange { first: revision, last: revision });
+        let range =
+            self.later_revisions.get_or_insert(RevisionRange { first: revision, last: revision });
         range.first = range.first.min(revision);
         range.last = range.last.max(revision);
 
         if is_readable_by_clients(key) {
-            self.keys_written_after_recovered_data.insert(key);
+            self.later_keys.insert(key);
         }
     }
 
     /// Decides whether the recovered data has all writes of this damaged db, and returns the result
-    /// as a report. `are_its_wal_entries_recovered` says whether the recovered data has all WAL
+    /// as a report. `is_covered_by_wal` says whether the recovered data has all WAL
     /// entries that its server can have written to it.
     pub fn check_for_unrecovered_writes(
         &self,
         evidence: &RecoveryEvidence<'_, '_>,
-        are_its_wal_entries_recovered: bool,
+        is_covered_by_wal: bool,
     ) -> Result<LedgerLine, Error> {
-        if let Some(RevisionRange { first, last }) = self.revisions_after_recovered_data {
+        if let Some(RevisionRange { first, last }) = self.later_revisions {
             let report = LedgerLine::new(LossCheckOutcome::DamagedAndNewer)
-                .with_affected_keys(&self.keys_written_after_recovered_data);
+                .with_affected_keys(&self.later_keys);
             return Ok(LedgerLine { revisions: Some((first, last)), ..report });
         }
-        if self.revisions_with_conflicting_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
+        if self.revisions_with_conflicting_key.len() > MAX_DAMAGED_RECORDS {
             return Ok(LedgerLine::new(LossCheckOutcome::DamagedWithConflictingKeys));
         }
 
@@ -227,9 +229,9 @@ impl<'a> DamagedDbScan<'a> {
                 .with_affected_keys(&unverified_keys));
         }
 
-        let reason = if are_its_wal_entries_recovered {
+        let reason = if is_covered_by_wal {
             LossCheckOutcome::DamagedButCoveredByWal
-        } else if self.is_salvage_of_same_or_earlier_state(evidence.recovered_db) {
+        } else if self.is_contained_salvage(evidence.recovered_db) {
             LossCheckOutcome::SalvagedAndNotNewer
         } else if self.ends_with_same_entry(evidence.recovered_db) {
             LossCheckOutcome::DamagedButEndsAtSameEntry
@@ -263,8 +265,8 @@ impl<'a> DamagedDbScan<'a> {
         {
             let record_id = RecordId::for_revision(encoded_revision.to_vec());
             let is_verified = evidence
-                .recovered_value_wins_member_vote_against(&record_id, Some(damaged_db_value))?
-                || evidence.is_put_in_recovered_entries(recovered_kv);
+                .recovered_value_wins_vote(&record_id, Some(damaged_db_value))?
+                || evidence.has_recovered_put(recovered_kv);
             if !is_verified {
                 unverified_keys.insert(recovered_kv.key);
             }
@@ -274,19 +276,19 @@ impl<'a> DamagedDbScan<'a> {
 
     /// Whether an earlier salvage wrote this db, and it has nothing that `recovered_db` lacks. The
     /// file has no unreadable pages, so its gaps hide no write.
-    fn is_salvage_of_same_or_earlier_state(&self, recovered_db: &IntactDb<'_>) -> bool {
-        let (Some(record), Some(db)) = (&self.salvage_record, &self.db_read_via_btree) else {
+    fn is_contained_salvage(&self, recovered_db: &IntactDb<'_>) -> bool {
+        let (Some(record), Some(db)) = (&self.salvage_record, &self.tree_db) else {
             return false;
         };
-        let has_no_later_leases_or_auth = || {
+        let has_no_later_changes = || {
             record.consistent_index <= Some(recovered_db.applied_index)
                 || db.leases_and_auth.differences_from(&recovered_db.leases_and_auth).is_empty()
         };
         let is_not_newer = record.revision < recovered_db.revision
-            || (record.revision == recovered_db.revision && has_no_later_leases_or_auth());
+            || (record.revision == recovered_db.revision && has_no_later_changes());
 
         is_not_newer
-            && self.last_revision_shared_with_recovered_db > 0
+            && self.last_shared_revision > 0
             && self.revisions_with_conflicting_key.is_empty()
     }
 
@@ -294,26 +296,26 @@ impl<'a> DamagedDbScan<'a> {
     /// have no other keys, leases or users. Then it has no write of its own.
     fn ends_with_same_entry(&self, recovered_db: &IntactDb<'_>) -> bool {
         // etcd 3.4, which stores no term, changes its leases without a new index.
-        let does_same_index_imply_same_leases = recovered_db.is_from_etcd_3_5_or_later();
-        let has_same_leases_and_auth = match &self.db_read_via_btree {
-            Some(db_read_via_btree) => {
-                db_read_via_btree.revision == recovered_db.revision
-                    && db_read_via_btree
+        let is_index_reliable = recovered_db.is_from_etcd_3_5_or_later();
+        let has_same_leases_and_auth = match &self.tree_db {
+            Some(tree_db) => {
+                tree_db.revision == recovered_db.revision
+                    && tree_db
                         .leases_and_auth
                         .differences_from(&recovered_db.leases_and_auth)
                         .is_empty()
             }
-            None => does_same_index_imply_same_leases,
+            None => is_index_reliable,
         };
 
         // A free root page with a higher index shows that the active root is stale, unless a
         // restore has reset the index.
-        let may_freed_pages_predate_index_reset = recovered_db.is_known_to_be_restored();
-        let freed_page_shows_later_commit = !may_freed_pages_predate_index_reset
-            && self.highest_index_in_live_or_freed_pages > Some(recovered_db.applied_index);
+        let may_index_be_reset = recovered_db.is_known_to_be_restored();
+        let freed_page_shows_later_commit =
+            !may_index_be_reset && self.highest_scanned_index > Some(recovered_db.applied_index);
         let is_last_commit_visible = self.has_both_meta_pages && !freed_page_shows_later_commit;
 
-        let shares_any_record = self.last_revision_shared_with_recovered_db > 0;
+        let shares_any_record = self.last_shared_revision > 0;
         let is_same_timeline = shares_any_record && self.revisions_with_conflicting_key.is_empty();
         let has_same_last_entry = self.consistent_index == Some(recovered_db.applied_index)
             && self.term == recovered_db.term;
@@ -330,26 +332,26 @@ impl<'a> DamagedDbScan<'a> {
     /// one, and the recovered data must have an equal record at that revision. One raft log must
     /// also be able to lead from there to the recovered data, without `--force-new-cluster`.
     fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {
-        let Some(db_read_via_btree) = &self.db_read_via_btree else { return false };
-        self.highest_revision == Some(db_read_via_btree.revision)
-            && self.last_revision_shared_with_recovered_db == db_read_via_btree.revision
-            && db_read_via_btree.revision < recovered_db.revision
-            && db_read_via_btree.may_be_earlier_state_of(recovered_db)
+        let Some(tree_db) = &self.tree_db else { return false };
+        self.highest_revision == Some(tree_db.revision)
+            && self.last_shared_revision == tree_db.revision
+            && tree_db.revision < recovered_db.revision
+            && tree_db.may_be_earlier_state_of(recovered_db)
     }
 
     /// Whether this damaged file has records that equal those of the recovered data after
     /// `revision`, and no other keys or later revisions. Then its member numbered its writes as the
     /// recovered data does. A few records with other values are put down to the damage.
-    pub fn agrees_with_recovered_db_after(&self, revision: i64) -> bool {
-        self.last_revision_shared_with_recovered_db > revision
+    pub fn agrees_after(&self, revision: i64) -> bool {
+        self.last_shared_revision > revision
             && self.revisions_with_conflicting_key.is_empty()
-            && self.differing_records.len() <= MAX_RECORDS_CHANGED_BY_DAMAGE
-            && self.revisions_after_recovered_data.is_none()
+            && self.differing_records.len() <= MAX_DAMAGED_RECORDS
+            && self.later_revisions.is_none()
     }
 
     /// Whether this damaged file has records with a higher revision than the recovered data has.
-    pub fn has_records_newer_than_recovered_db(&self) -> bool {
-        self.revisions_after_recovered_data.is_some()
+    pub fn has_later_records(&self) -> bool {
+        self.later_revisions.is_some()
     }
 
     /// The raft index of the last entry that this damaged db has applied, if that can be read.
@@ -361,7 +363,7 @@ impl<'a> DamagedDbScan<'a> {
         if is_consistent_index_current {
             self.consistent_index
         } else {
-            self.consistent_index.max(self.highest_index_in_live_or_freed_pages)
+            self.consistent_index.max(self.highest_scanned_index)
         }
     }
 }

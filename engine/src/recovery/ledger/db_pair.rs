@@ -4,39 +4,41 @@
 use super::{
     db_pair_auth::OldToNewRelation,
     db_pair_entries::WalSimulationVerdict,
-    intact_db::{DbPosition, EMPTY_DB_REVISION, IntactDb, is_revision_bump_marker, revision_of},
+    intact_db::{DbPosition, EMPTY_DB_REVISION, IntactDb, is_bump_marker, revision_of},
     line::{LedgerLine, RelationToRecoveredData},
     parts::DbAndWal,
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::LossCheckOutcome,
-    records::{RecordComparison, backup_revision_assuming_round_bump},
+    records::{RecordComparison, revision_before_round_bump},
     requests::count_entries_without_revision,
     wal_match::WalMatch,
 };
 use crate::keyspace::mvcc::Error;
 
-/// A cluster that started empty does not repeat so many records of an earlier one.
-pub(super) const MIN_SHARED_RECORDS_OF_SAME_CLUSTER: u64 = 8;
+/// So many equal records show a common history, because a cluster that started empty does not
+/// repeat that many records of an earlier one.
+pub(super) const MIN_SHARED_RECORDS: u64 = 8;
 
-/// The db of an input, beside a db that may contain it.
+/// Two dbs to compare: the *old* db of an input, and a *new* db that may contain its writes. The
+/// new db is the recovered data, or a db that the recovered data contains.
 #[derive(Clone, Copy)]
 pub(super) struct OldAndNewDb<'p> {
     /// What is known about `new_db`.
     pub new_db_evidence: &'p RecoveryEvidence<'p, 'p>,
     pub old_input: &'p DbAndWal<'p>,
-    /// The db of `old_input`. It counts up to `old_db_position`.
+    /// The db of `old_input`. Only its writes up to `old_db_position` are compared.
     pub old_db: &'p IntactDb<'p>,
     pub old_db_position: DbPosition,
     pub new_db: &'p IntactDb<'p>,
     /// How far `new_db` has the log of `old_input`.
-    pub old_wal_prefix_in_new_db: Option<WalPrefixInRecoveredData>,
+    pub old_wal_prefix: Option<RecoveredPrefix>,
 }
 
 impl OldAndNewDb<'_> {
     /// Whether the new db is known to have applied every WAL entry that made the old db, apart from
     /// entries that change nothing. Then only damage can make the two differ.
-    pub fn new_has_all_entries_of_old(&self) -> bool {
-        let Some(shared_prefix) = self.old_wal_prefix_in_new_db else { return false };
+    pub fn new_has_old_entries(&self) -> bool {
+        let Some(shared_prefix) = self.old_wal_prefix else { return false };
         self.old_input.is_wal_replayed
             && self.new_db_evidence.lacks_only_no_op_entries(
                 self.old_input,
@@ -50,7 +52,7 @@ impl OldAndNewDb<'_> {
     /// A restore with a revision bump ends a db with an empty record at the bumped revision, which
     /// is no write. If the new db has that record too, it continues this restore, and the bumped
     /// revision can be compared. Otherwise the revision that the backup had before the bump counts.
-    fn revision_of_last_old_write(&self) -> Result<i64, Error> {
+    fn last_old_write_revision(&self) -> Result<i64, Error> {
         let revision = self.old_db_position.revision;
         let Some(key_bucket) = self.old_db.key_space.bucket() else { return Ok(revision) };
         let last_two_newest_first = key_bucket.last_items(2)?;
@@ -59,16 +61,16 @@ impl OldAndNewDb<'_> {
         };
 
         let ends_with_bump =
-            is_revision_bump_marker(last_item) && self.old_db.key_space.last_record() == revision;
+            is_bump_marker(last_item) && self.old_db.key_space.last_record() == revision;
         if !ends_with_bump {
             return Ok(revision);
         }
 
-        let new_db_continues_same_restore = self.new_db.raw_record(last_item.key)?.is_some();
-        if new_db_continues_same_restore {
+        let continues_same_restore = self.new_db.raw_record(last_item.key)?.is_some();
+        if continues_same_restore {
             return Ok(revision);
         }
-        Ok(backup_revision_assuming_round_bump(revision_of(previous_item)?, revision))
+        Ok(revision_before_round_bump(revision_of(previous_item)?, revision))
     }
 
     /// Decides whether the new db has all writes of the old one.
@@ -78,92 +80,71 @@ impl OldAndNewDb<'_> {
     /// the new one. At the end it compares the leases, users and roles.
     pub fn check_for_unrecovered_writes(&self) -> Result<LedgerLine, Error> {
         let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
-        let last_old_write_revision = self.revision_of_last_old_write()?;
+        let last_old_write_revision = self.last_old_write_revision()?;
         let comparison = RecordComparison::between(
             old_db,
             last_old_write_revision,
             new_db,
             new_db_evidence.progress,
         )?;
-        let old_db_match_with_new_log = if self.new_has_all_entries_of_old() {
+        let log_match = if self.new_has_old_entries() {
             WalMatch::Confirmed
         } else {
-            new_db_evidence.match_db_with_recovered_log(old_db, old_db_position)?
+            new_db_evidence.match_with_recovered_log(old_db, old_db_position)?
         };
 
+        // Look for a contradiction in the records and revisions.
         let old_db_ends_with_bump = last_old_write_revision != old_db_position.revision;
-        let has_revision_bump =
-            old_db_ends_with_bump || comparison.new_db_restored_from_revision.is_some();
-        let metadata_allows_same_raft_log =
-            !has_revision_bump && self.does_metadata_allow_same_raft_log();
-        if let Some(report) = self.find_loss_unless_old_records_are_corrupt(
-            &comparison,
-            last_old_write_revision,
-            metadata_allows_same_raft_log,
-        )? {
+        let has_revision_bump = old_db_ends_with_bump || comparison.new_restored_from.is_some();
+        let may_share_log = !has_revision_bump && self.metadata_allows_same_log();
+        if let Some(report) =
+            self.find_loss_in_records(&comparison, last_old_write_revision, may_share_log)?
+        {
             return Ok(report);
         }
 
         // A difference that remains here is damage in the old db, which other copies have outvoted.
-        let has_corrupt_records_in_old_db = comparison.first_differing_revision.is_some();
-        let has_conflicting_wal_entry = self.has_old_db_applied_entry_conflicting_with_new_log();
-        let is_same_raft_log_unless_restored = match self.old_wal_prefix_in_new_db {
-            Some(shared_prefix) if self.new_has_all_entries_of_old() => {
-                shared_prefix.is_same_raft_log
-            }
+        let is_old_db_corrupt = comparison.first_differing_revision.is_some();
+        let has_conflicting_wal_entry = self.has_applied_conflicting_entry();
+        let seems_same_raft_log = match self.old_wal_prefix {
+            Some(shared_prefix) if self.new_has_old_entries() => shared_prefix.is_same_raft_log,
             _ => {
-                let does_new_log_contradict_intact_records = old_db_match_with_new_log
-                    == WalMatch::Contradicted
-                    && !has_corrupt_records_in_old_db;
-                metadata_allows_same_raft_log
-                    && !does_new_log_contradict_intact_records
-                    && !has_conflicting_wal_entry
+                let is_contradicted = log_match == WalMatch::Contradicted && !is_old_db_corrupt;
+                may_share_log && !is_contradicted && !has_conflicting_wal_entry
             }
         };
 
-        let simulation_verdict = if has_corrupt_records_in_old_db {
+        // Look for a contradiction in the WAL entries between both dbs.
+        let simulation_verdict = if is_old_db_corrupt {
             WalSimulationVerdict::Inconclusive
         } else {
-            let can_new_log_continue_old_db =
-                is_same_raft_log_unless_restored && !has_conflicting_wal_entry;
-            let old_db_match_with_new_log = if can_new_log_continue_old_db {
-                old_db_match_with_new_log
-            } else {
-                WalMatch::Contradicted
-            };
-            self.simulate_new_wal_on_old_db(
-                &comparison,
-                last_old_write_revision,
-                old_db_match_with_new_log,
-            )?
+            let can_continue_old_db = seems_same_raft_log && !has_conflicting_wal_entry;
+            let log_match = if can_continue_old_db { log_match } else { WalMatch::Contradicted };
+            self.simulate_later_entries(&comparison, last_old_write_revision, log_match)?
         };
 
         // If the new db was restored from the old one, it has begun a new raft log after all.
         let is_restored_from_old =
             matches!(simulation_verdict, WalSimulationVerdict::NewRestoredFromOld);
-        let is_same_raft_log = is_same_raft_log_unless_restored
+        let is_same_raft_log = seems_same_raft_log
             && !is_restored_from_old
             && !matches!(simulation_verdict, WalSimulationVerdict::NewDoesNotContinueOld);
-        let new_has_last_old_write = match simulation_verdict {
-            WalSimulationVerdict::NewDbHasWrongKeys(report) => return Ok(*report),
-            WalSimulationVerdict::NewContinuesOld | WalSimulationVerdict::NewRestoredFromOld => {
-                true
-            }
-            WalSimulationVerdict::Inconclusive | WalSimulationVerdict::NewDoesNotContinueOld => {
-                self.is_last_old_write_confirmed_without_simulation(
+        let has_last_write =
+            match simulation_verdict {
+                WalSimulationVerdict::NewDbHasWrongKeys(report) => return Ok(*report),
+                WalSimulationVerdict::NewContinuesOld
+                | WalSimulationVerdict::NewRestoredFromOld => true,
+                WalSimulationVerdict::Inconclusive
+                | WalSimulationVerdict::NewDoesNotContinueOld => self.is_last_write_confirmed(
                     &comparison,
                     last_old_write_revision,
-                    old_db_match_with_new_log,
+                    log_match,
                     is_same_raft_log,
-                )
-            }
-        };
-        if !new_has_last_old_write
-            && let Some(reason) = self.reason_for_unconfirmed_last_write(
-                &comparison,
-                last_old_write_revision,
-                is_same_raft_log,
-            )
+                ),
+            };
+        if !has_last_write
+            && let Some(reason) =
+                self.reason_if_unconfirmed(&comparison, last_old_write_revision, is_same_raft_log)
         {
             return Ok(LedgerLine::new(reason));
         }
@@ -174,13 +155,13 @@ impl OldAndNewDb<'_> {
             &comparison,
             last_old_write_revision,
             is_same_raft_log,
-            new_has_last_old_write,
+            has_last_write,
         );
         let report = match self.find_loss_in_leases_and_auth(relation)? {
             Some(report) => report,
-            None => LedgerLine::new(reason_why_old_db_is_fully_recovered(
+            None => LedgerLine::new(reason_if_contained(
                 &comparison,
-                has_corrupt_records_in_old_db,
+                is_old_db_corrupt,
                 is_restored_from_old,
             )),
         };
@@ -193,44 +174,44 @@ impl OldAndNewDb<'_> {
         Ok(LedgerLine { timeline, ..report })
     }
 
-    fn is_last_old_write_confirmed_without_simulation(
+    /// Whether the new db has the old db's last write, where a simulation has not shown that. The
+    /// WAL entries or the records can show it, or else that both dbs have one cluster and one raft
+    /// log.
+    fn is_last_write_confirmed(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        old_db_match_with_new_log: WalMatch,
+        log_match: WalMatch,
         is_same_raft_log: bool,
     ) -> bool {
-        let is_same_cluster = || {
-            old_db_match_with_new_log == WalMatch::Confirmed
-                || self.shares_record_written_by_old_cluster(comparison)
-        };
-        self.new_has_all_entries_of_old()
-            || self.records_show_new_db_has_last_old_write(comparison, last_old_write_revision)
+        let is_same_cluster =
+            || log_match == WalMatch::Confirmed || self.shares_old_cluster_record(comparison);
+        self.new_has_old_entries()
+            || self.records_confirm_last_write(comparison, last_old_write_revision)
             || (is_same_raft_log && is_same_cluster())
     }
 
+    /// Sums up what the comparison of the keys has shown about the order of both dbs.
     fn relation_shown_by_keys(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
         is_same_raft_log: bool,
-        new_has_last_old_write: bool,
+        has_last_write: bool,
     ) -> OldToNewRelation {
-        let is_old_proven_to_precede_new = new_has_last_old_write
-            && (self
-                .old_db_predates_backup_restored_into_new_db(comparison, last_old_write_revision)
-                || self.new_has_all_entries_of_old());
+        let is_old_proven_earlier = has_last_write
+            && (self.predates_restored_backup(comparison, last_old_write_revision)
+                || self.new_has_old_entries());
 
         let is_new_restored_from_old =
-            comparison.new_db_restored_from_revision == Some(last_old_write_revision);
+            comparison.new_restored_from == Some(last_old_write_revision);
         let has_writes_after_bump =
-            comparison.new_db_bumped_to_revision.is_none_or(|bumped| bumped < self.new_db.revision);
+            comparison.new_bumped_to.is_none_or(|bumped| bumped < self.new_db.revision);
 
         OldToNewRelation {
-            is_same_raft_log: is_same_raft_log && new_has_last_old_write,
-            is_old_proven_to_precede_new,
-            is_new_restored_from_old_and_written_to: is_new_restored_from_old
-                && has_writes_after_bump,
+            is_same_raft_log: is_same_raft_log && has_last_write,
+            is_old_proven_earlier,
+            is_restored_and_written: is_new_restored_from_old && has_writes_after_bump,
         }
     }
 
@@ -238,11 +219,11 @@ impl OldAndNewDb<'_> {
     /// one to the new one, without a start with `--force-new-cluster`, which can drop entries. Such
     /// a start removes all voters but one. So if nearly all old voters are gone, they must be known
     /// to have left by normal removals.
-    fn does_metadata_allow_same_raft_log(&self) -> bool {
+    fn metadata_allows_same_log(&self) -> bool {
         let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
-        old_db.may_precede_in_same_raft_log(old_db_position, new_db)
-            && (!old_db.do_removed_voters_suggest_force_new_cluster(new_db)
-                || new_db_evidence.were_voters_removed_without_force_new_cluster(&old_db.voters))
+        old_db.may_precede_in_log(old_db_position, new_db)
+            && (!old_db.suggests_forced_start(new_db)
+                || new_db_evidence.were_voters_removed_normally(&old_db.voters))
     }
 
     /// Whether the old db has applied a WAL entry at whose raft index the new db's own log has a
@@ -250,32 +231,29 @@ impl OldAndNewDb<'_> {
     ///
     /// The two then have diverged. It is `false` if no WAL was replayed onto the old db, because
     /// its entries are then unknown.
-    fn has_old_db_applied_entry_conflicting_with_new_log(&self) -> bool {
+    fn has_applied_conflicting_entry(&self) -> bool {
         let Some(old_wal) = self.old_input.wal_applied_to_db() else { return false };
 
         let last_shared_index =
-            self.old_wal_prefix_in_new_db.map_or(0, |shared_prefix| shared_prefix.last_index);
-        let conflict = self
-            .new_db_evidence
-            .first_conflicting_recovered_entry_after(old_wal, last_shared_index);
+            self.old_wal_prefix.map_or(0, |shared_prefix| shared_prefix.last_index);
+        let conflict = self.new_db_evidence.first_conflict_after(old_wal, last_shared_index);
         conflict.is_some_and(|entry| entry.index <= self.old_db_position.applied_index)
     }
 
     /// Whether the compared records alone show that the new db has the old one's
     /// `last_old_write_revision`: it has that record, was restored from that revision, or ends
     /// there too.
-    fn records_show_new_db_has_last_old_write(
+    fn records_confirm_last_write(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
     ) -> bool {
         let new_has_its_record = comparison.newest_matching_revision >= last_old_write_revision;
-        let new_was_restored_right_after_it =
-            comparison.new_db_restored_from_revision == Some(last_old_write_revision);
+        let is_restored_from_it = comparison.new_restored_from == Some(last_old_write_revision);
         let has_common_history = comparison.equal_records > 0;
         let both_end_at_its_revision = last_old_write_revision == self.new_db.revision;
         new_has_its_record
-            || new_was_restored_right_after_it
+            || is_restored_from_it
             || (has_common_history && both_end_at_its_revision)
     }
 
@@ -285,14 +263,15 @@ impl OldAndNewDb<'_> {
     ///
     /// That cluster began at the revision to which the restore bumped it. Without a bump, there is
     /// only an estimate.
-    fn shares_record_written_by_old_cluster(&self, comparison: &RecordComparison<'_>) -> bool {
-        let bumped_revision = comparison.old_db_bumped_to_revision.unwrap_or(EMPTY_DB_REVISION);
-        let bootstrap_revision = bumped_revision.max(self.estimate_first_revision_of_old_cluster());
+    fn shares_old_cluster_record(&self, comparison: &RecordComparison<'_>) -> bool {
+        let bumped_revision = comparison.old_bumped_to.unwrap_or(EMPTY_DB_REVISION);
+        let bootstrap_revision = bumped_revision.max(self.estimate_old_start_revision());
         comparison.newest_matching_revision > bootstrap_revision
     }
 
-    /// Counts back from the old db's revision, by one for each entry that may have made a revision.
-    fn estimate_first_revision_of_old_cluster(&self) -> i64 {
+    /// Estimates the revision at which the old db's cluster began. After a restore, it counts back
+    /// from the db's revision, by one for each entry that may have made a revision.
+    fn estimate_old_start_revision(&self) -> i64 {
         /// One entry adds the member, and one publishes its name and client URLs.
         const STARTUP_ENTRIES_PER_MEMBER: usize = 2;
         const ENTRIES_OF_FIRST_ELECTION: usize = 1;
@@ -322,15 +301,15 @@ impl OldAndNewDb<'_> {
     /// The reason is harmless if the new db was restored from a later backup of what is clearly the
     /// same cluster: enough records are equal, and the leases, users and roles fit that order. The
     /// other reasons warn that writes may be lost.
-    fn reason_for_unconfirmed_last_write(
+    fn reason_if_unconfirmed(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
         is_same_raft_log: bool,
     ) -> Option<LossCheckOutcome> {
-        let is_restored_from_later_backup = self.estimate_revision_of_restored_backup(comparison)
+        let is_restored_from_later_backup = self.estimate_restored_revision(comparison)
             > Some(last_old_write_revision)
-            && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
+            && comparison.equal_records >= MIN_SHARED_RECORDS
             && self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth);
         if is_restored_from_later_backup {
             return Some(LossCheckOutcome::BeforeRestoredBackup);
@@ -350,15 +329,14 @@ impl OldAndNewDb<'_> {
         })
     }
 
-    /// The record of a revision bump gives this revision, if the bump was large and round. A small
-    /// one cannot be told from writes. Without a bump, the distance between revision and raft index
-    /// gives it.
-    fn estimate_revision_of_restored_backup(
-        &self,
-        comparison: &RecordComparison<'_>,
-    ) -> Option<i64> {
-        if let Some(revision_without_round_bump) = comparison.new_db_restored_from_revision
-            && let Some(bumped_revision) = comparison.new_db_bumped_to_revision
+    /// Estimates the revision of the backup from which the new db was restored.
+    ///
+    /// The bump marker gives it if the bump was large and round. A small bump cannot be told from
+    /// writes, so the result is then `None`. Without a bump, it is the revision minus the raft
+    /// index.
+    fn estimate_restored_revision(&self, comparison: &RecordComparison<'_>) -> Option<i64> {
+        if let Some(revision_without_round_bump) = comparison.new_restored_from
+            && let Some(bumped_revision) = comparison.new_bumped_to
         {
             let can_tell_bump_from_writes = revision_without_round_bump < bumped_revision;
             return can_tell_bump_from_writes.then_some(revision_without_round_bump);
@@ -370,37 +348,33 @@ impl OldAndNewDb<'_> {
     /// the new db: the restored revision is above the old db's `last_old_write_revision`.
     ///
     /// That only counts if the old db's own cluster made this write. So either that cluster never
-    /// came from a restore, or the write is above `old_db_bumped_to_revision`, the revision at
+    /// came from a restore, or the write is above `old_bumped_to`, the revision at
     /// which it began after one.
-    fn old_db_predates_backup_restored_into_new_db(
+    fn predates_restored_backup(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
     ) -> bool {
-        let is_written_after_old_db_was_restored = comparison
-            .old_db_bumped_to_revision
-            .is_some_and(|bumped| bumped < last_old_write_revision);
-        let was_last_write_made_by_old_cluster =
-            is_written_after_old_db_was_restored || !self.old_db.is_known_to_be_restored();
+        let is_written_after_bump =
+            comparison.old_bumped_to.is_some_and(|bumped| bumped < last_old_write_revision);
+        let is_own_write = is_written_after_bump || !self.old_db.is_known_to_be_restored();
 
-        let restored_revision = comparison
-            .new_db_restored_from_revision
-            .unwrap_or(self.new_db.min_revision_at_raft_log_start());
-        was_last_write_made_by_old_cluster && restored_revision > last_old_write_revision
+        let restored_revision =
+            comparison.new_restored_from.unwrap_or(self.new_db.min_revision_at_raft_log_start());
+        is_own_write && restored_revision > last_old_write_revision
     }
 }
 
 /// Names the evidence that the new db has all writes of the old one, after the caller has
 /// established that.
-fn reason_why_old_db_is_fully_recovered(
+fn reason_if_contained(
     comparison: &RecordComparison<'_>,
-    has_corrupt_records_in_old_db: bool,
+    is_old_db_corrupt: bool,
     is_source_of_restore: bool,
 ) -> LossCheckOutcome {
-    let is_wal_the_only_evidence =
-        comparison.equal_records == 0 && comparison.keys_with_equal_create_revision == 0;
+    let is_wal_the_only_evidence = comparison.equal_records == 0 && comparison.equal_creations == 0;
 
-    if has_corrupt_records_in_old_db {
+    if is_old_db_corrupt {
         LossCheckOutcome::DiffersOnlyByDamage
     } else if is_source_of_restore {
         LossCheckOutcome::SourceOfRestore
@@ -409,7 +383,7 @@ fn reason_why_old_db_is_fully_recovered(
     } else {
         LossCheckOutcome::SharesRecords {
             records: comparison.equal_records,
-            creations: comparison.keys_with_equal_create_revision,
+            creations: comparison.equal_creations,
         }
     }
 }

@@ -6,6 +6,7 @@ use super::{
     db_pair::OldAndNewDb,
     leases_and_auth::{RecordId, remove_differences_explained_by},
     line::LedgerLine,
+    log_entries::BEFORE_FIRST_INDEX,
     reason::LossCheckOutcome,
 };
 use crate::keyspace::mvcc::Error;
@@ -16,9 +17,9 @@ pub(super) struct OldToNewRelation {
     /// Whether both have one raft log.
     pub is_same_raft_log: bool,
     /// Whether the old db is shown to be the earlier one.
-    pub is_old_proven_to_precede_new: bool,
+    pub is_old_proven_earlier: bool,
     /// Whether the new db was restored from the old one's revision, and has taken writes since.
-    pub is_new_restored_from_old_and_written_to: bool,
+    pub is_restored_and_written: bool,
 }
 
 impl OldAndNewDb<'_> {
@@ -29,54 +30,47 @@ impl OldAndNewDb<'_> {
         &self,
         relation: OldToNewRelation,
     ) -> Result<Option<LedgerLine>, Error> {
-        let differences = self.unexplained_lease_and_auth_differences(relation);
+        let differences = self.unexplained_differences(relation);
         if differences.is_empty() {
             return Ok(None);
         }
 
         // If the new db has every entry of the old one, only damage explains a difference, and
         // other copies can show whose it is.
-        let is_old_damaged = self.new_has_all_entries_of_old()
-            && self.do_other_sources_confirm_new_records(&differences)?;
+        let is_old_damaged =
+            self.new_has_old_entries() && self.are_new_records_confirmed(&differences)?;
         if is_old_damaged {
             return Ok(None);
         }
 
-        let is_proven_loss = self.has_old_db_auth_changes_that_new_lacks()
-            || self.has_new_db_stopped_before_old_at_same_revision()
-            || self.new_has_all_entries_of_old();
+        let is_proven_loss =
+            self.new_lacks_auth_changes() || self.is_new_db_behind() || self.new_has_old_entries();
         let reason = if is_proven_loss {
             LossCheckOutcome::LeaseOrAuthChangesLost
         } else {
             LossCheckOutcome::LeasesOrUsersDiffer
         };
         let report = LedgerLine::new(reason).with_affected_leases_and_auth(&differences);
-        let no_keys_affected = Some(0);
-        Ok(Some(LedgerLine { keys_written: no_keys_affected, ..report }))
+        Ok(Some(LedgerLine { keys_written: Some(0), ..report }))
     }
 
     /// The leases, users and roles in which the old and the new db differ, without those that later
     /// changes explain or may explain. `relation` is what their keys have shown about the two dbs.
-    fn unexplained_lease_and_auth_differences(
-        &self,
-        relation: OldToNewRelation,
-    ) -> BTreeSet<RecordId> {
+    fn unexplained_differences(&self, relation: OldToNewRelation) -> BTreeSet<RecordId> {
         let old_db = self.old_db;
         let mut differences = old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
-        self.remove_differences_from_uncommitted_old_entries(&mut differences);
+        self.remove_uncommitted_differences(&mut differences);
 
-        let may_later_changes_explain_differences = !self.has_old_db_auth_changes_that_new_lacks();
-        if !may_later_changes_explain_differences {
+        let may_be_explained = !self.new_lacks_auth_changes();
+        if !may_be_explained {
             return differences;
         }
 
-        let has_all_later_entries = self.new_db_evidence.remove_differences_explained_after(
-            &mut differences,
-            self.end_of_old_db_in_new_raft_log(relation),
-        );
-        let unknown_entries_may_have_added_records =
-            relation.is_new_restored_from_old_and_written_to && !has_all_later_entries;
-        if unknown_entries_may_have_added_records {
+        let has_all_later_entries = self
+            .new_db_evidence
+            .remove_differences_explained_after(&mut differences, self.end_of_old_db(relation));
+        let may_have_added_records = relation.is_restored_and_written && !has_all_later_entries;
+        if may_have_added_records {
             // The writes since the restore may have added anything, so only what the old db has
             // counts. Leases do not: one with keys would have shown as a difference in the keys,
             // and one without holds no data.
@@ -87,19 +81,16 @@ impl OldAndNewDb<'_> {
         }
 
         // The entries between the old db and a later restore are unknown too.
-        let has_gap_in_shared_raft_log = relation.is_same_raft_log && !has_all_later_entries;
+        let has_gap_in_log = relation.is_same_raft_log && !has_all_later_entries;
         let is_old_from_before_restore =
-            !relation.is_same_raft_log && relation.is_old_proven_to_precede_new;
-        let unknown_entries_may_explain_all =
-            has_gap_in_shared_raft_log || is_old_from_before_restore;
+            !relation.is_same_raft_log && relation.is_old_proven_earlier;
+        let unknown_entries_may_explain_all = has_gap_in_log || is_old_from_before_restore;
         if unknown_entries_may_explain_all { BTreeSet::new() } else { differences }
     }
 
-    /// Such entries are judged with the old db's WAL, and not with the db.
-    fn remove_differences_from_uncommitted_old_entries(
-        &self,
-        differences: &mut BTreeSet<RecordId>,
-    ) {
+    /// Removes the differences that the uncommitted entries in the old db explain. Those entries
+    /// are checked with its WAL, and not with the db.
+    fn remove_uncommitted_differences(&self, differences: &mut BTreeSet<RecordId>) {
         let last_compared_index = self.old_db_position.applied_index;
         let last_replayed_index = self.old_db.applied_index;
         let uncommitted_entries =
@@ -109,19 +100,21 @@ impl OldAndNewDb<'_> {
         }
     }
 
-    /// etcd counts the changes of users and roles. The count says nothing if it includes
-    /// uncommitted entries, or if the new db has applied all entries of the old one anyway.
-    fn has_old_db_auth_changes_that_new_lacks(&self) -> bool {
+    /// Whether the auth revision shows that the old db has changes of users or roles that the new
+    /// db lacks. It shows nothing if it includes uncommitted entries, or if the new db has applied
+    /// all entries of the old one anyway.
+    fn new_lacks_auth_changes(&self) -> bool {
         let last_compared_index = self.old_db_position.applied_index;
         let old_has_uncommitted_entries = last_compared_index < self.old_db.applied_index;
         !old_has_uncommitted_entries
-            && !self.new_has_all_entries_of_old()
+            && !self.new_has_old_entries()
             && !self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth)
     }
 
-    /// Any difference in leases, users or roles is then a loss in the new db, because nothing later
-    /// can have changed them there. etcd 3.4 does not record its last entry reliably.
-    fn has_new_db_stopped_before_old_at_same_revision(&self) -> bool {
+    /// Whether the new db has the same revision as the old one, but ends earlier in the same raft
+    /// log. Any difference in leases, users or roles is then a loss, because nothing later can have
+    /// changed them in the new db. etcd 3.4 does not record its last entry reliably.
+    fn is_new_db_behind(&self) -> bool {
         let Self { old_db, new_db, .. } = *self;
         let is_new_index_reliable = new_db.is_from_etcd_3_5_or_later();
         old_db.revision == new_db.revision
@@ -137,10 +130,10 @@ impl OldAndNewDb<'_> {
     /// last entry that the new one is known to have of it. If a restore began the new log, all of
     /// its entries are later, so the index is 0. Otherwise a forced start of a new cluster may have
     /// replaced the old db's last entries, and the index is not after that start.
-    fn end_of_old_db_in_new_raft_log(&self, relation: OldToNewRelation) -> u64 {
+    fn end_of_old_db(&self, relation: OldToNewRelation) -> u64 {
         let mut last_old_index = self.old_db_position.applied_index;
-        if let Some(shared_prefix) = self.old_wal_prefix_in_new_db
-            && self.new_has_all_entries_of_old()
+        if let Some(shared_prefix) = self.old_wal_prefix
+            && self.new_has_old_entries()
         {
             last_old_index = last_old_index.min(shared_prefix.last_index);
         }
@@ -150,8 +143,7 @@ impl OldAndNewDb<'_> {
 
         let new_log_began_with_restore = self.new_db_evidence.restore_index().is_some();
         if new_log_began_with_restore {
-            let index_before_first_entry = 0;
-            return index_before_first_entry;
+            return BEFORE_FIRST_INDEX;
         }
 
         match self.new_db_evidence.force_new_cluster_index() {

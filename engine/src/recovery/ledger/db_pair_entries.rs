@@ -3,6 +3,7 @@
 use super::{
     db_pair::OldAndNewDb,
     line::LedgerLine,
+    log_entries::BEFORE_FIRST_INDEX,
     reason::LossCheckOutcome,
     records::RecordComparison,
     simulation::{SimulationResult, simulate_and_compare},
@@ -13,11 +14,11 @@ use crate::keyspace::mvcc::Error;
 
 /// What the entries between the old db and the new one show.
 pub(super) enum WalSimulationVerdict {
-    /// Those after the old db's index lead to the new one.
+    /// The entries after the old db's index lead to the new db.
     NewContinuesOld,
-    /// Those after a restore of the old db do.
+    /// The entries after a restore of the old db lead to the new db.
     NewRestoredFromOld,
-    /// They lead to other keys than the new db has.
+    /// The entries lead to other keys, or another revision, than the new db has.
     NewDbHasWrongKeys(Box<LedgerLine>),
     /// The entries after the old db's index do not lead to the new db, but the old db may just
     /// belong to another raft log.
@@ -28,31 +29,28 @@ pub(super) enum WalSimulationVerdict {
 /// A raft index from which the new db's entries may continue the old db.
 struct WalSimulationStart {
     raft_index: u64,
-    how_new_derives_from_old: WalSimulationVerdict,
+    /// The verdict if the simulation from `raft_index` gives the keys of the new db.
+    verdict_on_match: WalSimulationVerdict,
 }
 
 impl OldAndNewDb<'_> {
     /// Applies the new db's WAL entries to the keys of the old db, and checks that they lead to the
-    /// keys of the new db. `old_db_match_with_new_log` says whether the entries before the old db's
+    /// keys of the new db. `log_match` says whether the entries before the old db's
     /// index have made the old db.
-    pub fn simulate_new_wal_on_old_db(
+    pub fn simulate_later_entries(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        old_db_match_with_new_log: WalMatch,
+        log_match: WalMatch,
     ) -> Result<WalSimulationVerdict, Error> {
         let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
-        let is_last_old_write_compacted = old_db.compact_revision > last_old_write_revision;
-        if is_last_old_write_compacted {
+        let is_last_write_compacted = old_db.compact_revision > last_old_write_revision;
+        if is_last_write_compacted {
             return Ok(WalSimulationVerdict::Inconclusive);
         }
 
         let mut verdict = WalSimulationVerdict::Inconclusive;
-        for start in self.indexes_where_new_wal_may_continue_old_db(
-            comparison,
-            last_old_write_revision,
-            old_db_match_with_new_log,
-        ) {
+        for start in self.simulation_starts(comparison, last_old_write_revision, log_match) {
             let later = new_db_evidence.entries_after(start.raft_index);
             if !later.is_complete {
                 continue;
@@ -63,8 +61,7 @@ impl OldAndNewDb<'_> {
                 return Ok(WalSimulationVerdict::Inconclusive);
             }
 
-            let start_revision =
-                comparison.new_db_bumped_to_revision.unwrap_or(old_db_position.revision);
+            let start_revision = comparison.new_bumped_to.unwrap_or(old_db_position.revision);
             let simulation = simulate_and_compare(
                 old_db,
                 last_old_write_revision,
@@ -76,84 +73,82 @@ impl OldAndNewDb<'_> {
             let matches_except_for_missing_keys = simulation.final_revision == new_db.revision
                 && simulation.differing_keys.is_empty();
             if matches_except_for_missing_keys && simulation.missing_keys.is_empty() {
-                return Ok(start.how_new_derives_from_old);
+                return Ok(start.verdict_on_match);
             }
 
+            // A mismatch only counts against the new db if the simulation began at the right index.
             let is_start_index_confirmed =
-                old_db_match_with_new_log == WalMatch::Confirmed || matches_except_for_missing_keys;
-            let is_old_freshly_restored =
-                self.is_old_db_freshly_restored(&start, old_db_match_with_new_log);
+                log_match == WalMatch::Confirmed || matches_except_for_missing_keys;
+            let is_old_freshly_restored = self.is_old_db_freshly_restored(&start, log_match);
             let has_lost_writes_since_restore =
                 is_old_freshly_restored && simulation.final_revision > new_db.revision;
             let is_new_db_at_fault = is_start_index_confirmed || has_lost_writes_since_restore;
-            if simulation.is_sure_to_match_etcd && is_new_db_at_fault {
+            if simulation.is_certain && is_new_db_at_fault {
                 return Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(
                     self.describe_mismatch(&simulation),
                 )));
             }
 
             let assumes_same_raft_log =
-                matches!(start.how_new_derives_from_old, WalSimulationVerdict::NewContinuesOld);
-            if simulation.is_sure_to_match_etcd && assumes_same_raft_log {
+                matches!(start.verdict_on_match, WalSimulationVerdict::NewContinuesOld);
+            if simulation.is_certain && assumes_same_raft_log {
                 verdict = WalSimulationVerdict::NewDoesNotContinueOld;
             }
         }
 
-        match self.check_for_vanished_keys(last_old_write_revision, old_db_match_with_new_log)? {
+        match self.check_for_vanished_keys(last_old_write_revision, log_match)? {
             Some(report) => Ok(WalSimulationVerdict::NewDbHasWrongKeys(Box::new(report))),
             None => Ok(verdict),
         }
     }
 
-    /// No write can prove that the restore itself created the old db, but its raft index then lies
-    /// before the first write in the restored cluster's WAL.
-    fn is_old_db_freshly_restored(
-        &self,
-        start: &WalSimulationStart,
-        old_db_match_with_new_log: WalMatch,
-    ) -> bool {
+    /// Whether the old db seems to be the one that the restore of the new cluster created. No write
+    /// can prove that, but its raft index then lies before the first write in the restored
+    /// cluster's WAL.
+    fn is_old_db_freshly_restored(&self, start: &WalSimulationStart, log_match: WalMatch) -> bool {
         let starts_at_end_of_old_db = start.raft_index == self.old_db_position.applied_index;
-        let is_match_undecided = old_db_match_with_new_log == WalMatch::Unknown;
+        let is_match_undecided = log_match == WalMatch::Unknown;
         starts_at_end_of_old_db
             && is_match_undecided
-            && self.new_db_evidence.is_before_first_write_since_restore(start.raft_index)
+            && self.new_db_evidence.is_freshly_restored_at(start.raft_index)
     }
 
-    /// The beginning of a restored raft log, in case the old db is the restored backup, and the old
-    /// db's own raft index.
-    fn indexes_where_new_wal_may_continue_old_db(
+    /// The raft indexes from which the new db's entries may continue the old db: the beginning of a
+    /// restored raft log, in case the old db is the restored backup, and the old db's own index.
+    fn simulation_starts(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
-        old_db_match_with_new_log: WalMatch,
+        log_match: WalMatch,
     ) -> Vec<WalSimulationStart> {
         // A restore with `--bump-revision` shows the backup's revision. Without it, only a lower
         // bound is known.
-        let may_end_at_restored_revision = match comparison.new_db_restored_from_revision {
+        let may_end_at_restored_revision = match comparison.new_restored_from {
             Some(restored_revision) => restored_revision == last_old_write_revision,
             None => last_old_write_revision >= self.new_db.min_revision_at_raft_log_start(),
         };
         let old_may_be_restored_backup =
-            old_db_match_with_new_log != WalMatch::Confirmed && may_end_at_restored_revision;
+            log_match != WalMatch::Confirmed && may_end_at_restored_revision;
 
         let mut starts = Vec::new();
         if old_may_be_restored_backup && let Some(raft_index) = self.new_db_evidence.restore_index()
         {
             starts.push(WalSimulationStart {
                 raft_index,
-                how_new_derives_from_old: WalSimulationVerdict::NewRestoredFromOld,
+                verdict_on_match: WalSimulationVerdict::NewRestoredFromOld,
             });
         }
-        let may_share_raft_log = old_db_match_with_new_log != WalMatch::Contradicted;
+        let may_share_raft_log = log_match != WalMatch::Contradicted;
         if may_share_raft_log {
             starts.push(WalSimulationStart {
                 raft_index: self.old_db_position.applied_index,
-                how_new_derives_from_old: WalSimulationVerdict::NewContinuesOld,
+                verdict_on_match: WalSimulationVerdict::NewContinuesOld,
             });
         }
         starts
     }
 
+    /// Reports that the simulation gave another revision or other keys than the new db has.
     fn describe_mismatch(&self, simulation: &SimulationResult) -> LedgerLine {
         let reason = if simulation.final_revision == self.new_db.revision {
             LossCheckOutcome::EntriesGiveOtherKeys
@@ -175,7 +170,7 @@ impl OldAndNewDb<'_> {
     fn check_for_vanished_keys(
         &self,
         last_old_write_revision: i64,
-        old_db_match_with_new_log: WalMatch,
+        log_match: WalMatch,
     ) -> Result<Option<LedgerLine>, Error> {
         let Self { new_db_evidence, old_db, new_db, old_db_position, .. } = *self;
         let is_covered_by_record_comparison = new_db.compact_revision <= last_old_write_revision;
@@ -184,10 +179,9 @@ impl OldAndNewDb<'_> {
         }
 
         // All entries between both dbs can only be known if they are proven to have one raft log.
-        let is_same_raft_log = old_db_match_with_new_log == WalMatch::Confirmed;
-        let index_before_first_entry = 0;
+        let is_same_raft_log = log_match == WalMatch::Confirmed;
         let start_index =
-            if is_same_raft_log { old_db_position.applied_index } else { index_before_first_entry };
+            if is_same_raft_log { old_db_position.applied_index } else { BEFORE_FIRST_INDEX };
         let later = new_db_evidence.entries_after(start_index);
         let are_all_deletions_known = later.is_complete && is_same_raft_log;
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     db_pair::OldAndNewDb,
-    intact_db::{EMPTY_DB_REVISION, is_key_of_revision_bump_marker},
+    intact_db::{EMPTY_DB_REVISION, is_bump_marker_key},
     leases_and_auth::RecordId,
-    leaves::is_difference_from_disk_damage,
+    leaves::differs_by_disk_damage,
     line::{LedgerLine, RelationToRecoveredData},
     reason::LossCheckOutcome,
     records::RecordComparison,
@@ -21,9 +21,10 @@ use crate::{
 };
 
 impl OldAndNewDb<'_> {
-    /// The new db is shown to lack writes of the old one if records differ, if the old db is ahead,
-    /// or if the new db was restored from an earlier revision.
-    pub fn find_loss_unless_old_records_are_corrupt(
+    /// Reports a loss if records differ, if the old db is ahead, or if the new db was restored from
+    /// an earlier revision. Differing records do not count if the old db is shown to be the damaged
+    /// one.
+    pub fn find_loss_in_records(
         &self,
         comparison: &RecordComparison<'_>,
         last_old_write_revision: i64,
@@ -42,7 +43,7 @@ impl OldAndNewDb<'_> {
                 .map(Some);
         }
 
-        if let Some(restored_revision) = comparison.new_db_restored_from_revision
+        if let Some(restored_revision) = comparison.new_restored_from
             && restored_revision < last_old_write_revision
         {
             let reason = LossCheckOutcome::AfterRestoredRevision { revision: restored_revision };
@@ -65,20 +66,17 @@ impl OldAndNewDb<'_> {
         // is damage.
         let differs_in_one_value =
             !comparison.differs_in_more_than_values && comparison.differing_keys.len() == 1;
-        let has_equal_records_after_difference =
-            differing_revision < comparison.newest_matching_revision;
+        let has_later_equal_records = differing_revision < comparison.newest_matching_revision;
         let has_same_index = self.old_db.applied_index == self.new_db.applied_index;
         let do_dbs_agree_otherwise =
-            differs_in_one_value && (has_equal_records_after_difference || has_same_index);
+            differs_in_one_value && (has_later_equal_records || has_same_index);
         let is_same_raft_log =
-            self.new_has_all_entries_of_old() || (may_dbs_share_raft_log && do_dbs_agree_otherwise);
-        if is_same_raft_log
-            && self.do_other_sources_confirm_new_records(&comparison.differing_records)?
-        {
+            self.new_has_old_entries() || (may_dbs_share_raft_log && do_dbs_agree_otherwise);
+        if is_same_raft_log && self.are_new_records_confirmed(&comparison.differing_records)? {
             return Ok(None);
         }
 
-        let is_isolated_difference = differs_in_one_value && has_equal_records_after_difference;
+        let is_isolated_difference = differs_in_one_value && has_later_equal_records;
         let is_damage = is_same_raft_log || is_isolated_difference;
         if is_damage {
             return self
@@ -92,8 +90,8 @@ impl OldAndNewDb<'_> {
         Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }))
     }
 
-    /// The revision of the last equal record before the difference. At least the old db's last
-    /// write is its own.
+    /// The revision of the last equal record before the difference. It is always below the old db's
+    /// revision, so that at least its last write counts as diverged.
     fn last_revision_before_divergence(
         &self,
         comparison: &RecordComparison<'_>,
@@ -112,12 +110,12 @@ impl OldAndNewDb<'_> {
     /// Whether the new db has the right copy of every disputed record, in which it differs from the
     /// old db. For each record, the first evidence decides: the old db's page is visibly
     /// overwritten, a WAL has the put of only one of the two values, or the members vote.
-    pub fn do_other_sources_confirm_new_records(
+    pub fn are_new_records_confirmed(
         &self,
         differing_records: &BTreeSet<RecordId>,
     ) -> Result<bool, Error> {
         let is_covered_by_wal_checksums =
-            self.new_db_evidence.is_rebuilt_from_wal && self.new_has_all_entries_of_old();
+            self.new_db_evidence.is_rebuilt_from_wal && self.new_has_old_entries();
         if is_covered_by_wal_checksums {
             return Ok(true);
         }
@@ -130,6 +128,8 @@ impl OldAndNewDb<'_> {
         Ok(true)
     }
 
+    /// Whether the new db has the right version of one disputed record. See
+    /// [`Self::are_new_records_confirmed`] for the evidence.
     fn is_new_record_correct(&self, record_id: &RecordId) -> Result<bool, Error> {
         let old_value = self.old_db.normalized_value(record_id)?;
         let new_value = self.new_db.normalized_value(record_id)?;
@@ -138,18 +138,16 @@ impl OldAndNewDb<'_> {
             && let Some(old_value) = old_value
             && let Some(new_value) = new_value
         {
-            let old_pages = self.old_input.db_bytes_for_page_damage_check.map(Pages::open);
-            if old_pages
-                .is_some_and(|pages| is_difference_from_disk_damage(&pages, old_value, new_value))
-            {
+            let old_pages = self.old_input.unchecksummed_file.map(Pages::open);
+            if old_pages.is_some_and(|pages| differs_by_disk_damage(&pages, old_value, new_value)) {
                 return Ok(true);
             }
 
             if let Ok(old_kv) = KeyValueRef::decode(old_value)
                 && let Ok(new_kv) = KeyValueRef::decode(new_value)
             {
-                let is_old_in_wal = self.new_db_evidence.is_put_in_recovered_entries(&old_kv);
-                let is_new_in_wal = self.new_db_evidence.is_put_in_recovered_entries(&new_kv);
+                let is_old_in_wal = self.new_db_evidence.has_recovered_put(&old_kv);
+                let is_new_in_wal = self.new_db_evidence.has_recovered_put(&new_kv);
                 let wal_has_only_one_version = is_old_in_wal != is_new_in_wal;
                 if wal_has_only_one_version {
                     return Ok(is_new_in_wal);
@@ -157,7 +155,7 @@ impl OldAndNewDb<'_> {
             }
         }
 
-        self.new_db_evidence.recovered_value_wins_member_vote_against(record_id, old_value)
+        self.new_db_evidence.recovered_value_wins_vote(record_id, old_value)
     }
 
     /// Reports that the compared records first differ at `revision` because one of the two dbs is
@@ -172,14 +170,13 @@ impl OldAndNewDb<'_> {
     ) -> Result<LedgerLine, Error> {
         let is_earlier_backup =
             self.old_input.is_backup() && self.old_db_position.revision <= self.new_db.revision;
-
         let is_old_superseded = is_same_raft_log && is_earlier_backup;
 
         let mut most_dbs_agree_with_new = true;
         for record_id in &comparison.differing_records {
             let old_value = self.old_db.normalized_value(record_id)?;
             most_dbs_agree_with_new &=
-                self.new_db_evidence.recovered_value_is_in_more_dbs_than(record_id, old_value)?;
+                self.new_db_evidence.recovered_value_has_more_dbs(record_id, old_value)?;
         }
 
         let reason = if is_old_superseded && most_dbs_agree_with_new {
@@ -204,7 +201,7 @@ impl OldAndNewDb<'_> {
         for item in self.old_db.raw_records() {
             let record = Record::decode(&item?)?;
             let record_revision = record.key.revision.main;
-            if record_revision <= revision || is_key_of_revision_bump_marker(record.kv.key) {
+            if record_revision <= revision || is_bump_marker_key(record.kv.key) {
                 continue;
             }
 
@@ -217,6 +214,7 @@ impl OldAndNewDb<'_> {
             }
         }
 
+        // A key is only affected if the new db does not have the same value and lease anyway.
         let new_keys = self.new_db.latest_key_index(self.new_db_evidence.progress)?;
         let mut changed_keys = BTreeSet::new();
         for (key, old) in last_records {
@@ -231,12 +229,12 @@ impl OldAndNewDb<'_> {
             changed_keys.extend((!is_unchanged).then_some(key));
         }
 
-        let mut lost_lease_and_auth_changes =
+        let mut lost_leases_and_auth =
             self.old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
-        let new_may_have_added_leases_or_auth = revision != self.new_db.revision;
-        if new_may_have_added_leases_or_auth {
+        let has_new_db_continued = revision != self.new_db.revision;
+        if has_new_db_continued {
             // What only the new db has is no loss.
-            lost_lease_and_auth_changes
+            lost_leases_and_auth
                 .retain(|record_id| self.old_db.leases_and_auth.contains(record_id));
         }
 
@@ -246,7 +244,7 @@ impl OldAndNewDb<'_> {
             writes: is_count_complete.then_some(transaction_count),
             ..LedgerLine::new(reason)
                 .with_affected_keys(&changed_keys)
-                .with_affected_leases_and_auth(&lost_lease_and_auth_changes)
+                .with_affected_leases_and_auth(&lost_leases_and_auth)
         })
     }
 }

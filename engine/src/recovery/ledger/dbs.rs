@@ -1,11 +1,11 @@
-//! The report on an intact db.
+//! Checks whether the recovered data has the writes of an intact db.
 
 use super::{
     db_pair::OldAndNewDb,
     intact_db::{DbPosition, IntactDb},
     line::LedgerLine,
     parts::{DbAndWal, InputWithDb},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
@@ -14,36 +14,27 @@ impl RecoveryEvidence<'_, '_> {
     /// Checks whether the recovered data has the writes of `db`, the intact db of `input`. If it
     /// has, it also has the WAL entries that this db applied, so `recovered_wal_prefix`, which says
     /// how far the recovered data has that WAL, is extended to them.
-    pub fn check_db_for_lost_writes(
+    pub fn check_db(
         &self,
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
-        recovered_wal_prefix: &mut Option<WalPrefixInRecoveredData>,
+        recovered_wal_prefix: &mut Option<RecoveredPrefix>,
     ) -> Result<LedgerLine, Error> {
         let mut checked_position = db.position();
-        let mut report = self.check_db_for_lost_writes_up_to(
-            input,
-            db,
-            checked_position,
-            *recovered_wal_prefix,
-        )?;
+        let mut report = self.check_db_up_to(input, db, checked_position, *recovered_wal_prefix)?;
 
-        // We have replayed the whole WAL onto `db`, also last entries that may not be committed.
-        // Those are reported with the WAL, so try again without them.
+        // The whole WAL was replayed onto `db`, including a tail of entries that may not be
+        // committed. Those are reported with the WAL, so try again without them.
         if report.is_possible_loss()
-            && let Some(committed_position) = input.position_before_uncommitted_entries
+            && let Some(committed_position) = input.committed_position
         {
-            let mut committed_report = self.check_db_for_lost_writes_up_to(
-                input,
-                db,
-                committed_position,
-                *recovered_wal_prefix,
-            )?;
+            let mut committed_report =
+                self.check_db_up_to(input, db, committed_position, *recovered_wal_prefix)?;
             if !committed_report.is_possible_loss() {
                 // The check of the WAL needs to know that these last entries made other revisions
                 // than the recovered data has.
-                let uncommitted_entries_have_diverged = report.has_diverged();
-                if uncommitted_entries_have_diverged {
+                let has_tail_diverged = report.has_diverged();
+                if has_tail_diverged {
                     committed_report.mark_as_diverged();
                 }
                 checked_position = committed_position;
@@ -58,15 +49,15 @@ impl RecoveryEvidence<'_, '_> {
             recovered_prefix.last_index < checked_index
                 && !self.lacks_only_no_op_entries(input, recovered_prefix, checked_index)
         });
-        let are_replayed_entries_in_recovered_data =
+        let is_replay_contained =
             input.is_wal_replayed && !report.is_possible_loss() && !db.is_blank();
-        if are_replayed_entries_in_recovered_data && db_covers_more_entries {
-            let evidence = if report.cause.is_assumed_to_precede_restored_backup() {
+        if is_replay_contained && db_covers_more_entries {
+            let evidence = if report.cause.is_assumed_before_backup() {
                 WalEvidence::AppliedToDbBeforeRestoredBackup
             } else {
                 WalEvidence::AppliedToDbInRecoveredData
             };
-            *recovered_wal_prefix = Some(WalPrefixInRecoveredData {
+            *recovered_wal_prefix = Some(RecoveredPrefix {
                 last_index: checked_index,
                 is_same_raft_log: report.shares_raft_log_with_recovered_data(),
                 evidence,
@@ -80,12 +71,12 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// The recovered data may have compacted the revisions that would decide this. Then `db` is
     /// also compared with the next newer db that the recovered data is known to contain.
-    fn check_db_for_lost_writes_up_to(
+    fn check_db_up_to(
         &self,
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
         position: DbPosition,
-        recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
+        recovered_wal_prefix: Option<RecoveredPrefix>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
             return Ok(LedgerLine::new(LossCheckOutcome::HasNoWrites));
@@ -96,53 +87,48 @@ impl RecoveryEvidence<'_, '_> {
             old_db: db,
             old_db_position: position,
             new_db: self.recovered_db,
-            old_wal_prefix_in_new_db: recovered_wal_prefix,
+            old_wal_prefix: recovered_wal_prefix,
         };
 
         // A db that was rebuilt from a WAL in which a forced start discarded entries may differ
         // from the db that the member really had. Comparing its records would raise a false alarm,
         // so it is enough that the recovered data has applied the same entries.
         let has_wal_discarded_entries =
-            input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_force_new_cluster.is_empty());
-        let may_rebuilt_db_differ_from_original =
-            input.is_rebuilt_from_wal && has_wal_discarded_entries;
-        if may_rebuilt_db_differ_from_original && pair.new_has_all_entries_of_old() {
+            input.wal.as_ref().is_some_and(|wal| !wal.discarded_runs.is_empty());
+        let may_differ_from_original = input.is_rebuilt_from_wal && has_wal_discarded_entries;
+        if may_differ_from_original && pair.new_has_old_entries() {
             return Ok(LedgerLine::new(LossCheckOutcome::ProducedByRecoveredEntries));
         }
 
         let mut report = pair.check_for_unrecovered_writes()?;
-        let relies_on_assumed_entries = pair.new_has_all_entries_of_old()
+        let relies_on_assumed_entries = pair.new_has_old_entries()
             && recovered_wal_prefix.is_some_and(|prefix| prefix.is_only_assumed());
         if relies_on_assumed_entries && !report.is_possible_loss() {
             report = LedgerLine::new(LossCheckOutcome::BeforeRestoredBackup);
         }
 
         let is_inconclusive = if report.is_possible_loss() {
-            report.is_inconclusive() && !report.cause.wal_replay_contradicts_recovered_data()
+            report.is_inconclusive() && !report.cause.is_simulation_mismatch()
         } else {
             let compaction_may_hide_divergence =
                 self.recovered_db.compact_revision > position.revision;
-            compaction_may_hide_divergence && !pair.new_has_all_entries_of_old()
+            compaction_may_hide_divergence && !pair.new_has_old_entries()
         };
         if !is_inconclusive {
             return Ok(report);
         }
-        let Some(later) = self.oldest_fully_recovered_input_at_or_after(position.revision) else {
+        let Some(later) = self.oldest_contained_input_from(position.revision) else {
             return Ok(report);
         };
 
         // An assumption about the later db cannot prove anything about this one.
         let mut against_later_db = self.check_against_later_db(pair, &later)?;
-        let is_later_db_unproven = self.inputs_with_unproven_db.contains(&later.input.input_index);
+        let is_later_db_unproven = self.assumed_inputs.contains(&later.input.input_index);
         if is_later_db_unproven && !against_later_db.is_possible_loss() {
             against_later_db = LedgerLine::new(LossCheckOutcome::BeforeRestoredBackup);
         }
 
-        Ok(combine_direct_and_indirect_loss_reports(
-            report,
-            against_later_db,
-            later.input.path.display().to_string(),
-        ))
+        Ok(combine_reports(report, against_later_db, later.input.path.display().to_string()))
     }
 
     /// Compares the old db of `pair` with `later` instead of the recovered db.
@@ -159,26 +145,24 @@ impl RecoveryEvidence<'_, '_> {
         if later.input.is_wal_replayed {
             later_db_evidence.record_applied_wal(later.input.input_index, later.db.applied_index);
         }
-        later_db_evidence.record_wals_with_last_recovered_entry()?;
+        later_db_evidence.record_matching_wals()?;
 
         let pair_with_later_db = OldAndNewDb {
             new_db_evidence: &later_db_evidence,
             new_db: later.db,
-            old_wal_prefix_in_new_db: None,
+            old_wal_prefix: None,
             ..pair
         };
         pair_with_later_db.check_for_unrecovered_writes()
     }
 
-    /// A copy of the recovered db itself does not count.
-    fn oldest_fully_recovered_input_at_or_after(
-        &self,
-        min_revision: i64,
-    ) -> Option<InputWithDb<'_, '_>> {
+    /// The oldest db that the recovered data is known to contain and that has reached
+    /// `min_revision`. A copy of the recovered db itself does not count.
+    fn oldest_contained_input_from(&self, min_revision: i64) -> Option<InputWithDb<'_, '_>> {
         let is_copy_of_recovered_db =
             |db: &IntactDb<'_>| db.position() == self.recovered_db.position();
 
-        self.inputs_with_db_in_recovered_data
+        self.contained_inputs
             .iter()
             .filter_map(|input| input.with_intact_db())
             .filter(|candidate| candidate.db.revision >= min_revision)
@@ -194,7 +178,7 @@ impl RecoveryEvidence<'_, '_> {
 /// If that newer db has the old one's writes, the recovered data has them too. If it shows a fork
 /// that the recovered data's compaction has hidden, that is a possible loss. A proven result
 /// replaces one that is only assumed.
-fn combine_direct_and_indirect_loss_reports(
+fn combine_reports(
     against_recovered_db: LedgerLine,
     against_later_db: LedgerLine,
     later_db: String,
@@ -207,8 +191,8 @@ fn combine_direct_and_indirect_loss_reports(
         return against_recovered_db;
     }
 
-    let is_only_assumed_in_later_db = against_later_db.cause.is_only_assumed_harmless();
-    if is_only_assumed_in_later_db {
+    let is_only_assumed = against_later_db.cause.is_only_assumed_harmless();
+    if is_only_assumed {
         return if seems_recovered { against_recovered_db } else { against_later_db };
     }
 

@@ -1,25 +1,24 @@
-//! The other files of a folder from which one backup was taken, as the caller describes them to the
-//! ledger.
+//! Describes the other files in a folder of backups from which the caller has chosen one.
 
 use crate::input::{inventory::Entry, member::BackupFacts};
 
-/// A file of the folder that was not taken.
+/// A file in a folder of backups that was not chosen for the recovery.
 #[derive(Clone, Debug)]
 pub struct UnchosenBackupFile {
     pub entry: Entry,
     pub why_not_chosen: WhyNotChosen,
 }
 
-/// Why a file was not taken. Unless it is skipped, the ledger compares it with the recovered data.
+/// Why a file was not chosen. Unless it is skipped, it is compared with the recovered data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WhyNotChosen {
     /// It need not be read.
     Skipped(SkipCause),
-    /// It might have been taken, but it is damaged or cannot be read.
+    /// It might have been chosen, but it is damaged or cannot be read.
     Unusable(BackupFacts),
-    /// It is the last backup on one side of a fall of the revision.
+    /// The revision drops between two backups, and it is the last backup on one side of that drop.
     NextToRevisionDrop { from: i64, to: i64, cause: RevisionDropCause },
-    /// Its revision is lower than that of the next one, but a copy may have mixed their times.
+    /// Its revision is lower than that of the next one, but copying may have changed their times.
     LowerRevisionOfUnknownAge(BackupFacts),
     /// The `next` backup has at least its revision, and shows no restore. But the revision may have
     /// fallen and caught up.
@@ -28,7 +27,7 @@ pub enum WhyNotChosen {
         facts: BackupFacts,
         next: Box<BackupFacts>,
     },
-    /// It may be later.
+    /// It may be newer than the chosen backup.
     PossiblyNewerThanChosen,
 }
 
@@ -56,6 +55,7 @@ pub enum SkipCause {
     LinkToListedFile,
     /// The next backup follows a restore, and has at least its revision.
     BeforeRestore,
+    /// Its timestamp is older than that of the chosen backup.
     OlderByTime,
 }
 
@@ -64,9 +64,9 @@ pub enum SkipCause {
 pub enum RevisionDropCause {
     /// The later one shows a restore.
     Restore,
-    /// A copy may have mixed their times.
+    /// Copying may have changed the times of the files, and thus their order.
     UnreliableFileTimes,
-    /// One member went back, and stood there at the latest backup.
+    /// One member sent both backups, and the later one has the lower revision.
     MemberRollback,
     Unknown,
 }

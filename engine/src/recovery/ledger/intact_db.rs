@@ -1,4 +1,4 @@
-//! A db, and its place in a history.
+//! Reads the records and metadata of an intact db, and tells what they show about its history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,7 @@ use crate::{
     },
 };
 
+/// The revision of a cluster to which no key was ever written.
 pub const EMPTY_DB_REVISION: i64 = 1;
 
 /// A place in the history of a db.
@@ -27,20 +28,21 @@ pub struct DbPosition {
     pub revision: i64,
 }
 
-/// Includes both ends.
+/// A range of revisions that includes both ends.
 #[derive(Clone, Copy)]
 pub struct RevisionRange {
     pub first: i64,
     pub last: i64,
 }
 
-/// An intact db, with what its small buckets say.
+/// An intact db, with the metadata from its other buckets.
 pub struct IntactDb<'a> {
     pub bolt_db: Db<'a>,
     pub key_space: KeySpace<'a>,
     pub revision: i64,
     pub compact_revision: i64,
-    /// Raft index of its last entry. etcd 3.4 does not store that of a lease.
+    /// The consistent index, which is the raft index of the last applied entry. etcd 3.4 does not
+    /// update it for a change of a lease.
     pub applied_index: u64,
     /// The term of that entry, from etcd 3.5 on.
     pub term: Option<u64>,
@@ -63,12 +65,12 @@ impl<'a> IntactDb<'a> {
         if let Some(continuous_archive) = opened.position_in_wal_archive()
             && !was_wal_replayed
         {
-            let exact_index_from_file_name = continuous_archive.index;
-            db.applied_index = exact_index_from_file_name;
+            db.applied_index = continuous_archive.index;
         }
         Ok(db)
     }
 
+    /// Reads the revisions, members, leases and users of `bolt_db`. Its keys are read on demand.
     pub fn read(bolt_db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(bolt_db);
         let key_space = KeySpace::open(&store)?;
@@ -111,16 +113,19 @@ impl<'a> IntactDb<'a> {
         self.revision.saturating_sub_unsigned(max_revisions_since_bootstrap).max(EMPTY_DB_REVISION)
     }
 
-    /// Older releases store no term.
+    /// Whether the db stores a term, which releases before 3.5 do not.
     pub fn is_from_etcd_3_5_or_later(&self) -> bool {
         self.term.is_some()
     }
 
-    /// A start with `--force-new-cluster` removes all other members, and drops uncommitted entries.
+    /// Whether this db may have gone through a start with `--force-new-cluster`, which drops
+    /// uncommitted entries. Such a start removes all other members, so any removed member may be a
+    /// trace of it.
     pub fn may_have_forced_new_cluster(&self) -> bool {
         !self.removed_members.is_empty()
     }
 
+    /// Whether the revision is too high for the raft index, which only a restore can cause.
     pub fn is_known_to_be_restored(&self) -> bool {
         self.min_revision_at_raft_log_start() > EMPTY_DB_REVISION
     }
@@ -128,7 +133,7 @@ impl<'a> IntactDb<'a> {
     /// Whether one raft log can have led from this db, at `position`, to the `later` one. Each
     /// entry makes at most one revision, terms never fall, and the later db must know one of the
     /// members, at least as a removed one.
-    pub fn may_precede_in_same_raft_log(&self, position: DbPosition, later: &Self) -> bool {
+    pub fn may_precede_in_log(&self, position: DbPosition, later: &Self) -> bool {
         let Some(entries_between) = later.applied_index.checked_sub(position.applied_index) else {
             return false;
         };
@@ -154,13 +159,12 @@ impl<'a> IntactDb<'a> {
     /// Whether one raft log may have led from this db to the `later` one without a start with
     /// `--force-new-cluster`, which can drop entries.
     pub fn may_be_earlier_state_of(&self, later: &Self) -> bool {
-        self.may_precede_in_same_raft_log(self.position(), later)
-            && !self.do_removed_voters_suggest_force_new_cluster(later)
+        self.may_precede_in_log(self.position(), later) && !self.suggests_forced_start(later)
     }
 
-    /// A start with `--force-new-cluster` removes all voters but one. The membership of a single
-    /// voter would not show such a start.
-    pub fn do_removed_voters_suggest_force_new_cluster(&self, later: &Self) -> bool {
+    /// Whether the `later` db has removed all voters of this one but at most one, as a start with
+    /// `--force-new-cluster` does. The membership of a single voter would not show such a start.
+    pub fn suggests_forced_start(&self, later: &Self) -> bool {
         let remaining_voters = self.voters.difference(&later.removed_members).count();
         self.voters.len() > 1 && remaining_voters <= 1
     }
@@ -210,6 +214,8 @@ impl<'a> IntactDb<'a> {
         value_encoding.decode(kv.value).crc32c()
     }
 
+    /// Whether `item`, a raw record of this db, equals `other_item` of `other_db`, even if the two
+    /// dbs encode their values differently.
     pub fn record_equals(
         &self,
         item: &Item<'_>,
@@ -250,7 +256,7 @@ impl<'a> IntactDb<'a> {
         let mut puts = BTreeMap::new();
         for item in &newest_first {
             let Record { key: record_key, kv } = Record::decode(item)?;
-            if is_key_of_revision_bump_marker(kv.key) {
+            if is_bump_marker_key(kv.key) {
                 continue;
             }
 
@@ -275,13 +281,15 @@ impl<'a> IntactDb<'a> {
     }
 }
 
-/// A restore with a revision bump leaves an empty record, and marks its revision as compacted.
-pub fn is_revision_bump_marker(item: &Item<'_>) -> bool {
+/// Whether `item` is a bump marker: the empty record that a restore with a revision bump writes at
+/// the bumped revision. The restore also marks that revision as compacted.
+pub fn is_bump_marker(item: &Item<'_>) -> bool {
     item.value.is_empty()
 }
 
-/// Clients cannot write the empty key, so only the record of a revision bump has it.
-pub fn is_key_of_revision_bump_marker(key: &[u8]) -> bool {
+/// Whether `key` is the empty key. Clients cannot write it, so only the record that marks the
+/// revision bump of a restore has it.
+pub fn is_bump_marker_key(key: &[u8]) -> bool {
     !is_readable_by_clients(key)
 }
 

@@ -1,4 +1,5 @@
-//! What clients write besides keys: leases, users, roles, and the switch of authentication.
+//! Reads and compares what clients write besides keys: leases, users, roles, and the authentication
+//! setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,7 @@ impl RecordId {
         self.bucket == bucket::LEASE
     }
 
+    /// Names this record for a message, for example `user alice`.
     fn describe_lease_or_auth(&self) -> String {
         if self.is_lease()
             && let Ok(lease_id) = <[u8; 8]>::try_from(self.key.as_slice())
@@ -58,7 +60,8 @@ impl RecordId {
     }
 }
 
-pub fn lease_or_auth_record_changed_by(request: &InternalRaftRequest) -> Option<RecordId> {
+/// The lease, user, role or authentication setting that `request` changes, if any.
+pub fn record_changed_by(request: &InternalRaftRequest) -> Option<RecordId> {
     if let Some(grant) = &request.lease_grant {
         return Some(RecordId::for_lease(grant.id));
     }
@@ -100,16 +103,18 @@ fn role_changed_by(request: &InternalRaftRequest) -> Option<&Vec<u8>> {
 
 /// Whether `request` changes a user, a role or the authentication setting.
 pub fn changes_auth(request: &InternalRaftRequest) -> bool {
-    lease_or_auth_record_changed_by(request).is_some_and(|record_id| !record_id.is_lease())
+    record_changed_by(request).is_some_and(|record_id| !record_id.is_lease())
 }
 
-fn removes_lease_or_auth_record(request: &InternalRaftRequest) -> bool {
+/// Whether `request` removes a lease, a user or a role, or turns authentication off.
+fn removes_record(request: &InternalRaftRequest) -> bool {
     request.lease_revoke.is_some()
         || request.auth_user_delete.is_some()
         || request.auth_role_delete.is_some()
         || request.auth_disable.is_some()
 }
 
+/// Whether one of the `entries` removes this lease, user, role or authentication setting.
 fn is_record_removed_by(record_id: &RecordId, entries: &[EntryRef<'_>]) -> bool {
     // Searching the bytes for the name of a user or a role spares decoding most entries.
     let is_key_a_name = !matches!(record_id.bucket, bucket::LEASE | bucket::AUTH);
@@ -118,19 +123,18 @@ fn is_record_removed_by(record_id: &RecordId, entries: &[EntryRef<'_>]) -> bool 
         entries.iter().filter(|entry| !is_key_a_name || name_finder.find(entry.data).is_some());
 
     candidates.filter_map(EntryRef::request).any(|request| {
-        removes_lease_or_auth_record(&request)
-            && lease_or_auth_record_changed_by(&request).as_ref() == Some(record_id)
+        removes_record(&request) && record_changed_by(&request).as_ref() == Some(record_id)
     })
 }
 
-/// Only one of two dbs has applied `entry`, so it explains their difference in the leases, users
-/// and roles that it can change.
+/// Removes the leases, users and roles that `entry` can change from `differing_records`. Only one
+/// of two dbs has applied that entry, so it explains their difference.
 pub fn remove_differences_explained_by(
     differing_records: &mut BTreeSet<RecordId>,
     entry: &EntryRef<'_>,
 ) {
     let Some(request) = entry.request() else { return };
-    if let Some(record_id) = lease_or_auth_record_changed_by(&request) {
+    if let Some(record_id) = record_changed_by(&request) {
         differing_records.remove(&record_id);
     }
 
@@ -143,7 +147,7 @@ pub fn remove_differences_explained_by(
 
 /// Whether `request` can change keys, leases, users or roles.
 pub fn is_write(request: &InternalRaftRequest) -> bool {
-    may_write_keys(request) || lease_or_auth_record_changed_by(request).is_some()
+    may_write_keys(request) || record_changed_by(request).is_some()
 }
 
 /// Whether one of the WAL `entries` can change keys, leases, users or roles.
@@ -160,7 +164,7 @@ pub fn describe_leases_and_auth(record_ids: &BTreeSet<RecordId>) -> Vec<String> 
 pub struct LeasesAndAuth {
     /// The part of each record that is equal on all members.
     pub records: BTreeMap<RecordId, Vec<u8>>,
-    /// Each member of 3.4 salts a password itself.
+    /// The password hashes, which are kept apart because each member of etcd 3.4 salts them itself.
     password_hashes: BTreeMap<RecordId, Vec<u8>>,
     /// Counts the changes of users and roles.
     auth_revision: Vec<u8>,
@@ -215,10 +219,9 @@ impl LeasesAndAuth {
         request: &InternalRaftRequest,
         later_entries: &[EntryRef<'_>],
     ) -> bool {
-        let Some(record_id) = lease_or_auth_record_changed_by(request) else { return false };
+        let Some(record_id) = record_changed_by(request) else { return false };
         let Some(record) = self.records.get(&record_id).map(Vec::as_slice) else {
-            return removes_lease_or_auth_record(request)
-                || is_record_removed_by(&record_id, later_entries);
+            return removes_record(request) || is_record_removed_by(&record_id, later_entries);
         };
 
         let stored_roles = || User::decode(record).unwrap_or_default().roles;
@@ -240,7 +243,7 @@ impl LeasesAndAuth {
                 && STANDARD.decode(&change.hashed_password).ok().as_ref()
                     == self.password_hashes.get(&record_id)
         } else {
-            !removes_lease_or_auth_record(request)
+            !removes_record(request)
         }
     }
 
@@ -248,10 +251,10 @@ impl LeasesAndAuth {
     /// including those that only one has. Password hashes only count if the auth revisions differ,
     /// because each member of etcd 3.4 salts the same password differently.
     pub fn differences_from(&self, other: &Self) -> BTreeSet<RecordId> {
-        let can_hashes_differ_only_by_salt = self.auth_revision == other.auth_revision;
+        let has_same_auth_revision = self.auth_revision == other.auth_revision;
         let differs = |record_id: &&RecordId| {
             self.records.get(*record_id) != other.records.get(*record_id)
-                || (!can_hashes_differ_only_by_salt
+                || (!has_same_auth_revision
                     && self.password_hashes.get(*record_id)
                         != other.password_hashes.get(*record_id))
         };
@@ -268,11 +271,11 @@ impl LeasesAndAuth {
             return true;
         }
 
-        let changes_without_new_auth_revision = |record_id: &RecordId| {
+        let keeps_auth_revision = |record_id: &RecordId| {
             let was_auth_turned_on =
                 *record_id == RecordId::for_auth_enabled() && later.contains(record_id);
             record_id.is_lease() || was_auth_turned_on
         };
-        self.differences_from(later).iter().all(changes_without_new_auth_revision)
+        self.differences_from(later).iter().all(keeps_auth_revision)
     }
 }

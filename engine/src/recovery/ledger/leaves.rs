@@ -1,4 +1,4 @@
-//! Single records in a damaged db.
+//! Reads single records from the leaf pages of a damaged db, and looks for signs of disk damage.
 
 use crate::{
     base::{
@@ -19,12 +19,13 @@ use crate::{
 /// The smallest unit that a disk loses, in bytes.
 const SECTOR_SIZE: usize = 512;
 
-const LEADING_ZERO_BYTES_OF_REVISION: usize = 2;
+/// How many leading bytes of a big-endian revision are expected to be zero.
+const REVISION_ZERO_PREFIX_LEN: usize = 2;
 
 /// The values that the damaged db `db_file` has for `key`, an encoded revision in the bucket `key`.
 /// If a normal lookup finds one, that is the only result. Otherwise all leaf pages are scanned,
 /// also free ones, which can give several copies.
-pub fn find_values_on_live_or_freed_pages<'a>(
+pub fn find_values_on_any_page<'a>(
     db_file: &'a [u8],
     key: &[u8],
     progress: &dyn Progress,
@@ -75,7 +76,7 @@ fn number_in_meta_bucket(item: &Item<'_>, name: &str) -> Option<[u8; 8]> {
 /// It looks at the first differing byte. There are three signs: its sector is all zeros; it lies in
 /// an overflow page that now has a page header of its own; or the bytes after the value are not
 /// zero, as padding and the high bytes of the next revision would be.
-pub fn is_difference_from_disk_damage(pages: &Pages<'_>, value: &[u8], expected: &[u8]) -> bool {
+pub fn differs_by_disk_damage(pages: &Pages<'_>, value: &[u8], expected: &[u8]) -> bool {
     let Some(first_differing_byte) =
         value.iter().zip(expected).position(|(actual, expected)| actual != expected)
     else {
@@ -95,16 +96,15 @@ pub fn is_difference_from_disk_damage(pages: &Pages<'_>, value: &[u8], expected:
         || pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
     let is_page_reused = is_overflow_page && has_own_page_header();
 
-    is_sector_zeroed
-        || is_page_reused
-        || is_next_revision_key_garbled_in_same_sector(file, value_end)
+    is_sector_zeroed || is_page_reused || is_next_key_garbled(file, value_end)
 }
 
-/// A value is followed by padding or by the next key, a big-endian revision. Both begin with zeros.
-/// Damage in the next sector says nothing about the value.
-fn is_next_revision_key_garbled_in_same_sector(file: &[u8], next_key_offset: usize) -> bool {
+/// Whether the bytes after a value are not zero. Padding or the next key, a big-endian revision,
+/// follows there, and both begin with zeros. Only the value's own sector is checked, because damage
+/// in the next one says nothing about the value.
+fn is_next_key_garbled(file: &[u8], next_key_offset: usize) -> bool {
     let sector_end = next_key_offset.next_multiple_of(SECTOR_SIZE);
-    let high_bytes_end = sector_end.min(next_key_offset + LEADING_ZERO_BYTES_OF_REVISION);
+    let high_bytes_end = sector_end.min(next_key_offset + REVISION_ZERO_PREFIX_LEN);
     let high_bytes_of_revision = file.get(next_key_offset..high_bytes_end).unwrap_or_default();
     high_bytes_of_revision.iter().any(|byte| *byte != 0)
 }

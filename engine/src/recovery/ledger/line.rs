@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{keyspace::mvcc::KeyName, recovery::input_index::InputIndex};
 
-/// Maximum number of keys to list.
+/// The maximum number of keys, or of other records, that are listed or kept as examples.
 pub(super) const MAX_LISTED: usize = 20;
 
 /// The part of an input that a [`LedgerLine`] is about.
@@ -34,7 +34,7 @@ pub enum LedgerPart {
 }
 
 impl LedgerPart {
-    /// The name in the JSON report.
+    /// Returns the name that the JSON report uses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
@@ -61,20 +61,20 @@ pub(crate) enum ReportedFileOrigin {
     InputItself,
     /// It is a delta that was applied to the input.
     AppliedToInput,
-    /// In an archive or a chain, outside its state.
+    /// It belongs to a continuous archive or a chain of deltas, but was not applied.
     UnappliedDeltaOrArchiverRun,
-    /// In a data dir, where no server reads it.
+    /// It lies in a data dir, but etcd does not read it.
     UnusedFileInDataDir,
-    /// In a data dir, and it could not be read.
+    /// It lies in a data dir, and could not be read.
     UnreadableFile,
-    /// In the folder from which the input was taken.
+    /// It lies in the folder of backups from which the input was chosen.
     UnchosenFileInBackupFolder,
 }
 
 /// How a part relates to the history of the recovered data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum RelationToRecoveredData {
-    /// Nothing shows it. A restore may lie between them.
+    /// The relation is unknown. A restore may lie between them.
     #[default]
     Unknown,
     /// The part has some entries of the recovered data's own raft log, so no restore lies between
@@ -97,14 +97,14 @@ impl RelationToRecoveredData {
     }
 }
 
-/// What became of one part of an input.
+/// Reports whether the recovered data has the writes of one db, WAL or other file of an input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LedgerLine {
     /// The input, as it was given.
     pub input: String,
-    /// The input again, or the file or folder inside it.
+    /// The path that was checked: the input itself, or a file or folder in or beside it.
     pub path: String,
     /// The kind of data at `path`.
     pub part: LedgerPart,
@@ -119,12 +119,13 @@ pub struct LedgerLine {
     /// Number of these writes, or `None` if they cannot be counted. A log also holds writes that
     /// the server refused.
     pub writes: Option<u64>,
-    /// Number of keys that would have another value with the readable ones, or `None` if they were
-    /// not compared.
+    /// Number of keys whose value the readable ones among these writes would change, or `None` if
+    /// they were not compared.
     pub keys_written: Option<u64>,
-    /// The first of these keys.
+    /// The first few of these keys.
     pub keys: Vec<KeyName>,
-    /// The first of the leases, users and roles that they change, and the switch of authentication.
+    /// The first few other records that these writes change: leases, users, roles, and the
+    /// authentication setting.
     pub others: Vec<String>,
     #[serde(skip)]
     pub(crate) origin: ReportedFileOrigin,
@@ -139,28 +140,27 @@ pub struct LedgerLine {
 }
 
 impl LedgerLine {
-    /// A report whose status and explanation follow from `cause`. If the recovered data
-    /// has all writes of the file, or that file has none, the counts of lacking writes and keys are
-    /// zero. Otherwise they are unknown so far.
+    /// Creates a report whose status and explanation follow from `cause`. The counts of missing
+    /// writes and keys are zero if the file is contained or has no etcd data, and otherwise
+    /// unknown.
     pub(super) fn new(cause: LossCheckOutcome) -> Self {
         let mut report = Self::default();
         report.set_cause(cause);
         if report.are_all_writes_recovered() || report.is_file_without_etcd_data() {
-            let none_lost = Some(0);
-            report.writes = none_lost;
-            report.keys_written = none_lost;
+            report.writes = Some(0);
+            report.keys_written = Some(0);
         }
         report
     }
 
+    /// Sets the cause, together with the status and the explanation that follow from it.
     pub(super) fn set_cause(&mut self, cause: LossCheckOutcome) {
         self.status = cause.status();
         self.reason = explanation_of(&cause);
         self.cause = cause;
     }
 
-    /// Adds to this result the number of keys that the lacking writes affect, and the
-    /// names of the first few.
+    /// Adds the number of keys that the missing writes affect, and the names of the first few.
     pub(super) fn with_affected_keys(self, affected_keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
         let listed_keys =
             affected_keys.iter().take(MAX_LISTED).map(|key| key.as_ref().into()).collect();
@@ -219,9 +219,9 @@ impl LedgerLine {
         )
     }
 
-    /// A db that has diverged without a loss differs from the recovered data only by the
-    /// uncommitted entries that were replayed onto it.
-    pub(super) fn has_diverged_only_in_uncommitted_entries(&self) -> bool {
+    /// Whether this db differs from the recovered data only by the uncommitted entries that were
+    /// replayed onto it. That is the only way in which a db can diverge without a loss.
+    pub(super) fn has_only_tail_diverged(&self) -> bool {
         self.has_diverged() && !self.is_possible_loss()
     }
 
@@ -231,20 +231,17 @@ impl LedgerLine {
             RelationToRecoveredData::new(self.shares_raft_log_with_recovered_data(), has_diverged);
     }
 
-    /// Replaces the explanation in this result, which is about one db or WAL, by saying that the
-    /// members have diverged. Its status, which says whether the recovered data has those writes,
-    /// stays, because it follows from the wrapped cause.
+    /// Changes the explanation to say that the members have diverged. The status stays, because it
+    /// follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
         self.set_cause(LossCheckOutcome::CausedByDivergedMembers(Box::new(self.cause.clone())));
     }
 
-    /// This report says whether a recovery kept the writes of some file. If the cluster which that
-    /// recovery created must be recovered in turn, the report is carried over into the new ledger,
-    /// so that an old loss stays visible.
+    /// Carries this report of an earlier recovery over to `input_index`, the cluster which that
+    /// recovery created, so that an old loss stays visible when that cluster is recovered in turn.
     ///
-    /// This assigns it to the input at position `input_index` of the new recovery. That cluster
-    /// began a new raft log, so the file no longer shares entries with it; whether the file has
-    /// diverged stays as it was.
+    /// That cluster began a new raft log, so the file shares no entries with it. Whether the file
+    /// has diverged stays as it was.
     pub(crate) fn move_to_recovered_cluster(&mut self, input_index: InputIndex) {
         let shares_log_entries = false;
         self.input_index = input_index;

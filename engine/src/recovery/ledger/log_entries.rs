@@ -1,4 +1,4 @@
-//! The readable entries of a log, and where two logs meet.
+//! Collects the readable entries of a WAL, and finds where two logs agree or conflict.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,24 @@ use crate::{
     },
 };
 
-/// A WAL, or the entries of a run of an archive.
+/// Raft indexes begin at 1, so every entry comes after this one.
+pub(super) const BEFORE_FIRST_INDEX: u64 = 0;
+
+/// The entries of a WAL, or of one run of a continuous archive.
 #[derive(Default)]
 pub struct WalEntries<'a> {
-    /// Ascending, each index at most once.
+    /// The entries in ascending order, with each index at most once.
     pub entries: Vec<EntryRef<'a>>,
-    /// The entries that each forced start overrode. No election overruled them, so a client may
-    /// have seen them succeed.
-    pub discarded_by_force_new_cluster: Vec<Vec<EntryRef<'a>>>,
-    /// The last entry that the files show to have existed.
+    /// For each forced start, the entries that it discarded. No election overruled them, so a
+    /// client may have seen them succeed.
+    pub discarded_runs: Vec<Vec<EntryRef<'a>>>,
+    /// The index of the last entry that the files show to have existed, even if it is unreadable.
     pub last_index_including_unreadable: u64,
-    /// The last entry that they show to be committed.
+    /// The index of the last entry that the files show to be committed.
     pub commit_index: u64,
-    /// The last entry that a restore wrote, if one began the log.
+    /// The index of the last entry that a restore wrote, if one began the log.
     pub restore_index: Option<u64>,
+    /// The member that wrote the WAL.
     pub owner: Option<MemberId>,
     /// The voters in its last raft snapshot, if it has one.
     pub voters: BTreeSet<MemberId>,
@@ -37,7 +41,7 @@ impl<'a> WalEntries<'a> {
     ///
     /// As in raft, an entry with a repeated index replaces the earlier ones from that index on. If
     /// a start with `--force-new-cluster` did that, the replaced entries are kept in
-    /// `discarded_by_force_new_cluster`, because clients may have seen them succeed.
+    /// `discarded_runs`, because clients may have seen them succeed.
     pub fn from_wal(raw_wal: &Log<'a>, is_only_voter: bool) -> Self {
         let after_damage = raw_wal.behind.as_ref();
         let entries_after_damage = after_damage.iter().flat_map(|section| &section.entries);
@@ -46,11 +50,11 @@ impl<'a> WalEntries<'a> {
         let mut wal = Self::resolve_replaced_entries(in_written_order, is_only_voter);
 
         let last_index = wal.entries.last().map_or(0, |entry| entry.index);
-        let possibly_destroyed_entry_count = u64::from(may_have_lost_last_entry(raw_wal));
+        let lost_entry_count = u64::from(may_have_lost_last_entry(raw_wal));
         let hard_state =
             after_damage.and_then(|section| section.hard_state).unwrap_or(raw_wal.hard_state);
         wal.last_index_including_unreadable =
-            last_index.saturating_add(possibly_destroyed_entry_count).max(hard_state.commit());
+            last_index.saturating_add(lost_entry_count).max(hard_state.commit());
         wal.commit_index =
             if is_only_voter { hard_state.commit().max(last_index) } else { hard_state.commit() };
 
@@ -60,6 +64,8 @@ impl<'a> WalEntries<'a> {
         wal
     }
 
+    /// Builds the final log from entries in the order in which they were written. An entry with a
+    /// repeated index truncates the log there, and what a forced start cuts off is kept aside.
     fn resolve_replaced_entries(in_written_order: Vec<EntryRef<'a>>, is_only_voter: bool) -> Self {
         let last_conf_change_position =
             in_written_order.iter().rposition(|entry| !entry.is_normal());
@@ -80,7 +86,7 @@ impl<'a> WalEntries<'a> {
                 let is_force_new_cluster = entry.is_forced_removal() || rules_out_other_leader;
                 let is_same_entry_written_again = replaced_entries.first() == Some(&entry);
                 if is_force_new_cluster && !is_same_entry_written_again {
-                    wal.discarded_by_force_new_cluster.push(replaced_entries);
+                    wal.discarded_runs.push(replaced_entries);
                 }
             }
             wal.entries.push(entry);
@@ -89,49 +95,41 @@ impl<'a> WalEntries<'a> {
     }
 
     /// Moves the entries that were still uncommitted where the damage in `raw_wal` begins from
-    /// `entries` to `discarded_by_force_new_cluster`. The caller suspects a start with
+    /// `entries` to `discarded_runs`. The caller suspects a start with
     /// `--force-new-cluster` in the damaged range, and such a start discards uncommitted entries.
-    pub fn mark_uncommitted_entries_as_discarded(&mut self, raw_wal: &Log<'_>) {
+    pub fn discard_uncommitted_entries(&mut self, raw_wal: &Log<'_>) {
         let last_index_before_damage = raw_wal.last_index().unwrap_or_default();
         let commit_index = raw_wal.hard_state.commit().min(last_index_before_damage);
 
         let uncommitted_positions =
             self.up_to(commit_index).len()..self.up_to(last_index_before_damage).len();
         if !uncommitted_positions.is_empty() {
-            self.discarded_by_force_new_cluster
-                .push(self.entries.drain(uncommitted_positions).collect());
+            self.discarded_runs.push(self.entries.drain(uncommitted_positions).collect());
         }
     }
 
     /// Whether this looks like a WAL that etcd created when it found a db, with the consistent
-    /// index `old_db_consistent_index`, but no WAL, and that no client has written to. It must be
+    /// index `consistent_index`, but no WAL, and that no client has written to. It must be
     /// complete from entry 1 on, show no restore or forced start, and have lost no entry after
-    /// `old_db_consistent_index`.
+    /// `consistent_index`.
     ///
-    /// Such a server serves nobody until its new log has passed `old_db_consistent_index`. It
+    /// Such a server serves nobody until its new log has passed `consistent_index`. It
     /// proposes revocations of expired leases meanwhile, but does not apply them, so they are no
     /// writes.
-    pub fn is_recreated_for_old_db_without_client_writes(
-        &self,
-        old_db_consistent_index: u64,
-    ) -> bool {
+    pub fn is_recreated_and_unused(&self, consistent_index: u64) -> bool {
         let last_index = self.entries.last().map_or(0, |entry| entry.index);
         let is_complete = self.has_entry(1)
             && self.entries.len() as u64 == last_index
-            && self.last_index_including_unreadable <= last_index.max(old_db_consistent_index);
-        let shows_restore_or_force_new_cluster =
-            self.restore_index.is_some() || !self.discarded_by_force_new_cluster.is_empty();
+            && self.last_index_including_unreadable <= last_index.max(consistent_index);
+        let shows_new_cluster = self.restore_index.is_some() || !self.discarded_runs.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {
             let Some(request) = entry.request() else { return false };
-            let is_wal_still_catching_up_with_db = entry.index <= old_db_consistent_index;
-            let is_unapplied_lease_revoke =
-                request.lease_revoke.is_some() && is_wal_still_catching_up_with_db;
+            let is_catching_up = entry.index <= consistent_index;
+            let is_unapplied_lease_revoke = request.lease_revoke.is_some() && is_catching_up;
             is_write(&request) && !is_unapplied_lease_revoke
         };
-        is_complete
-            && !shows_restore_or_force_new_cluster
-            && !self.entries.iter().any(is_client_write)
+        is_complete && !shows_new_cluster && !self.entries.iter().any(is_client_write)
     }
 
     pub fn up_to(&self, index: u64) -> &[EntryRef<'a>] {
@@ -218,8 +216,8 @@ pub fn are_consecutive(entry: &EntryRef<'_>, next: &EntryRef<'_>) -> bool {
     entry.index == next.index - 1
 }
 
-/// Damage after the last readable entry may have destroyed a further one, which then counts as
-/// having existed.
+/// Whether damage after the last readable entry may have destroyed a further one. That entry then
+/// counts as having existed.
 fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
     if !matches!(raw_wal.end, LogEnd::Damaged(..)) {
         return false;
@@ -234,8 +232,7 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
 
     let mut gaps_after_last_entry =
         after_damage.gaps.iter().filter(|gap| gap.entries_before == after_damage.entries.len());
-    let no_entries_lost = Some(0);
-    after_damage.ends_damaged || gaps_after_last_entry.any(|gap| gap.lost != no_entries_lost)
+    after_damage.ends_damaged || gaps_after_last_entry.any(|gap| gap.lost != Some(0))
 }
 
 /// Whether two raft entries with the same index are copies of one entry. Equal terms are not

@@ -1,4 +1,4 @@
-//! Writes the reports on a db and its log, so that they do not tell the same loss twice.
+//! Writes the reports on a db and its WAL, so that one loss is not reported twice.
 
 use super::{
     account::DataLossLedger,
@@ -7,9 +7,9 @@ use super::{
     line::{LedgerLine, LedgerPart, RelationToRecoveredData},
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, RecoveryInput},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::LossCheckOutcome,
-    requests::highest_revision_named_in_requests,
+    requests::highest_named_revision,
 };
 use crate::input::member::{ArchivedWal, Options};
 
@@ -18,9 +18,9 @@ use crate::input::member::{ArchivedWal, Options};
 pub(super) struct DbAndReplayChecks {
     /// The report on the db, if that is intact.
     pub intact_db_report: Option<LedgerLine>,
-    /// The doubt whether the log continues the db that it was applied to.
+    /// A warning that the WAL may not continue the db that it was applied to.
     pub replay_warning: Option<LedgerLine>,
-    pub recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
+    pub recovered_wal_prefix: Option<RecoveredPrefix>,
 }
 
 impl DataLossLedger {
@@ -51,22 +51,18 @@ impl DataLossLedger {
             self.add_report(&input.path, LedgerPart::Wal, report);
         }
 
-        self.merge_reports_that_rely_on_restored_backup(input, first_report_index);
+        self.merge_assumed_reports(input, first_report_index);
         Ok(is_whole_wal_recovered)
     }
 
-    /// If the db or the WAL of `input` is only assumed to precede the restored backup, neither may
-    /// be called contained.
+    /// Merges the reports on the db and the WAL of `input` if one of them is only assumed to
+    /// precede the restored backup, because neither may then be called contained.
     ///
     /// The assumption holds for most old backups. A data dir, however, is usually left behind by a
     /// restore. If it ends before the last restored backup, an earlier restore may have left it
     /// behind and discarded its last writes, so it is a possible loss.
-    fn merge_reports_that_rely_on_restored_backup(
-        &mut self,
-        input: &DbAndWal<'_>,
-        first_report_index: usize,
-    ) {
-        let is_assumed = |report: &LedgerLine| report.cause.is_assumed_to_precede_restored_backup();
+    fn merge_assumed_reports(&mut self, input: &DbAndWal<'_>, first_report_index: usize) {
+        let is_assumed = |report: &LedgerLine| report.cause.is_assumed_before_backup();
         if !self.reports.iter().skip(first_report_index).any(is_assumed) {
             return;
         }
@@ -104,21 +100,11 @@ impl DataLossLedger {
     ) -> Result<bool, LedgerError> {
         let DbAndReplayChecks { intact_db_report, recovered_wal_prefix, replay_warning } =
             finished_checks;
-        let wal_report = evidence.check_wal_and_extend_recovered_prefix(
-            input,
-            wal,
-            intact_db_report.as_ref(),
-            recovered_wal_prefix,
-        )?;
-        let wal_overlaps_recovered_data = recovered_wal_prefix.is_some();
-        let is_whole_wal_recovered = wal_overlaps_recovered_data && !wal_report.is_possible_loss();
-        self.raise_upper_bound_of_served_revisions(
-            evidence,
-            input,
-            wal,
-            &wal_report,
-            wal_overlaps_recovered_data,
-        );
+        let wal_report =
+            evidence.check_wal(input, wal, intact_db_report.as_ref(), recovered_wal_prefix)?;
+        let has_recovered_prefix = recovered_wal_prefix.is_some();
+        let is_whole_wal_recovered = has_recovered_prefix && !wal_report.is_possible_loss();
+        self.note_served_revisions(evidence, input, wal, &wal_report, has_recovered_prefix);
 
         let has_db_applied_whole_wal = input
             .replayed_db()
@@ -131,12 +117,12 @@ impl DataLossLedger {
             && intact_db_report.is_possible_loss()
             && wal_report.is_possible_loss()
         {
-            merge_reports_of_same_loss(intact_db_report, wal_report, wal_overlaps_recovered_data);
+            merge_reports_of_same_loss(intact_db_report, wal_report, has_recovered_prefix);
         } else if !would_contradict_replay_warning {
             wal_reports.push(wal_report);
         }
 
-        for discarded_entries in &wal.discarded_by_force_new_cluster {
+        for discarded_entries in &wal.discarded_runs {
             wal_reports.extend(evidence.check_discarded_entries(wal, discarded_entries)?);
         }
         Ok(is_whole_wal_recovered)
@@ -176,10 +162,10 @@ impl DataLossLedger {
                 None => Some(damaged_file_report),
             }
         } else {
-            let has_db_file_to_account_for = !input.is_rebuilt_from_wal;
+            let has_db_file = !input.is_rebuilt_from_wal;
             finished_checks
                 .intact_db_report
-                .filter(|report| has_db_file_to_account_for || report.is_possible_loss())
+                .filter(|report| has_db_file || report.is_possible_loss())
         };
 
         if let Some(report) = db_report {
@@ -203,16 +189,17 @@ impl DataLossLedger {
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
-        let result_unless_files_changed =
-            self.read_and_report_input(evidence, input, archived_wal, options);
+        let result = self.read_and_report_input(evidence, input, archived_wal, options);
 
         // If the files changed, another error may only be a consequence of that.
         if let Ok(opened) = input.opened {
             opened.check()?;
         }
-        result_unless_files_changed
+        result
     }
 
+    /// Reads the db and the WAL of `input`, checks both, and adds their reports. Returns whether
+    /// the recovered data has the whole WAL.
     fn read_and_report_input(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
@@ -221,18 +208,13 @@ impl DataLossLedger {
         options: &Options,
     ) -> Result<bool, LedgerError> {
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
-        let recovered_wal_prefix = db_and_wal
-            .wal
-            .as_ref()
-            .and_then(|wal| evidence.recovered_prefix_by_shared_entries(wal));
+        let recovered_wal_prefix =
+            db_and_wal.wal.as_ref().and_then(|wal| evidence.prefix_by_shared_entries(wal));
         let mut results =
             DbAndReplayChecks { recovered_wal_prefix, ..DbAndReplayChecks::default() };
         if let Some(db) = &db_and_wal.db {
-            results.intact_db_report = Some(evidence.check_db_for_lost_writes(
-                &db_and_wal,
-                db,
-                &mut results.recovered_wal_prefix,
-            )?);
+            results.intact_db_report =
+                Some(evidence.check_db(&db_and_wal, db, &mut results.recovered_wal_prefix)?);
         }
 
         if let Ok(opened) = input.opened {
@@ -244,15 +226,15 @@ impl DataLossLedger {
 
     /// Estimates the highest revision that the member of `input` may have served, so that a new
     /// cluster can begin above it. `wal_report` is the result of comparing its `wal` with the
-    /// recovered data, and `wal_overlaps_recovered_data` says whether the recovered data has some
+    /// recovered data, and `has_recovered_prefix` says whether the recovered data has some
     /// of those entries.
-    fn raise_upper_bound_of_served_revisions(
+    fn note_served_revisions(
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
         wal_report: &LedgerLine,
-        wal_overlaps_recovered_data: bool,
+        has_recovered_prefix: bool,
     ) {
         if wal_report.is_possible_loss() {
             let (first_missing_index, last_missing_index) = wal_report.entries.unwrap_or_default();
@@ -266,15 +248,14 @@ impl DataLossLedger {
 
             let later_entry_count =
                 last_missing_index.saturating_sub(position_to_count_from.applied_index);
-            let revision_if_each_entry_made_one =
+            let max_revision =
                 position_to_count_from.revision.saturating_add_unsigned(later_entry_count);
-            self.raise_highest_revision(revision_if_each_entry_made_one);
-            self.raise_highest_revision(highest_revision_named_in_requests(wal));
+            self.raise_highest_revision(max_revision);
+            self.raise_highest_revision(highest_named_revision(wal));
         }
 
-        let are_revisions_of_wal_entries_unknown =
-            input.replayed_db().is_none() && !wal_overlaps_recovered_data;
-        if are_revisions_of_wal_entries_unknown {
+        let are_revisions_unknown = input.replayed_db().is_none() && !has_recovered_prefix;
+        if are_revisions_unknown {
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
             self.is_highest_served_revision_unknown |=
                 wal_report.is_possible_loss() || restore_may_have_bumped_revision;
@@ -293,33 +274,32 @@ impl DataLossLedger {
         &mut self,
         evidence: &RecoveryEvidence<'_, '_>,
         damaged_db: &[u8],
-        recovered_wal_prefix: Option<WalPrefixInRecoveredData>,
+        recovered_wal_prefix: Option<RecoveredPrefix>,
         is_whole_wal_recovered: bool,
     ) -> Result<LedgerLine, LedgerError> {
         let page_scan = DamagedDbScan::read(evidence, damaged_db)?;
 
         // A db may be ahead of its WAL. If that WAL is the recovered data's own log, the recovered
         // data has every entry up to its own index anyway.
-        let mut are_its_wal_entries_recovered = is_whole_wal_recovered;
+        let mut is_covered_by_wal = is_whole_wal_recovered;
         if let Some(db_index) = page_scan.last_applied_index()
             && let Some(recovered_prefix) = recovered_wal_prefix
             && db_index > recovered_prefix.last_index
         {
             let recovered_log_reaches_db_index = recovered_prefix.is_same_raft_log
                 && db_index <= evidence.recovered_db.applied_index;
-            are_its_wal_entries_recovered &= recovered_log_reaches_db_index;
+            is_covered_by_wal &= recovered_log_reaches_db_index;
         }
 
-        let report =
-            page_scan.check_for_unrecovered_writes(evidence, are_its_wal_entries_recovered)?;
+        let report = page_scan.check_for_unrecovered_writes(evidence, is_covered_by_wal)?;
         self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
         self.is_highest_served_revision_unknown |= report.is_possible_loss();
         Ok(report)
     }
 }
 
-/// A db and the WAL that it has applied both report that the recovered data may lack their writes.
-/// That is one loss, so this makes one report of them, in `db_report`.
+/// Merges `wal_report` into `db_report`. Both report a possible loss, and that is one loss, because
+/// the db has applied the WAL.
 ///
 /// `wal_report` can count the lost writes, so it wins if it proves the loss and its entries are
 /// comparable with the recovered data's: they are in the same raft log, or the recovered data has
@@ -327,13 +307,13 @@ impl DataLossLedger {
 fn merge_reports_of_same_loss(
     db_report: &mut LedgerLine,
     wal_report: LedgerLine,
-    wal_overlaps_recovered_data: bool,
+    has_recovered_prefix: bool,
 ) {
     if wal_report.has_diverged() {
         db_report.mark_as_diverged();
     }
 
-    let is_wal_the_only_evidence = db_report.is_inconclusive() && wal_overlaps_recovered_data;
+    let is_wal_the_only_evidence = db_report.is_inconclusive() && has_recovered_prefix;
     let is_wal_report_more_precise = wal_report.is_proven_loss()
         && (wal_report.shares_raft_log_with_recovered_data() || is_wal_the_only_evidence);
     if is_wal_report_more_precise {

@@ -10,7 +10,7 @@ use super::{
     log_entries::WalEntries,
     proof::RecoveryEvidence,
     records::for_each_live_key,
-    requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
+    requests::{NO_LEASE, RevisionCondition, deletes_key, may_put_key, revision_conditions},
     simulation::{SimulationResult, simulate_and_compare},
     wal_match::find_last_applied_write,
 };
@@ -29,7 +29,7 @@ impl RecoveryEvidence<'_, '_> {
     /// If it has not compacted the later revisions, each revision that a simulation of the entries
     /// gives must be a tombstone. Otherwise the compaction must cover all their puts, and the live
     /// keys must not contradict them.
-    pub fn may_have_applied_without_leaving_put_records(
+    pub fn may_have_applied_invisibly(
         &self,
         entries: &[EntryRef<'_>],
         revision_before_entries: i64,
@@ -37,7 +37,7 @@ impl RecoveryEvidence<'_, '_> {
         let are_later_revisions_uncompacted =
             revision_before_entries >= self.recovered_db.compact_revision;
         if are_later_revisions_uncompacted {
-            return self.has_only_tombstones_at_revisions_of(entries, revision_before_entries);
+            return self.made_only_tombstones(entries, revision_before_entries);
         }
 
         let requests = Vec::from_iter(entries.iter().filter_map(EntryRef::request));
@@ -46,14 +46,15 @@ impl RecoveryEvidence<'_, '_> {
         let put_revisions = revision_before_entries + 1..=last_put_revision;
 
         let are_all_puts_compacted = last_put_revision <= self.recovered_db.compact_revision;
-        let is_contradicted =
-            self.has_missing_or_unexpected_keys_after(&requests, put_revisions)?;
+        let is_contradicted = self.do_live_keys_contradict(&requests, put_revisions)?;
         Ok(are_all_puts_compacted
             && !is_contradicted
-            && !self.has_value_that_should_be_overwritten_by(entries, revision_before_entries)?)
+            && !self.has_outdated_value(entries, revision_before_entries)?)
     }
 
-    fn has_only_tombstones_at_revisions_of(
+    /// Whether the recovered data has a tombstone at each revision that a simulation of `entries`
+    /// makes after `start_revision`.
+    fn made_only_tombstones(
         &self,
         entries: &[EntryRef<'_>],
         start_revision: i64,
@@ -80,14 +81,15 @@ impl RecoveryEvidence<'_, '_> {
         Ok(true)
     }
 
-    /// No key that the `requests` did not put may have one of the revisions that they would have
+    /// Whether the recovered data lacks a key that the `requests` put and that must still exist, or
+    /// has any other key with one of `put_revisions`, which are the revisions that they would have
     /// made.
-    fn has_missing_or_unexpected_keys_after(
+    fn do_live_keys_contradict(
         &self,
         requests: &[InternalRaftRequest],
         put_revisions: RangeInclusive<i64>,
     ) -> Result<bool, Error> {
-        let must_exist_by_put_key = which_put_keys_must_exist(requests);
+        let must_exist_by_put_key = expected_put_keys(requests);
         let live_keys = self.recovered_db.latest_key_index(self.progress)?;
 
         let mut has_unexpected_key = false;
@@ -109,17 +111,13 @@ impl RecoveryEvidence<'_, '_> {
 
     /// Whether the recovered data has the last writes of `wal`, but has missed an earlier one, so
     /// that a key still has an outdated value. Returns `false` if the last writes are not found.
-    pub fn has_skipped_a_write_in(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
+    pub fn has_skipped_write(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
         let entries = wal.up_to(self.recovered_db.applied_index);
         let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
             return Ok(false);
         };
         let supposedly_applied_entries = wal.up_to(last_applied.raft_index);
-        let ignore_keys_modified_after = last_applied.revision;
-        self.has_value_that_should_be_overwritten_by(
-            supposedly_applied_entries,
-            ignore_keys_modified_after,
-        )
+        self.has_outdated_value(supposedly_applied_entries, last_applied.revision)
     }
 
     /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
@@ -130,7 +128,7 @@ impl RecoveryEvidence<'_, '_> {
     /// present value is found. If another write to it is found first, and cannot have failed, the
     /// recovered data has missed that write. The search ends where authentication or an alarm may
     /// have made etcd refuse requests.
-    fn has_value_that_should_be_overwritten_by(
+    fn has_outdated_value(
         &self,
         entries: &[EntryRef<'_>],
         max_mod_revision: i64,
@@ -165,7 +163,7 @@ impl RecoveryEvidence<'_, '_> {
                         up_to_date_keys.insert(kv.key);
                         continue;
                     }
-                    let may_fail_on_expired_lease = put.lease != 0;
+                    let may_fail_on_expired_lease = put.lease != NO_LEASE;
                     if may_fail_on_expired_lease {
                         continue;
                     }
@@ -180,20 +178,22 @@ impl RecoveryEvidence<'_, '_> {
     }
 }
 
-/// A transaction must have succeeded if it only compares the revision that the key still has, as
-/// Kubernetes does.
+/// Whether `request` must have succeeded on `kv`. A transaction must have if it only compares the
+/// revision that the key still has, as Kubernetes does.
 fn is_sure_to_succeed_on(request: &InternalRaftRequest, kv: &KeyValueRef<'_>) -> bool {
     let Some(txn) = &request.txn else { return true };
     let key_is_unchanged = RevisionCondition { revision: kv.mod_revision, key: kv.key };
     txn.outermost().compare.len() == 1 && revision_conditions(request).eq([key_is_unchanged])
 }
 
-fn which_put_keys_must_exist(requests: &[InternalRaftRequest]) -> BTreeMap<&[u8], bool> {
+/// Maps each key that the `requests` put to whether it must exist after them. It need not if it has
+/// a lease, which can expire, or if a later request may have deleted it.
+fn expected_put_keys(requests: &[InternalRaftRequest]) -> BTreeMap<&[u8], bool> {
     let mut must_exist_by_key = BTreeMap::new();
     for write in requests.iter().flat_map(|request| request.writes()) {
         match write {
             KeyWrite::Put(put) => {
-                let can_expire = put.lease != 0;
+                let can_expire = put.lease != NO_LEASE;
                 must_exist_by_key.insert(put.key.as_slice(), !can_expire);
             }
             KeyWrite::Delete(delete) => {

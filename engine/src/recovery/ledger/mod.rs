@@ -1,7 +1,18 @@
-//! Accounts for every part of every input in the recovered data: contained, left out, or unknown.
+//! Checks whether the recovered data has the writes of every input file. The result is the
+//! *ledger*, which lists each file as contained, left out, or unknown.
 //!
-//! A *forced start* is one with `--force-new-cluster`. A *part* is a db, a WAL or another file of
-//! an input, and a *report* (`LedgerLine`) is the result for one part.
+//! | term | meaning |
+//! | --- | --- |
+//! | recovered data | The db that a recovery proposes to restore. The *recovered log* is the raft log that led to it. |
+//! | base | The input whose db the recovery starts from, before any WAL is applied. |
+//! | part | A db, a WAL or another file of an input. |
+//! | report | The result for one part ([`LedgerLine`]). The ledger is the list of all reports. |
+//! | contained | The recovered data has all writes of the part. |
+//! | proven | Shown by records or WAL entries, as in the table below. A result is only *assumed* if it rests on what is usual, such as the order of two backups. |
+//! | possible loss | Writes that the recovered data is proven to lack, or about which nothing is known. |
+//! | forced start | A start of etcd with `--force-new-cluster`, which removes all other members and discards uncommitted entries. |
+//! | bump | The number that a restore adds to the revision (`--bump-revision`). |
+//! | bump marker | The empty record that such a restore writes at the bumped revision. |
 //!
 //! A part is unknown until evidence shows more. This module does not know why the recovered data
 //! was chosen, and shares no comparison with `diagnose` or `replay`, so a wrong choice cannot

@@ -1,4 +1,4 @@
-//! The reports on what the inventory finds beside an input's own files.
+//! Checks the unused files that lie in or beside an input, such as an old member dir or a backup.
 
 use std::path::Path;
 
@@ -20,45 +20,46 @@ use crate::{
     keyspace::{mvcc, snapshot::verify},
 };
 
-/// How many archives may lie in each other. One can contain itself.
+/// How deeply tar and zip files may be nested. The limit is needed because one can contain itself.
 const MAX_NESTING_DEPTH: usize = 2;
 
 /// Checks the unused files that lie in or beside one input.
 #[derive(Clone, Copy)]
 pub(super) struct UnusedFileChecker<'s> {
     pub evidence: &'s RecoveryEvidence<'s, 's>,
-    pub input_being_checked: &'s Opened,
-    /// If `input_being_checked` was taken from a folder: the other files there.
+    /// The input in or beside which the files lie.
+    pub enclosing_input: &'s Opened,
+    /// The other files in the folder of backups, if `enclosing_input` was chosen from one.
     pub unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
-    /// Whether the recovered data has all that the member of `input_being_checked` ever applied.
-    pub is_whole_wal_of_enclosing_input_recovered: bool,
+    /// Whether the recovered data has all that the member of `enclosing_input` ever applied.
+    pub is_whole_wal_recovered: bool,
     /// The inputs that the caller gave.
     pub given_inputs: &'s [RecoveryInput<'s>],
     pub options: &'s Options,
-    /// In how many archives `input_being_checked` lies.
-    tar_or_zip_nesting_depth: usize,
-    /// Set while it judges a backup beside a fall of the revision.
-    pub cause_of_revision_drop_between_backups: Option<RevisionDropCause>,
+    /// In how many tar or zip files `enclosing_input` lies.
+    nesting_depth: usize,
+    /// Why the revision drops between two backups. It is only set while one of these is checked.
+    pub revision_drop_cause: Option<RevisionDropCause>,
 }
 
 impl<'s> UnusedFileChecker<'s> {
     pub fn new(
         evidence: &'s RecoveryEvidence<'s, 's>,
-        input_being_checked: &'s Opened,
+        enclosing_input: &'s Opened,
         unchosen_files_in_backup_folder: &'s [UnchosenBackupFile],
-        is_whole_wal_of_enclosing_input_recovered: bool,
+        is_whole_wal_recovered: bool,
         given_inputs: &'s [RecoveryInput<'s>],
         options: &'s Options,
     ) -> Self {
         Self {
             evidence,
-            input_being_checked,
+            enclosing_input,
             unchosen_files_in_backup_folder,
-            is_whole_wal_of_enclosing_input_recovered,
+            is_whole_wal_recovered,
             given_inputs,
             options,
-            tar_or_zip_nesting_depth: 0,
-            cause_of_revision_drop_between_backups: None,
+            nesting_depth: 0,
+            revision_drop_cause: None,
         }
     }
 
@@ -66,24 +67,21 @@ impl<'s> UnusedFileChecker<'s> {
     /// revision goes backwards. `cause` is the likely reason, which decides whether the backup's
     /// writes count as given up by a deliberate restore.
     pub fn with_revision_drop_cause(&self, cause: RevisionDropCause) -> Self {
-        Self { cause_of_revision_drop_between_backups: Some(cause), ..*self }
+        Self { revision_drop_cause: Some(cause), ..*self }
     }
 
     /// Checks the files in a data dir that etcd does not read and, for a backup that was chosen
     /// from a directory, the other files there. Files that are checked with another input are left
     /// out.
-    pub fn report_files_in_data_dir_and_backup_folder(
-        &self,
-        ledger: &mut DataLossLedger,
-    ) -> Result<(), LedgerError> {
+    pub fn report_nearby_files(&self, ledger: &mut DataLossLedger) -> Result<(), LedgerError> {
         let unused_files = self
-            .input_being_checked
+            .enclosing_input
             .list_extra_files_in_data_dir(self.evidence.progress)
             .map_err(mvcc::Error::from)?;
         for file in &unused_files {
             let is_checked_elsewhere = self.is_in_other_input(&file.path)
-                || self.is_reported_with_backup_inside_data_dir(&file.path)
-                || self.is_unusable_backup_covered_by_earlier_recovery(&file.path);
+                || self.is_beside_nested_input(&file.path)
+                || self.is_covered_by_earlier_recovery(&file.path);
             if !is_checked_elsewhere {
                 self.report_unused_file(ledger, file)?;
             }
@@ -99,6 +97,7 @@ impl<'s> UnusedFileChecker<'s> {
         Ok(())
     }
 
+    /// Checks a `file` in a data dir that etcd does not read, and sets the origin of its reports.
     fn report_unused_file(
         &self,
         ledger: &mut DataLossLedger,
@@ -129,7 +128,7 @@ impl<'s> UnusedFileChecker<'s> {
     /// The inputs that the user gave, except the one whose nearby files are being checked, and any
     /// directory that contains it.
     fn other_inputs(&self) -> impl Iterator<Item = &RecoveryInput<'_>> {
-        let enclosing_path = real_path(&self.input_being_checked.located().path);
+        let enclosing_path = real_path(&self.enclosing_input.located().path);
         self.given_inputs
             .iter()
             .filter(move |input| !enclosing_path.starts_with(real_path(input.path)))
@@ -142,11 +141,11 @@ impl<'s> UnusedFileChecker<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether the file at `path`, in the data dir `input_being_checked`, is checked elsewhere and
+    /// Whether the file at `path`, in the data dir `enclosing_input`, is checked elsewhere and
     /// must not be reported twice. That is so if the data dir contains a folder of backups, one of
     /// them is an input of the recovery too, and `path` is among the other files in that folder.
-    fn is_reported_with_backup_inside_data_dir(&self, path: &Path) -> bool {
-        let enclosing_path = real_path(&self.input_being_checked.located().path);
+    fn is_beside_nested_input(&self, path: &Path) -> bool {
+        let enclosing_path = real_path(&self.enclosing_input.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&enclosing_path));
         nested_inputs.flat_map(|input| input.unchosen_files_in_backup_folder).any(
@@ -157,9 +156,10 @@ impl<'s> UnusedFileChecker<'s> {
         )
     }
 
-    /// Only the WALs from before an earlier recovery can show that a damaged backup from that time
-    /// has no writes of its own. A second check without those WALs would raise a false alarm.
-    fn is_unusable_backup_covered_by_earlier_recovery(&self, path: &Path) -> bool {
+    /// Whether an earlier recovery has found that the damaged backup at `path` has no writes of its
+    /// own. Only the WALs from before that recovery can show this, so a second check would raise a
+    /// false alarm.
+    fn is_covered_by_earlier_recovery(&self, path: &Path) -> bool {
         let earlier_reports = self.evidence.reports_of_earlier_recovery.iter();
         let mut reports_on_backup =
             earlier_reports.filter(|report| Path::new(&report.path) == path);
@@ -167,9 +167,7 @@ impl<'s> UnusedFileChecker<'s> {
         reports_on_backup.any(|report| match report.cause {
             LossCheckOutcome::UnusableButSuperseded => true,
             // The backup's revision is unknown, so it may also be from the present cluster.
-            LossCheckOutcome::UnusableButWalsComplete => {
-                self.evidence.has_complete_wals_of_half_the_voters()
-            }
+            LossCheckOutcome::UnusableButWalsComplete => self.evidence.wals_cover_every_quorum(),
             _ => false,
         })
     }
@@ -226,7 +224,7 @@ impl<'s> UnusedFileChecker<'s> {
         // A file without records is suspicious if it looks like etcd data, unless it is one of
         // etcd's temporary copies of a db.
         let is_etcd_temp_db = is_named_like_etcd_temporary_db(path);
-        let mut is_lack_of_records_suspicious =
+        let mut should_have_records =
             file.may_hold_data() && !is_etcd_temp_db && !is_from_other_program;
 
         if file.may_be_backup() && !is_unfinished_defrag && !is_from_other_program {
@@ -238,7 +236,7 @@ impl<'s> UnusedFileChecker<'s> {
                         return self.report_opened_input(ledger, &opened, is_intact);
                     }
                 }
-                Err(member::Error::NotEtcd { .. }) => is_lack_of_records_suspicious = false,
+                Err(member::Error::NotEtcd { .. }) => should_have_records = false,
                 Err(member::Error::Archive { source, .. }) => {
                     ledger.report_unreadable(path, &source.to_string());
                     return Ok(());
@@ -250,7 +248,7 @@ impl<'s> UnusedFileChecker<'s> {
             }
         }
 
-        self.scan_raw_file(ledger, file, is_lack_of_records_suspicious)
+        self.scan_raw_file(ledger, file, should_have_records)
     }
 
     /// Opens the member or the backup at `path`. The inner error says why that failed, and the
@@ -258,8 +256,7 @@ impl<'s> UnusedFileChecker<'s> {
     fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, LedgerError> {
         let mut options = self.options.clone();
         // The user's choice of one backup within a tar or zip file was meant for another path.
-        let no_chosen_file_in_tar_or_zip = None;
-        options.unpacking.choose_entry(no_chosen_file_in_tar_or_zip);
+        options.unpacking.choose_entry(None);
         let opened = member::open(path, &options, self.evidence.progress);
         self.evidence.progress.go_on().map_err(mvcc::Error::from)?;
         Ok(opened)
@@ -295,10 +292,10 @@ impl<'s> UnusedFileChecker<'s> {
             archived_wal.as_ref(),
             self.options,
         )?;
-        if ledger.may_restore_explain_reports_since(first_report_index)
-            && self.is_superseded_by_deliberate_restore(
+        if ledger.may_restore_explain_losses(first_report_index)
+            && self.is_superseded_by_restore(
                 &input,
-                ledger.has_proven_loss_in_reports_since(first_report_index),
+                ledger.has_proven_loss_since(first_report_index),
             )?
         {
             ledger.replace_reports_from(
@@ -316,7 +313,7 @@ impl<'s> UnusedFileChecker<'s> {
         if !may_contain_more_files {
             return Ok(());
         }
-        if self.tar_or_zip_nesting_depth >= MAX_NESTING_DEPTH {
+        if self.nesting_depth >= MAX_NESTING_DEPTH {
             ledger.is_highest_served_revision_unknown = true;
             ledger.add_report_with_reason(
                 path,
@@ -334,8 +331,8 @@ impl<'s> UnusedFileChecker<'s> {
             self.given_inputs,
             self.options,
         );
-        ledger.report_data_unused_by_recovery(&UnusedFileChecker {
-            tar_or_zip_nesting_depth: self.tar_or_zip_nesting_depth + 1,
+        ledger.report_unused_data(&UnusedFileChecker {
+            nesting_depth: self.nesting_depth + 1,
             ..nested_file_checker
         })
     }

@@ -1,5 +1,5 @@
-//! The evidence for a log that has no db and ended long ago: its member was removed, or its cluster
-//! was recovered.
+//! Finds evidence that the recovered data has the writes of a WAL that has no db and ended long
+//! ago: its member was removed, or its cluster was restored from its end.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -7,14 +7,14 @@ use std::{
 };
 
 use super::{
-    intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump_marker, revision_of},
+    intact_db::{EMPTY_DB_REVISION, RevisionRange, is_bump_marker, revision_of},
     leases_and_auth::changes_auth,
     log_entries::{WalEntries, are_consecutive},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::WalEvidence,
-    records::{TYPICAL_REVISION_BUMP_UNIT, backup_revision_assuming_round_bump},
+    records::{ROUND_BUMP_UNIT, revision_before_round_bump},
     requests::{
-        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_named_in_requests,
+        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_named_revision,
         may_write_keys, revision_conditions,
     },
     wal_match::{WalMatch, find_raft_index_of_revision, match_wal_with_db},
@@ -29,19 +29,15 @@ use crate::{
 };
 
 impl RecoveryEvidence<'_, '_> {
-    /// `wal` has no db. If the recovered data's cluster has removed that member in an orderly way
-    /// and gone on, raft has kept each of its acknowledged entries. The result then says that the
-    /// recovered data has this whole WAL.
-    pub fn recovered_prefix_by_member_removal(
-        &self,
-        wal: &WalEntries<'_>,
-    ) -> Option<WalPrefixInRecoveredData> {
+    /// Returns all of `wal`, which has no db, as recovered if the cluster has removed its member in
+    /// an orderly way and gone on. Raft has then kept each of its acknowledged entries.
+    pub fn prefix_by_member_removal(&self, wal: &WalEntries<'_>) -> Option<RecoveredPrefix> {
         let recovered_db = self.recovered_db;
         let last_entry = wal.entries.last()?;
         let is_member_removed = recovered_db.removed_members.contains(&wal.owner?);
 
         // A restore forgets the removed members, but one with the old token gives their ids again.
-        let highest_seen_revision = highest_revision_named_in_requests(wal);
+        let highest_seen_revision = highest_named_revision(wal);
         let may_predate_restore = highest_seen_revision.max(EMPTY_DB_REVISION)
             < recovered_db.min_revision_at_raft_log_start();
         let is_same_raft_log = !may_predate_restore
@@ -49,37 +45,35 @@ impl RecoveryEvidence<'_, '_> {
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
         let has_cluster_continued = wal.last_index_including_unreadable
             < recovered_db.applied_index
-            && self.first_conflicting_recovered_entry(wal).is_none();
+            && self.first_conflict(wal).is_none();
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
         // voters rule that out, and so do ordinary removals.
         let have_several_voters_survived =
             wal.voters.intersection(&recovered_db.voters).count() > 1;
         let rules_out_force_new_cluster = have_several_voters_survived
-            || (!wal.voters.is_empty()
-                && self.were_voters_removed_without_force_new_cluster(&wal.voters));
+            || (!wal.voters.is_empty() && self.were_voters_removed_normally(&wal.voters));
 
-        let has_raft_kept_all_acknowledged_entries = is_member_removed
+        let has_kept_all_entries = is_member_removed
             && is_same_raft_log
             && has_cluster_continued
             && rules_out_force_new_cluster;
-        has_raft_kept_all_acknowledged_entries.then(|| {
-            WalPrefixInRecoveredData::in_same_raft_log(
+        has_kept_all_entries.then(|| {
+            RecoveredPrefix::in_same_raft_log(
                 wal.last_index_including_unreadable,
                 WalEvidence::MemberRemoved,
             )
         })
     }
 
-    /// `wal` has no db. If a restore in the recovered data's past began at the very revision at
-    /// which this WAL ends, it kept all of its writes. The result then says that the recovered data
-    /// has this whole WAL.
-    pub fn recovered_prefix_by_later_restore(
+    /// Returns all of `wal`, which has no db, as recovered if a restore in the recovered data's
+    /// past began at the very revision at which this WAL ends, and so kept all of its writes.
+    pub fn prefix_by_later_restore(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<WalPrefixInRecoveredData>, Error> {
+    ) -> Result<Option<RecoveredPrefix>, Error> {
         let Some(last_entry) = wal.entries.last() else { return Ok(None) };
-        let whole_wal_was_in_restored_backup = |evidence| WalPrefixInRecoveredData {
+        let whole_wal = |evidence| RecoveredPrefix {
             last_index: last_entry.index,
             is_same_raft_log: false,
             evidence,
@@ -90,9 +84,8 @@ impl RecoveryEvidence<'_, '_> {
         let requests_newest_first = wal.entries.iter().rev().filter_map(EntryRef::request);
         let mut after_last_key_write =
             requests_newest_first.take_while(|request| !may_write_keys(request));
-        let has_auth_change_after_last_revision =
-            after_last_key_write.any(|request| changes_auth(&request));
-        if has_auth_change_after_last_revision {
+        let ends_with_auth_change = after_last_key_write.any(|request| changes_auth(&request));
+        if ends_with_auth_change {
             return Ok(None);
         }
 
@@ -100,23 +93,21 @@ impl RecoveryEvidence<'_, '_> {
         for item in self.recovered_db.raw_records() {
             let item = item?;
             let revision = revision_of(&item)?;
-            if is_revision_bump_marker(&item)
+            if is_bump_marker(&item)
                 && self.was_restored_from_end_of(wal, previous_revision..revision)?
             {
-                return Ok(Some(whole_wal_was_in_restored_backup(WalEvidence::RestoredFromItsEnd)));
+                return Ok(Some(whole_wal(WalEvidence::RestoredFromItsEnd)));
             }
 
-            // The next restore compacts the record of a bump away, so only the jump remains.
-            let is_gap_as_large_as_a_bump =
-                revision - previous_revision > TYPICAL_REVISION_BUMP_UNIT;
+            // The next restore compacts the bump marker away, so only the jump in the revisions
+            // remains.
+            let is_bump_sized_gap = revision - previous_revision > ROUND_BUMP_UNIT;
             let may_bump_marker_be_compacted = revision <= self.recovered_db.compact_revision;
-            if is_gap_as_large_as_a_bump
+            if is_bump_sized_gap
                 && may_bump_marker_be_compacted
-                && self.are_last_writes_superseded_after_bump(wal, previous_revision..revision)?
+                && self.is_superseded_after_bump(wal, previous_revision..revision)?
             {
-                return Ok(Some(whole_wal_was_in_restored_backup(
-                    WalEvidence::RestoredAndOverwritten,
-                )));
+                return Ok(Some(whole_wal(WalEvidence::RestoredAndOverwritten)));
             }
             previous_revision = revision;
         }
@@ -126,7 +117,7 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether `wal` made the recovered data's revisions before the gap of
     /// a revision bump, and the recovered data would be the same with and without its remaining
     /// writes.
-    fn are_last_writes_superseded_after_bump(
+    fn is_superseded_after_bump(
         &self,
         wal: &WalEntries<'_>,
         gap_between_records: Range<i64>,
@@ -141,8 +132,8 @@ impl RecoveryEvidence<'_, '_> {
         };
         let remaining_requests =
             Vec::from_iter(wal.after(last_matched_index).iter().filter_map(EntryRef::request));
-        let has_changes_that_no_revision_can_confirm = remaining_requests.iter().any(changes_auth);
-        if has_changes_that_no_revision_can_confirm {
+        let has_auth_change = remaining_requests.iter().any(changes_auth);
+        if has_auth_change {
             return Ok(false);
         }
 
@@ -150,7 +141,7 @@ impl RecoveryEvidence<'_, '_> {
         let Range { start: last_revision_before_gap, end: first_revision_after_gap } =
             gap_between_records;
         let gap_end_without_bump =
-            backup_revision_assuming_round_bump(last_revision_before_gap, first_revision_after_gap);
+            revision_before_round_bump(last_revision_before_gap, first_revision_after_gap);
         let max_compacted_writes_in_gap = gap_end_without_bump - last_revision_before_gap - 1;
         let puts_outside_txns =
             remaining_requests.iter().filter(|request| request.put.is_some()).count();
@@ -179,8 +170,8 @@ impl RecoveryEvidence<'_, '_> {
         Ok(unexplained_changes.put_keys.is_empty())
     }
 
-    /// The compaction has removed the tombstones of keys that the restored cluster deleted, so only
-    /// its WAL shows them.
+    /// Removes the keys that the restored cluster deleted from `changes`. The compaction has
+    /// removed their tombstones, so only that cluster's WAL shows these deletions.
     fn remove_keys_deleted_after_restore(
         &self,
         changes: &mut KeyChanges<'_>,
@@ -223,9 +214,9 @@ impl RecoveryEvidence<'_, '_> {
         }))
     }
 
-    /// A restore with a revision bump has left a gap in the recovered
-    /// data's revisions, from the last older record to the bumped revision. Returns whether the
-    /// restored backup had exactly the writes of `wal`.
+    /// Whether a restored backup had exactly the writes of `wal`. The bump of that restore has left
+    /// `gap_between_records` in the recovered revisions, from the last older record to the bumped
+    /// revision.
     ///
     /// People choose round bumps, so the last digits of the bumped revision give the restored one.
     /// The WAL's last writes must not contradict the recovered data's records up to that revision.
@@ -241,8 +232,7 @@ impl RecoveryEvidence<'_, '_> {
         let possible_final_revisions = estimate_final_revision(wal);
         let lowest_final_revision =
             possible_final_revisions.map_or(last_surviving_revision, |range| range.first);
-        let restored_revision =
-            backup_revision_assuming_round_bump(lowest_final_revision, bumped_revision);
+        let restored_revision = revision_before_round_bump(lowest_final_revision, bumped_revision);
 
         // Without a write after the bump, nothing shows that the restored cluster was ever used.
         let was_restored_cluster_used = bumped_revision < self.recovered_db.revision;
@@ -253,9 +243,8 @@ impl RecoveryEvidence<'_, '_> {
 
         let wal_match = match_wal_with_db(self.recovered_db, restored_revision, &wal.entries)?;
         // The revision of a later WAL of the same cluster may end in the same digits by chance.
-        let may_be_later_wal_of_recovered_cluster =
-            wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
-        if wal_match == WalMatch::Contradicted || may_be_later_wal_of_recovered_cluster {
+        let may_be_later_wal = wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
+        if wal_match == WalMatch::Contradicted || may_be_later_wal {
             return Ok(false);
         }
 
@@ -278,17 +267,14 @@ fn estimate_final_revision(wal: &WalEntries<'_>) -> Option<RevisionRange> {
     let mut later_lease_revokes = 0;
 
     for request in last_contiguous_entries.iter().rev().filter_map(EntryRef::request) {
-        let put_revision_from_later_compare = request.writes().find_map(|write| match write {
+        let seen_revision = request.writes().find_map(|write| match write {
             KeyWrite::Put(put) => revisions_seen_by_clients.get(&put.key),
             KeyWrite::Delete(_) => None,
         });
-        if let Some(revision) = put_revision_from_later_compare {
-            let if_no_revoked_lease_had_keys = revision + later_writes;
-            let if_all_revoked_leases_had_keys = if_no_revoked_lease_had_keys + later_lease_revokes;
-            return Some(RevisionRange {
-                first: if_no_revoked_lease_had_keys,
-                last: if_all_revoked_leases_had_keys,
-            });
+        if let Some(revision) = seen_revision {
+            let min_revision = revision + later_writes;
+            let max_revision = min_revision + later_lease_revokes;
+            return Some(RevisionRange { first: min_revision, last: max_revision });
         }
 
         later_writes += i64::from(may_write_keys(&request));
@@ -311,6 +297,8 @@ struct KeyChanges<'r> {
 }
 
 impl<'r> KeyChanges<'r> {
+    /// Collects the changes of `requests` in order, so that a deletion cancels the earlier puts of
+    /// its keys.
     fn from_requests(requests: &'r [InternalRaftRequest]) -> Self {
         let mut changes = Self::default();
         for request in requests {
@@ -333,6 +321,7 @@ impl<'r> KeyChanges<'r> {
         changes
     }
 
+    /// Whether these changes would overwrite or delete `kv`.
     fn would_replace(&self, kv: &KeyValueRef<'_>) -> bool {
         self.put_keys.contains(kv.key)
             || self.revoked_leases.contains(&kv.lease)

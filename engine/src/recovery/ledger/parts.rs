@@ -1,4 +1,4 @@
-//! Takes an input apart: its db, its log, and the files and histories inside it.
+//! Reads the db and the WAL of an input, so that each can be checked on its own.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::{
     recovery::input_index::InputIndex,
 };
 
-/// Why the ledger could not be completed.
+/// Why the inputs could not be checked for lost writes.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     #[error(transparent)]
@@ -30,32 +30,33 @@ impl From<bolt::Error> for LedgerError {
     }
 }
 
-/// A path that the caller gave.
+/// An input of the recovery, such as a data dir or a backup.
 pub struct RecoveryInput<'a> {
     pub path: &'a Path,
-    /// Its state with its own log, or why it cannot be read.
+    /// Its data, with its own WAL applied, or the reason why it cannot be read.
     pub opened: Result<&'a Opened, &'a str>,
-    /// Whether that state has passed the checks of pages, records and digest, and agrees with its
+    /// Whether that data has passed the checks of pages, records and digest, and agrees with its
     /// own log.
     pub is_intact: bool,
-    /// If it was taken from a folder: the other files there.
+    /// The other files in the folder of backups, if it was chosen from one.
     pub unchosen_files_in_backup_folder: &'a [UnchosenBackupFile],
 }
 
 /// A db and the log that belongs to it. Either may be missing.
 #[derive(Default)]
 pub struct DbAndWal<'a> {
-    /// Has no meaning for a file that was only found near an input.
+    /// The index of the input. It has no meaning for a file that was only found near an input.
     pub input_index: InputIndex,
     pub path: PathBuf,
     /// The intact db, with the entries of the log up to its index if `is_wal_replayed`.
     pub db: Option<IntactDb<'a>>,
     pub is_wal_replayed: bool,
     /// The file of `db`, if it has no checksum and its records have pages of their own.
-    pub db_bytes_for_page_damage_check: Option<&'a [u8]>,
-    /// If `db` has entries that may not be committed, the point before them.
-    pub position_before_uncommitted_entries: Option<DbPosition>,
-    /// A db file that may have more than `db`, or takes its place.
+    pub unchecksummed_file: Option<&'a [u8]>,
+    /// The position after the last committed entry, if later entries were replayed onto `db` too.
+    pub committed_position: Option<DbPosition>,
+    /// A db file whose pages must be scanned, because it may have writes that `db` lacks, or
+    /// because there is no intact db.
     pub damaged_db: Option<&'a [u8]>,
     /// Whether `db` comes from the log alone, whose checksums cover every value.
     pub is_rebuilt_from_wal: bool,
@@ -64,14 +65,15 @@ pub struct DbAndWal<'a> {
     pub wal: Option<WalEntries<'a>>,
 }
 
+/// An input that has an intact db, together with that db.
 pub struct InputWithDb<'i, 'a> {
     pub input: &'i DbAndWal<'a>,
     pub db: &'i IntactDb<'a>,
 }
 
 impl<'a> DbAndWal<'a> {
-    /// A continuous archive stores raft entries in files of its own. These are passed as
-    /// `archived_wal`, and stand in for a WAL.
+    /// Reads the db and the WAL of `input`. A continuous archive stores raft entries in files of
+    /// its own. These are passed as `archived_wal`, and stand in for a WAL.
     pub fn read(
         input: &RecoveryInput<'a>,
         archived_wal: Option<&'a ArchivedWal>,
@@ -105,6 +107,8 @@ impl<'a> DbAndWal<'a> {
         Ok(db_and_wal)
     }
 
+    /// Notes whether a WAL was replayed, whether that began on an empty db, and where the committed
+    /// entries end.
     fn read_replay_report(&mut self, opened: &Opened) {
         // The entries of a continuous archive count as a WAL, but leave no replay report.
         self.is_wal_replayed = opened.applied_entry_count().is_some();
@@ -113,30 +117,30 @@ impl<'a> DbAndWal<'a> {
         self.is_rebuilt_from_wal = replay.base == Base::Empty;
         if replay.entries_uncommitted() > 0 {
             let last_committed_index = replay.target.known;
-            self.position_before_uncommitted_entries = Some(DbPosition {
+            self.committed_position = Some(DbPosition {
                 applied_index: last_committed_index,
                 revision: replay.revision_committed,
             });
         }
     }
 
-    /// An intact db goes into `self.db`, to be compared record by record. Bytes that may hold
-    /// further writes go into `self.damaged_db`, to be scanned page by page.
+    /// Stores an intact db in `self.db`, to be compared record by record. A file that may hold
+    /// further writes goes into `self.damaged_db`, to be scanned page by page.
     fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), LedgerError> {
-        let mut may_have_writes_on_unreachable_pages = true;
+        let mut may_have_hidden_writes = true;
         if is_intact && let Ok(bolt_db) = opened.database() {
             let db = IntactDb::from_opened(opened)?;
 
-            if should_check_pages_for_damage(opened, &db) {
-                self.db_bytes_for_page_damage_check = Some(opened.bytes());
+            if needs_page_damage_check(opened, &db) {
+                self.unchecksummed_file = Some(opened.bytes());
             }
             self.db = Some(db);
 
-            // A lost meta page may have been that of the last transaction. A WAL would have that
-            // too.
-            let may_have_lost_last_bolt_commit = bolt_db.metas().slots.iter().any(Result::is_err);
-            may_have_writes_on_unreachable_pages =
-                may_have_lost_last_bolt_commit && !self.is_wal_replayed && !opened.is_snapshot();
+            // A lost meta page may have belonged to the last bbolt commit. A replayed WAL would
+            // have the writes of that commit too.
+            let has_lost_meta_page = bolt_db.metas().slots.iter().any(Result::is_err);
+            may_have_hidden_writes =
+                has_lost_meta_page && !self.is_wal_replayed && !opened.is_snapshot();
         }
 
         let has_db_file = !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank));
@@ -144,7 +148,7 @@ impl<'a> DbAndWal<'a> {
             // If the data was rebuilt, or read from a db that the leader sent, the member's
             // original db file may still hold writes that its replacement lacks.
             self.damaged_db = opened.db_before_rebuild();
-            if self.damaged_db.is_none() && may_have_writes_on_unreachable_pages {
+            if self.damaged_db.is_none() && may_have_hidden_writes {
                 self.damaged_db = Some(opened.bytes());
             }
         }
@@ -166,8 +170,8 @@ impl<'a> DbAndWal<'a> {
         let is_only_voter = replay.is_some_and(|replay| replay.is_member_only_voter());
         let mut wal = WalEntries::from_wal(raw_wal, is_only_voter);
         let may_have_uncommitted_entries = !is_only_voter;
-        if may_have_uncommitted_entries && self.may_have_forced_new_cluster_after_end_of(raw_wal) {
-            wal.mark_uncommitted_entries_as_discarded(raw_wal);
+        if may_have_uncommitted_entries && self.may_hide_forced_start(raw_wal) {
+            wal.discard_uncommitted_entries(raw_wal);
         }
 
         let conf_state = raft_snapshots.iter().find_map(|snapshot| {
@@ -187,14 +191,14 @@ impl<'a> DbAndWal<'a> {
         wal.commit_index = wal.commit_index.max(proven_commit_index);
 
         if let Some(db) = &self.db
-            && self.has_etcd_created_new_wal_for_old_db(opened, db, &wal)
+            && self.was_wal_recreated(opened, db, &wal)
         {
             // The raft snapshots belong to the lost WAL, and only the entries after the db count.
             let entries = wal.after(db.applied_index).to_vec();
-            let last_known_index = entries.last().map_or(0, |entry| entry.index);
+            let last_index = entries.last().map_or(0, |entry| entry.index);
             return Some(WalEntries {
                 entries,
-                last_index_including_unreadable: last_known_index,
+                last_index_including_unreadable: last_index,
                 owner: wal.owner,
                 ..WalEntries::default()
             });
@@ -202,23 +206,19 @@ impl<'a> DbAndWal<'a> {
         Some(wal)
     }
 
-    /// If the db has removed all other voters by entries that the WAL no longer has, a forced start
-    /// of a new cluster may lie in the lost part. It would have discarded the uncommitted entries.
-    fn may_have_forced_new_cluster_after_end_of(&self, raw_wal: &Log<'_>) -> bool {
+    /// Whether a forced start may lie in a lost end of `raw_wal`, and have discarded its
+    /// uncommitted entries. The sign is that the db is ahead of the WAL, and has removed all other
+    /// voters.
+    fn may_hide_forced_start(&self, raw_wal: &Log<'_>) -> bool {
         let Some(db) = &self.db else { return false };
         let has_removed_other_voters = db.voters.len() == 1 && !db.removed_members.is_empty();
         has_removed_other_voters && Some(db.applied_index) > raw_wal.last_index()
     }
 
-    /// etcd may have lost its WAL, and begun a new one beside the old db. The times of the files
+    /// Whether etcd has lost its WAL, and begun a new one beside the old db. The times of the files
     /// show that. So does a WAL that could not be replayed onto the db and has no write of a
     /// client.
-    fn has_etcd_created_new_wal_for_old_db(
-        &self,
-        opened: &Opened,
-        db: &IntactDb<'_>,
-        wal: &WalEntries<'_>,
-    ) -> bool {
+    fn was_wal_recreated(&self, opened: &Opened, db: &IntactDb<'_>, wal: &WalEntries<'_>) -> bool {
         if opened.has_damaged_wal() {
             return false;
         }
@@ -226,12 +226,11 @@ impl<'a> DbAndWal<'a> {
         let is_shown_by_file_times =
             opened.wal().is_some_and(|wal_facts| wal_facts.was_recreated_for_existing_db);
         is_shown_by_file_times
-            || (!self.is_wal_replayed
-                && wal.is_recreated_for_old_db_without_client_writes(db.applied_index))
+            || (!self.is_wal_replayed && wal.is_recreated_and_unused(db.applied_index))
     }
 
     pub fn has_replayed_uncommitted_entries(&self) -> bool {
-        self.position_before_uncommitted_entries.is_some()
+        self.committed_position.is_some()
     }
 
     pub fn with_intact_db(&self) -> Option<InputWithDb<'_, 'a>> {
@@ -248,7 +247,7 @@ impl<'a> DbAndWal<'a> {
         if self.is_wal_replayed { self.wal.as_ref() } else { None }
     }
 
-    /// Unlike a data dir, a backup has no WAL that names a member.
+    /// Whether this is a backup, which, unlike a data dir, has no WAL that names a member.
     pub fn is_backup(&self) -> bool {
         self.member_id().is_none()
     }
@@ -260,10 +259,11 @@ impl<'a> DbAndWal<'a> {
     }
 }
 
-/// The raw pages of a member's db tell whether a differing value was overwritten by another page.
-/// That is needless for a snapshot, which has a checksum, and impossible if the keys are inline in
-/// the root page, or if a compressed snapshot was opened without unpacking all of it.
-fn should_check_pages_for_damage(opened: &Opened, db: &IntactDb<'_>) -> bool {
+/// Whether to keep the raw pages of `db`, which show if another page has overwritten a value.
+///
+/// That is needless for a snapshot, which has a checksum. It is impossible if the keys are inline
+/// in the root page, or if a compressed snapshot was opened without unpacking all of it.
+fn needs_page_damage_check(opened: &Opened, db: &IntactDb<'_>) -> bool {
     let key_bucket_root = db.key_space.bucket().map(|key_bucket| key_bucket.root());
     let has_own_pages_for_keys = matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
     let is_fully_unpacked = opened.still_compressed_db().is_none();

@@ -1,14 +1,16 @@
-//! What the recovered data is known to have so far. Each part that it contains is evidence for the
-//! next.
+//! Tracks which dbs and WAL entries the recovered data is known to have so far. Each of them is
+//! evidence for the parts that are checked later.
 
 use std::collections::BTreeSet;
 
 use super::{
     intact_db::{DbPosition, IntactDb},
     leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
-    leaves::find_values_on_live_or_freed_pages,
+    leaves::find_values_on_any_page,
     line::LedgerLine,
-    log_entries::{WalEntries, are_consecutive, entries_after, entries_up_to, entry_at},
+    log_entries::{
+        BEFORE_FIRST_INDEX, WalEntries, are_consecutive, entries_after, entries_up_to, entry_at,
+    },
     parts::DbAndWal,
     reason::WalEvidence,
     wal_match::{WalMatch, match_wal_with_db},
@@ -27,9 +29,9 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// How far the recovered data has the entries of a log.
+/// The entries of a WAL that the recovered data has: all from the beginning up to `last_index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WalPrefixInRecoveredData {
+pub struct RecoveredPrefix {
     /// The raft index of the last recovered entry.
     pub last_index: u64,
     /// Whether the recovered data numbers its entries as that log does: no restore or forced start
@@ -38,23 +40,24 @@ pub struct WalPrefixInRecoveredData {
     pub evidence: WalEvidence,
 }
 
-impl WalPrefixInRecoveredData {
+impl RecoveredPrefix {
     pub fn in_same_raft_log(last_index: u64, evidence: WalEvidence) -> Self {
         Self { last_index, is_same_raft_log: true, evidence }
     }
 
+    /// Whether the prefix rests on the assumption that its db precedes the restored backup.
     pub fn is_only_assumed(&self) -> bool {
         self.evidence == WalEvidence::AppliedToDbBeforeRestoredBackup
     }
 }
 
 /// The WAL of an input, of which the recovered data is known to have entries.
-struct WalInRecoveredData<'p, 'a> {
+struct RecoveredWal<'p, 'a> {
     wal: &'p WalEntries<'a>,
-    recovered_prefix: WalPrefixInRecoveredData,
+    recovered_prefix: RecoveredPrefix,
 }
 
-impl<'p, 'a> WalInRecoveredData<'p, 'a> {
+impl<'p, 'a> RecoveredWal<'p, 'a> {
     fn recovered_entries(&self) -> &'p [EntryRef<'a>] {
         self.wal.up_to(self.recovered_prefix.last_index)
     }
@@ -70,16 +73,16 @@ pub struct LaterEntries<'a> {
 /// The recovered data, and all that the inputs have shown about it so far.
 pub struct RecoveryEvidence<'p, 'a> {
     pub recovered_db: &'p IntactDb<'a>,
-    /// Whether the recovered data comes from logs alone.
+    /// Whether the recovered data comes from WAL entries alone, without any db file.
     pub is_rebuilt_from_wal: bool,
     pub inputs: &'p [DbAndWal<'a>],
     /// For each input, how far the recovered data has its log.
-    proven_prefix_by_input: Vec<Option<WalPrefixInRecoveredData>>,
+    prefix_by_input: Vec<Option<RecoveredPrefix>>,
     /// The inputs whose dbs the recovered data contains, the newest first.
-    pub inputs_with_db_in_recovered_data: Vec<&'p DbAndWal<'a>>,
-    /// Those of them that are only assumed to precede the restored backup.
-    pub inputs_with_unproven_db: BTreeSet<InputIndex>,
-    /// The reports of the repeated recovery that gave the base of the recovered data, if any.
+    pub contained_inputs: Vec<&'p DbAndWal<'a>>,
+    /// The inputs whose dbs are only assumed to precede the restored backup.
+    pub assumed_inputs: BTreeSet<InputIndex>,
+    /// The reports of an earlier recovery, if the base was rebuilt by repeating that recovery.
     pub reports_of_earlier_recovery: &'p [LedgerLine],
     pub progress: &'p dyn Progress,
 }
@@ -93,37 +96,35 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         inputs: &'p [DbAndWal<'a>],
         progress: &'p dyn Progress,
     ) -> Self {
-        let proven_prefix_by_input = vec![None; inputs.len()];
+        let prefix_by_input = vec![None; inputs.len()];
         Self {
             recovered_db,
             is_rebuilt_from_wal,
             inputs,
-            proven_prefix_by_input,
-            inputs_with_db_in_recovered_data: Vec::new(),
-            inputs_with_unproven_db: BTreeSet::new(),
+            prefix_by_input,
+            contained_inputs: Vec::new(),
+            assumed_inputs: BTreeSet::new(),
             reports_of_earlier_recovery: &[],
             progress,
         }
     }
 
-    pub fn recovered_wal_prefix_of(
-        &self,
-        input_index: InputIndex,
-    ) -> Option<WalPrefixInRecoveredData> {
-        self.proven_prefix_by_input.for_input(input_index).copied().flatten()
+    /// How far the recovered data is known to have the WAL of an input.
+    pub fn recovered_prefix_of(&self, input_index: InputIndex) -> Option<RecoveredPrefix> {
+        self.prefix_by_input.for_input(input_index).copied().flatten()
     }
 
     /// Records that the recovered data has the WAL of the input at `input_index`, as far as
     /// `recovered_prefix` says. Other WALs that have the same entries are then contained too, so
     /// this goes on until nothing new follows.
-    pub fn record_recovered_wal_prefix(
+    pub fn record_recovered_prefix(
         &mut self,
         input_index: InputIndex,
-        recovered_prefix: WalPrefixInRecoveredData,
+        recovered_prefix: RecoveredPrefix,
     ) {
         let mut pending = vec![(input_index, recovered_prefix)];
         while let Some((input_index, recovered_prefix)) = pending.pop() {
-            let Some(recorded) = self.proven_prefix_by_input.for_input_mut(input_index) else {
+            let Some(recorded) = self.prefix_by_input.for_input_mut(input_index) else {
                 continue;
             };
             if recorded.is_some_and(|recorded| recorded.last_index >= recovered_prefix.last_index) {
@@ -133,7 +134,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
             for input in self.inputs {
                 if let Some(wal) = &input.wal
-                    && let Some(shared_prefix) = self.recovered_prefix_by_shared_entries(wal)
+                    && let Some(shared_prefix) = self.prefix_by_shared_entries(wal)
                 {
                     pending.push((input.input_index, shared_prefix));
                 }
@@ -141,21 +142,17 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         }
     }
 
-    fn wals_in_recovered_data(&self) -> impl Iterator<Item = WalInRecoveredData<'p, 'a>> {
-        self.inputs.iter().zip(&self.proven_prefix_by_input).filter_map(
-            |(input, recovered_prefix)| {
-                Some(WalInRecoveredData {
-                    wal: input.wal.as_ref()?,
-                    recovered_prefix: (*recovered_prefix)?,
-                })
-            },
-        )
+    /// The WALs of which the recovered data has a prefix, even if a restore came after it.
+    fn recovered_wals(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
+        self.inputs.iter().zip(&self.prefix_by_input).filter_map(|(input, recovered_prefix)| {
+            Some(RecoveredWal { wal: input.wal.as_ref()?, recovered_prefix: (*recovered_prefix)? })
+        })
     }
 
     /// The WALs that are copies of the recovered data's own raft log, with no restore or forced
     /// start in between, and up to which entry the recovered data has each.
-    fn copies_of_recovered_log(&self) -> impl Iterator<Item = WalInRecoveredData<'p, 'a>> {
-        self.wals_in_recovered_data()
+    fn copies_of_recovered_log(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
+        self.recovered_wals()
             .filter(|recovered_wal| recovered_wal.recovered_prefix.is_same_raft_log)
     }
 
@@ -179,7 +176,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
     /// Whether the recovered data's raft log began with a restore, and no client wrote anything
     /// between that restore and the entry `raft_index`.
-    pub fn is_before_first_write_since_restore(&self, raft_index: u64) -> bool {
+    pub fn is_freshly_restored_at(&self, raft_index: u64) -> bool {
         let Some(restore_index) = self.restore_index() else { return false };
         if restore_index > raft_index {
             return false;
@@ -206,9 +203,9 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         }
 
         // The db may have applied entries that a forced start then discarded.
-        let mut discarded_entries = self.wals_in_recovered_data().flat_map(|recovered_wal| {
-            recovered_wal.wal.discarded_by_force_new_cluster.iter().flatten()
-        });
+        let mut discarded_entries = self
+            .recovered_wals()
+            .flat_map(|recovered_wal| recovered_wal.wal.discarded_runs.iter().flatten());
         let has_forced_new_cluster = discarded_entries.any(|entry| entry.index > raft_index)
             || entries.iter().any(EntryRef::is_forced_removal);
         let has_no_gap =
@@ -218,11 +215,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
     /// If `wal` has entries in common with a WAL that the recovered data is known to have, returns
     /// up to which raft index the recovered data therefore has `wal` too.
-    pub fn recovered_prefix_by_shared_entries(
-        &self,
-        wal: &WalEntries<'_>,
-    ) -> Option<WalPrefixInRecoveredData> {
-        let prefix_shared_with = |recovered_wal: WalInRecoveredData<'_, '_>| {
+    pub fn prefix_by_shared_entries(&self, wal: &WalEntries<'_>) -> Option<RecoveredPrefix> {
+        let prefix_shared_with = |recovered_wal: RecoveredWal<'_, '_>| {
             let last_index = wal.last_shared_index(recovered_wal.recovered_entries())?;
             let known_prefix = recovered_wal.recovered_prefix;
             let evidence = if known_prefix.is_only_assumed() {
@@ -230,32 +224,27 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             } else {
                 WalEvidence::SameEntries
             };
-            Some(WalPrefixInRecoveredData { last_index, evidence, ..known_prefix })
+            Some(RecoveredPrefix { last_index, evidence, ..known_prefix })
         };
-        self.wals_in_recovered_data().filter_map(prefix_shared_with).max_by_key(|prefix| {
+        self.recovered_wals().filter_map(prefix_shared_with).max_by_key(|prefix| {
             (prefix.last_index, prefix.is_same_raft_log, !prefix.is_only_assumed())
         })
     }
 
-    /// Entries from before a restore or a forced start do not count, even if they are recovered.
-    pub fn shares_entries_with_recovered_log(&self, wal: &WalEntries<'_>) -> bool {
-        self.recovered_prefix_by_shared_entries(wal)
+    /// Whether `wal` has entries of the recovered data's own raft log. Entries from before a
+    /// restore or a forced start do not count, even if the recovered data has their writes.
+    pub fn shares_recovered_entries(&self, wal: &WalEntries<'_>) -> bool {
+        self.prefix_by_shared_entries(wal)
             .is_some_and(|shared_entries| shared_entries.is_same_raft_log)
     }
 
-    pub fn first_conflicting_recovered_entry(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
-        let index_before_first_entry = 0;
-        self.first_conflicting_recovered_entry_after(wal, index_before_first_entry)
+    /// The first entry of the recovered log for whose index `wal` has another term or other data.
+    pub fn first_conflict(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
+        self.first_conflict_after(wal, BEFORE_FIRST_INDEX)
     }
 
-    /// Finds where `wal` diverges from the recovered data's raft log after the raft `index`.
-    /// Returns the recovered data's first entry for whose index `wal` has another term or other
-    /// data, or `None` if they agree wherever both have entries.
-    pub fn first_conflicting_recovered_entry_after(
-        &self,
-        wal: &WalEntries<'_>,
-        index: u64,
-    ) -> Option<EntryRef<'a>> {
+    /// Like [`Self::first_conflict`], but only compares the entries after the raft `index`.
+    pub fn first_conflict_after(&self, wal: &WalEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
         self.recovered_log_slices()
             .filter_map(|slice| wal.first_conflict_with(slice, index))
             .min_by_key(|entry| entry.index)
@@ -273,7 +262,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Counts the recovered data's voters whose WAL is among the inputs, is a copy of the recovered
     /// data's raft log, and has not lost its last entry. Callers use it to tell whether a quorum
     /// could have acknowledged a write that none of these WALs has.
-    fn count_voters_with_complete_wal(&self) -> usize {
+    fn count_complete_voter_wals(&self) -> usize {
         let wals = self.copies_of_recovered_log().map(|copy| copy.wal);
         let complete_wals = wals.filter(|wal| wal.has_entry(wal.last_index_including_unreadable));
         let owners = set_of(complete_wals.filter_map(|wal| wal.owner));
@@ -283,23 +272,23 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether no election can replace the recovered data's entry at the raft `index`. That is so
     /// if a WAL or a db shows that it is committed, or if the inputs have whole WALs of at least
     /// half of the voters, because every majority then includes one of them.
-    pub fn is_recovered_entry_safe_from_elections(&self, index: u64) -> bool {
+    pub fn is_safe_from_elections(&self, index: u64) -> bool {
         let is_committed_in_wal = self
             .copies_of_recovered_log()
             .any(|copy| copy.wal.commit_index.min(copy.recovered_prefix.last_index) >= index);
-        let is_committed_in_db = self.commit_index_of_newest_recovered_input() >= Some(index);
+        let is_committed_in_db = self.newest_db_commit_index() >= Some(index);
 
-        let voters_to_overlap_every_quorum = self.recovered_db.voters.len().div_ceil(2);
-        let has_wal_from_every_quorum =
-            self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum;
+        let half_of_voters = self.recovered_db.voters.len().div_ceil(2);
+        let has_wal_from_every_quorum = self.count_complete_voter_wals() >= half_of_voters;
 
         is_committed_in_wal || is_committed_in_db || has_wal_from_every_quorum
     }
 
-    /// All that a db has applied is committed, unless a WAL replay went beyond the commit index.
-    fn commit_index_of_newest_recovered_input(&self) -> Option<u64> {
-        let newest_input = self.inputs_with_db_in_recovered_data.first()?;
-        match newest_input.position_before_uncommitted_entries {
+    /// The index up to which the newest contained db shows the log to be committed. All that a db
+    /// has applied is committed, unless a WAL replay went beyond the commit index.
+    fn newest_db_commit_index(&self) -> Option<u64> {
+        let newest_input = self.contained_inputs.first()?;
+        match newest_input.committed_position {
             Some(position) => Some(position.applied_index),
             None => newest_input.db.as_ref().map(|db| db.applied_index),
         }
@@ -308,8 +297,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether the inputs have the WALs of at least half of the recovered data's voters up to their
     /// last entries. Every quorum includes one of those voters, so each acknowledged write has
     /// reached one of these WALs.
-    pub fn has_complete_wals_of_half_the_voters(&self) -> bool {
-        2 * self.count_voters_with_complete_wal() >= self.recovered_db.voters.len().max(1)
+    pub fn wals_cover_every_quorum(&self) -> bool {
+        2 * self.count_complete_voter_wals() >= self.recovered_db.voters.len().max(1)
     }
 
     /// Whether the recovered data's cluster left its earlier membership, `former_voters`, by
@@ -318,16 +307,12 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// A forced start of a new cluster removes all voters but one at once, and that one may have
     /// lagged. It is ruled out if the recovered data's log shows none, and either every old voter
     /// was removed, or one of them was removed by an ordinary request.
-    pub fn were_voters_removed_without_force_new_cluster(
-        &self,
-        former_voters: &BTreeSet<MemberId>,
-    ) -> bool {
+    pub fn were_voters_removed_normally(&self, former_voters: &BTreeSet<MemberId>) -> bool {
         if self.force_new_cluster_index().is_some() {
             return false;
         }
-        let is_no_voter_left_to_have_forced_new_cluster =
-            former_voters.is_subset(&self.recovered_db.removed_members);
-        if is_no_voter_left_to_have_forced_new_cluster {
+        let were_all_voters_removed = former_voters.is_subset(&self.recovered_db.removed_members);
+        if were_all_voters_removed {
             return true;
         }
 
@@ -339,18 +324,18 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether the recovered data's own raft log made the revisions that `db` has at `position`. It
     /// compares the writes before that point with the db's last revisions, and is unknown if no
     /// input has those entries.
-    pub fn match_db_with_recovered_log(
+    pub fn match_with_recovered_log(
         &self,
         db: &IntactDb<'_>,
         position: DbPosition,
     ) -> Result<WalMatch, Error> {
-        let longest_slice_up_to_position = self
+        let longest_slice = self
             .recovered_log_slices()
             .filter(|slice| entry_at(slice, position.applied_index).is_some())
             .map(|slice| entries_up_to(slice, position.applied_index))
             .max_by_key(|slice| slice.len());
 
-        match longest_slice_up_to_position {
+        match longest_slice {
             Some(entries) => match_wal_with_db(db, position.revision, entries),
             None => Ok(WalMatch::Unknown),
         }
@@ -388,7 +373,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Whether a WAL entry that the recovered data has applied puts exactly the key, value and
     /// lease of `kv`. A WAL has checksums and a db has none, so this shows that the value is
     /// undamaged.
-    pub fn is_put_in_recovered_entries(&self, kv: &KeyValueRef<'_>) -> bool {
+    pub fn has_recovered_put(&self, kv: &KeyValueRef<'_>) -> bool {
         let is_matching_put = |write: KeyWrite<'_>| match write {
             KeyWrite::Put(put) => {
                 put.key == kv.key && put.value == kv.value && put.lease == kv.lease
@@ -398,18 +383,17 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
         // Searching the bytes is much faster than decoding each entry.
         let key_finder = memchr::memmem::Finder::new(kv.key);
-        let entries = self
-            .wals_in_recovered_data()
-            .flat_map(|recovered_wal| recovered_wal.recovered_entries());
+        let entries =
+            self.recovered_wals().flat_map(|recovered_wal| recovered_wal.recovered_entries());
         let entries_with_key = entries.filter(|entry| key_finder.find(entry.data).is_some());
         entries_with_key
             .filter_map(EntryRef::request)
             .any(|request| request.writes().any(is_matching_put))
     }
 
-    /// Whether at least two members have the recovered copy of a record, and fewer have the
-    /// conflicting one. The readable pages of a damaged db count too. A backup has no vote.
-    pub fn recovered_value_wins_member_vote_against(
+    /// Whether at least two members have the recovered value of a record, and fewer have
+    /// `other_db_value`. The readable pages of a damaged db count too. A backup has no vote.
+    pub fn recovered_value_wins_vote(
         &self,
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,
@@ -434,7 +418,8 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
             && members_with_recovered_value.len() > members_with_other_value.len())
     }
 
-    /// An element is `None` if the input shows that the record does not exist.
+    /// The values that `input` has for a record, in its intact db and on the pages of its damaged
+    /// db. An element is `None` if the input shows that the record does not exist.
     fn values_of_record_in<'i>(
         &self,
         input: &'i DbAndWal<'_>,
@@ -453,8 +438,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
         if let Some(db_file) = input.damaged_db
             && record_id.bucket == bucket::KEY
         {
-            let copies =
-                find_values_on_live_or_freed_pages(db_file, &record_id.key, self.progress)?;
+            let copies = find_values_on_any_page(db_file, &record_id.key, self.progress)?;
             values.extend(copies.into_iter().map(Some));
         }
         Ok(values)
@@ -462,7 +446,7 @@ impl<'p, 'a> RecoveryEvidence<'p, 'a> {
 
     /// Whether more intact dbs have the recovered copy of a record than the conflicting one. That
     /// proves little, because they may all have inherited it from one member.
-    pub fn recovered_value_is_in_more_dbs_than(
+    pub fn recovered_value_has_more_dbs(
         &self,
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,

@@ -10,7 +10,7 @@ use super::{
     member_lines::DbAndReplayChecks,
     nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError},
-    proof::WalPrefixInRecoveredData,
+    proof::RecoveredPrefix,
     reason::{LossCheckOutcome, WalEvidence},
 };
 use crate::{
@@ -32,13 +32,13 @@ impl UnusedFileChecker<'_> {
         &self,
         ledger: &mut DataLossLedger,
         file: &Entry,
-        is_lack_of_records_suspicious: bool,
+        should_have_records: bool,
     ) -> Result<(), LedgerError> {
         let path = &file.path;
         let access = self.options.access;
         // An input that was rebuilt in memory has no files beside it.
         let open_result = self
-            .input_being_checked
+            .enclosing_input
             .open_member_file(path, access)
             .or_else(|_| self.options.unpacking.source(path, access));
         let content = match open_result {
@@ -55,15 +55,14 @@ impl UnusedFileChecker<'_> {
             self.report_wal_segment(ledger, path, content.bytes())?;
         } else {
             let page_scan = DamagedDbScan::read(self.evidence, content.bytes())?;
-            let are_its_wal_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
-                && self.is_leftover_copy_of_member_db(file);
+            let is_covered_by_wal = self.is_whole_wal_recovered && self.is_leftover_db_copy(file);
 
             // A truncated backup may have lost all its later records, and still have the root page
             // that names its last compaction.
             let only_compaction_shows_newer_backup = |compact_revision: i64| {
                 file.kind == EntryKind::Backup
                     && compact_revision > self.evidence.recovered_db.revision
-                    && !page_scan.has_records_newer_than_recovered_db()
+                    && !page_scan.has_later_records()
             };
             if let Some(compact_revision) = page_scan.compact_revision
                 && only_compaction_shows_newer_backup(compact_revision)
@@ -76,12 +75,12 @@ impl UnusedFileChecker<'_> {
                     LossCheckOutcome::DamagedAndCompactedLater,
                 );
             } else if let Some(highest_revision) = page_scan.highest_revision {
-                let report = page_scan
-                    .check_for_unrecovered_writes(self.evidence, are_its_wal_entries_recovered)?;
+                let report =
+                    page_scan.check_for_unrecovered_writes(self.evidence, is_covered_by_wal)?;
                 ledger.raise_highest_revision(highest_revision);
                 ledger.is_highest_served_revision_unknown |= report.is_possible_loss();
                 ledger.add_report(path, LedgerPart::File, report);
-            } else if is_lack_of_records_suspicious && !are_its_wal_entries_recovered {
+            } else if should_have_records && !is_covered_by_wal {
                 ledger.is_highest_served_revision_unknown = true;
                 ledger.add_report_with_reason(
                     path,
@@ -106,18 +105,17 @@ impl UnusedFileChecker<'_> {
         Ok(())
     }
 
-    /// Whether the extra file `entry` in the data dir `input_being_checked` can only be a copy of
+    /// Whether the extra file `entry` in the data dir `enclosing_input` can only be a copy of
     /// that member's db, and so has no writes of its own.
     ///
     /// etcd leaves temporary copies beside the db, the repair instructions that this tool prints
     /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an unfinished
     /// file.
-    fn is_leftover_copy_of_member_db(&self, entry: &Entry) -> bool {
-        let Some(files) = self.input_being_checked.member_files() else { return false };
+    fn is_leftover_db_copy(&self, entry: &Entry) -> bool {
+        let Some(files) = self.enclosing_input.member_files() else { return false };
         let path = &entry.path;
-        let is_db_moved_aside_for_repair = path.ends_with("snap/db.aside");
-        let has_name_of_copy =
-            is_named_like_etcd_temporary_db(path) || is_db_moved_aside_for_repair;
+        let is_moved_aside = path.ends_with("snap/db.aside");
+        let has_name_of_copy = is_named_like_etcd_temporary_db(path) || is_moved_aside;
         let is_interrupted_snapshot_save = entry.kind == EntryKind::UnfinishedBackup;
         is_interrupted_snapshot_save || (has_name_of_copy && path.parent() == files.db.parent())
     }
@@ -133,18 +131,15 @@ impl UnusedFileChecker<'_> {
     ) -> Result<(), LedgerError> {
         let placeholder_name = SegmentName { sequence: 0, index: 0 };
         let segment = Log::read(&[Segment { name: placeholder_name, bytes }]);
-        let prefix_kept_by_etcd_wal_repair =
-            self.recovered_prefix_of_broken_segment_copy(path, &segment);
+        let repaired_prefix = self.prefix_of_broken_segment(path, &segment);
 
         let segment_read_past_damage = segment.rejoined();
         // One segment does not show the members, so assume that there were several.
         let is_only_voter = false;
         let wal = WalEntries::from_wal(&segment_read_past_damage, is_only_voter);
-        let mut recovered_wal_prefix = self.evidence.recovered_prefix_by_shared_entries(&wal);
-        if recovered_wal_prefix.is_none()
-            && self.evidence.first_conflicting_recovered_entry(&wal).is_none()
-        {
-            recovered_wal_prefix = prefix_kept_by_etcd_wal_repair;
+        let mut recovered_wal_prefix = self.evidence.prefix_by_shared_entries(&wal);
+        if recovered_wal_prefix.is_none() && self.evidence.first_conflict(&wal).is_none() {
+            recovered_wal_prefix = repaired_prefix;
         }
 
         let input = DbAndWal { path: path.to_owned(), wal: Some(wal), ..DbAndWal::default() };
@@ -162,7 +157,7 @@ impl UnusedFileChecker<'_> {
                 recovered_db.bolt_db,
                 recovered_db.applied_index,
                 &segment_read_past_damage,
-            )? || self.evidence.has_skipped_a_write_in(wal)?;
+            )? || self.evidence.has_skipped_write(wal)?;
             if lacks_earlier_write {
                 ledger.replace_reports_from(
                     first_report_index,
@@ -177,19 +172,15 @@ impl UnusedFileChecker<'_> {
 
     /// Recognises a harmless `*.broken` WAL segment, and returns up to which entry the recovered
     /// data has it. `segment` is the content of the file at `path`, which was found in the data dir
-    /// `input_being_checked`. `None` means that nothing is proven.
+    /// `enclosing_input`. `None` means that nothing is proven.
     ///
     /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original
     /// there, and goes on. It purges the original later, but never the copy. So if this member made
     /// the copy, and the recovered data has all writes of this member, then it has the readable
     /// entries of the copy too.
-    fn recovered_prefix_of_broken_segment_copy(
-        &self,
-        path: &Path,
-        segment: &Log<'_>,
-    ) -> Option<WalPrefixInRecoveredData> {
-        let member_files = self.input_being_checked.member_files()?;
-        let member_wal = self.input_being_checked.wal()?;
+    fn prefix_of_broken_segment(&self, path: &Path, segment: &Log<'_>) -> Option<RecoveredPrefix> {
+        let member_files = self.enclosing_input.member_files()?;
+        let member_wal = self.enclosing_input.wal()?;
         let original_name =
             SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
         let last_entry = segment.entries.last()?.entry;
@@ -203,15 +194,12 @@ impl UnusedFileChecker<'_> {
             && last_entry.index < oldest_segment.index
             && Some(last_entry.term) <= member_wal.term;
 
-        let are_entries_recovered = self.is_whole_wal_of_enclosing_input_recovered
+        let are_entries_recovered = self.is_whole_wal_recovered
             && is_from_this_member
             && has_torn_or_damaged_end
             && has_member_run_past_segment;
         are_entries_recovered.then(|| {
-            WalPrefixInRecoveredData::in_same_raft_log(
-                last_entry.index,
-                WalEvidence::SegmentRepaired,
-            )
+            RecoveredPrefix::in_same_raft_log(last_entry.index, WalEvidence::SegmentRepaired)
         })
     }
 }

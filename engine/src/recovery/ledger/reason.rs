@@ -1,30 +1,30 @@
-//! Why a part of an input has its status. The status follows from the reason, and `sentences` has
-//! the words for each.
+//! The reasons that a report can give. The status of a report follows from its reason, and
+//! `sentences` has the message for each reason.
 
 use serde::Serialize;
 
 use super::folder::SkipCause;
 
-/// Whether a state has the writes of one part of an input.
+/// Says whether the recovered data has the writes of one db, WAL or other file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum LedgerStatus {
-    /// Evidence shows that it has them all.
+    /// Evidence shows that the recovered data has all writes of the file.
     Contained,
-    /// The part is a file without records or entries.
+    /// The file has no records or WAL entries.
     Companion,
-    /// The caller asked for a moment or an entry without them.
+    /// The caller asked for other data, such as another backup or point in time.
     AsAsked,
-    /// It lacks only entries that the leader of a later term overruled.
+    /// The recovered data lacks only entries that the leader of a later term has replaced.
     Overruled,
-    /// Nothing shows whether it has them.
+    /// Nothing shows whether the recovered data has the writes of the file.
     #[default]
     Unknown,
-    /// It lacks some of them.
+    /// The recovered data lacks some writes of the file.
     LeftOut,
-    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup
-    /// in a folder.
+    /// The file was not compared, for a reason that raises no doubt: for example, it is an earlier
+    /// backup in a folder.
     Skipped,
 }
 
@@ -52,7 +52,8 @@ pub enum WalEvidence {
     AppliedToDbBeforeRestoredBackup,
 }
 
-/// Why a part has its status. In the names, "it" is the part.
+/// Why a part has its status. In the comments, "it" is the part. `explanation_of` in `sentences`
+/// describes each variant in full.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LossCheckOutcome {
     // Any part.
@@ -63,14 +64,15 @@ pub enum LossCheckOutcome {
         error: String,
     },
     DivergedTimeline,
-    /// A restore has left its history, and the cluster has been backed up since.
+    /// It is from before a restore, and the cluster has been backed up since.
     SupersededByDeliberateRestore,
     /// The members have diverged, which explains the inner reason.
     CausedByDivergedMembers(Box<LossCheckOutcome>),
-    /// It is open for the inner reason, but an earlier recovery has gone on without it.
+    /// It is a possible loss for the inner reason, but an earlier recovery has gone on without it.
     DroppedByEarlierRecovery(Box<LossCheckOutcome>),
 
     // An intact db.
+    /// The recovery started from this db.
     BaseOfRecoveredData,
     ProducedByRecoveredEntries,
     RecoveredViaLaterDb {
@@ -83,8 +85,9 @@ pub enum LossCheckOutcome {
     SourceOfRestore,
     /// It differs only in records that a log or most other copies show to be damaged.
     DiffersOnlyByDamage,
+    /// The recovered data was restored from a later backup, which is assumed to contain it.
     BeforeRestoredBackup,
-    /// The same for a data dir, for which that assumption is not safe.
+    /// Like `BeforeRestoredBackup`, but for a data dir, for which that assumption is not safe.
     MayBeDiscardedByEarlierRestore,
     NewerThanRecoveredData,
     AfterRestoredRevision {
@@ -147,7 +150,7 @@ pub enum LossCheckOutcome {
     LaterButNotApplied {
         cause: String,
     },
-    /// The same for a part whose revisions are unknown.
+    /// It was not applied either, but is not known to have later revisions.
     NotApplied {
         cause: String,
     },
@@ -180,8 +183,8 @@ pub enum LossCheckOutcome {
     EarlierBackup {
         is_sampled: bool,
     },
-    /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision
-    /// than the recovered data.
+    /// It has a lower revision than the recovered data, and the comparison was inconclusive for the
+    /// inner reason.
     AssumedOlderByRevision(Box<LossCheckOutcome>),
     LaterBackupsHaveDiverged,
     DivergedBackupOfUnknownAge,
@@ -299,7 +302,7 @@ impl LossCheckOutcome {
     /// Whether this reason says that an input and the recovered data disagree about data that
     /// should be equal, so that the recovered data itself may be damaged.
     pub fn suggests_damage_in_recovered_data(&self) -> bool {
-        self.wal_replay_contradicts_recovered_data()
+        self.is_simulation_mismatch()
             || matches!(
                 self,
                 Self::RecordDiffers { .. }
@@ -312,7 +315,7 @@ impl LossCheckOutcome {
     /// the keys or the revision of the recovered data. The recovered data itself may then have lost
     /// writes. Agreement with a newer db does not clear that doubt, because that db may have lost
     /// the same writes.
-    pub fn wal_replay_contradicts_recovered_data(&self) -> bool {
+    pub fn is_simulation_mismatch(&self) -> bool {
         matches!(
             self,
             Self::EntriesGiveOtherKeys | Self::EntriesGiveOtherRevision { .. } | Self::KeysVanished
@@ -321,7 +324,7 @@ impl LossCheckOutcome {
 
     /// Whether this reason only says that too little of a file can be read to compare it with the
     /// recovered data.
-    pub fn is_lack_of_readable_data(&self) -> bool {
+    pub fn is_unreadable(&self) -> bool {
         matches!(
             self,
             Self::Unreadable { .. }
@@ -332,8 +335,9 @@ impl LossCheckOutcome {
         )
     }
 
-    /// An earlier restore may still have discarded the last writes of such a db or WAL.
-    pub fn is_assumed_to_precede_restored_backup(&self) -> bool {
+    /// Whether a db or WAL is only assumed to precede the backup from which the recovered data was
+    /// restored. An earlier restore may still have discarded its last writes.
+    pub fn is_assumed_before_backup(&self) -> bool {
         matches!(
             self,
             Self::BeforeRestoredBackup
@@ -350,9 +354,7 @@ impl LossCheckOutcome {
             | Self::UnusableButWalsComplete
             | Self::Skipped(SkipCause::FileOfOtherProgram | SkipCause::LinkToListedFile) => true,
             // An inconclusive comparison is normal for an old backup, unless it is damaged.
-            Self::AssumedOlderByRevision(why_inconclusive) => {
-                why_inconclusive.is_lack_of_readable_data()
-            }
+            Self::AssumedOlderByRevision(why_inconclusive) => why_inconclusive.is_unreadable(),
             _ => false,
         }
     }

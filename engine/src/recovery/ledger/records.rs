@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    intact_db::{
-        EMPTY_DB_REVISION, IntactDb, is_key_of_revision_bump_marker, is_revision_bump_marker,
-        revision_of,
-    },
+    intact_db::{EMPTY_DB_REVISION, IntactDb, is_bump_marker, is_bump_marker_key, revision_of},
     leases_and_auth::RecordId,
     line::MAX_LISTED,
 };
@@ -19,29 +16,32 @@ use crate::{
     keyspace::mvcc::{Error, KeyIndex, Record},
 };
 
-/// People choose a multiple of this as a large bump, and no accident gives one.
-pub const TYPICAL_REVISION_BUMP_UNIT: i64 = 1_000_000;
+/// People choose a multiple of this as a large revision bump, and no accident gives one.
+pub const ROUND_BUMP_UNIT: i64 = 1_000_000;
+
+/// The key of the record that marks the revision bump of a restore.
+const BUMP_MARKER_KEY: &[u8] = b"";
 
 /// What two key spaces share, and where they contradict each other.
 #[derive(Default)]
 pub struct RecordComparison<'a> {
     pub equal_records: u64,
-    /// Number of other keys with the same `create_revision`.
-    pub keys_with_equal_create_revision: u64,
-    /// The newest revision among both.
+    /// Number of keys that the new db has updated since, with the same `create_revision` in both.
+    pub equal_creations: u64,
+    /// The newest revision among the equal records and the equal creations.
     pub newest_matching_revision: i64,
-    /// The last revision that a bump gave the earlier db.
-    pub old_db_bumped_to_revision: Option<i64>,
-    /// If a bump lies between them, the revision of the restored backup, as far as a round bump
-    /// shows it.
-    pub new_db_restored_from_revision: Option<i64>,
-    /// The revision that this bump gave.
-    pub new_db_bumped_to_revision: Option<i64>,
-    /// The keys that contradict.
+    /// The revision of the old db's last bump marker.
+    pub old_bumped_to: Option<i64>,
+    /// The revision of the restored backup, if a restore with a bump lies between the dbs. It is
+    /// estimated on the assumption that the bump was round.
+    pub new_restored_from: Option<i64>,
+    /// The revision of the bump marker that this restore wrote.
+    pub new_bumped_to: Option<i64>,
+    /// The keys on which the dbs disagree.
     pub differing_keys: BTreeSet<&'a [u8]>,
-    /// The first records that contradict.
+    /// The first few records on which they disagree.
     pub differing_records: BTreeSet<RecordId>,
-    /// The lowest revision that contradicts.
+    /// The lowest revision at which they disagree.
     pub first_differing_revision: Option<i64>,
     /// Whether more differs than the value of a record.
     pub differs_in_more_than_values: bool,
@@ -50,13 +50,13 @@ pub struct RecordComparison<'a> {
 /// Estimates the revision of the backup that a restore has bumped to the revision `bumped`. People
 /// choose round bumps, so it is the first revision from `lowest_possible` on whose distance to
 /// `bumped` is a multiple of a million.
-pub fn backup_revision_assuming_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
-    let revisions_not_from_bump = (bumped - lowest_possible) % TYPICAL_REVISION_BUMP_UNIT;
+pub fn revision_before_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
+    let revisions_not_from_bump = (bumped - lowest_possible) % ROUND_BUMP_UNIT;
     lowest_possible + revisions_not_from_bump
 }
 
-fn looks_like_revision_bump(added_revisions: i64) -> bool {
-    added_revisions % TYPICAL_REVISION_BUMP_UNIT == 0
+fn is_round_bump(added_revisions: i64) -> bool {
+    added_revisions % ROUND_BUMP_UNIT == 0
 }
 
 impl<'a> RecordComparison<'a> {
@@ -75,8 +75,8 @@ impl<'a> RecordComparison<'a> {
         let has_compared_everything =
             comparison.compare_revisions(old_db, old_revision, new_db, progress)?;
 
-        let old_end_including_bump_marker = old_revision.max(old_db.key_space.last_record());
-        let is_old_revision_readable = old_db.compact_revision <= old_end_including_bump_marker;
+        let old_end = old_revision.max(old_db.key_space.last_record());
+        let is_old_revision_readable = old_db.compact_revision <= old_end;
         if !has_compared_everything && is_old_revision_readable {
             let is_old_db_ahead = old_revision > new_db.revision;
             if is_old_db_ahead {
@@ -86,13 +86,13 @@ impl<'a> RecordComparison<'a> {
             }
         }
 
-        comparison.differing_keys.retain(|key| !is_key_of_revision_bump_marker(key));
+        comparison.differing_keys.retain(|key| !is_bump_marker_key(key));
         Ok(comparison)
     }
 
-    fn add_record_of_only_one_db(&mut self, record: &Record<'a>) {
-        let counterpart = None;
-        self.add_difference(record, counterpart);
+    /// Notes a record that only one of the dbs has.
+    fn add_unpaired_record(&mut self, record: &Record<'a>) {
+        self.add_difference(record, None);
     }
 
     /// Notes that one db has `record` where the other db has `counterpart`, or nothing. If only the
@@ -163,15 +163,15 @@ impl<'a> RecordComparison<'a> {
                     (None, Some(_only_in_new)) if may_be_compacted_in_old => {
                         has_compared_everything = false
                     }
-                    _ => self.add_record_of_only_one_db(&Record::decode(&item)?),
+                    _ => self.add_unpaired_record(&Record::decode(&item)?),
                 }
-                if in_old.is_some() && is_revision_bump_marker(&item) {
-                    self.old_db_bumped_to_revision = Some(revision);
+                if in_old.is_some() && is_bump_marker(&item) {
+                    self.old_bumped_to = Some(revision);
                 }
-            } else if in_old.is_none() && is_revision_bump_marker(&item) {
-                self.new_db_restored_from_revision =
-                    Some(backup_revision_assuming_round_bump(previous_revision_in_new, revision));
-                self.new_db_bumped_to_revision = Some(revision);
+            } else if in_old.is_none() && is_bump_marker(&item) {
+                self.new_restored_from =
+                    Some(revision_before_round_bump(previous_revision_in_new, revision));
+                self.new_bumped_to = Some(revision);
                 break;
             }
 
@@ -206,7 +206,7 @@ impl<'a> RecordComparison<'a> {
                 return Ok(());
             }
             let Some(Record { kv: old_kv, .. }) = old_keys.get(new_kv.key)? else {
-                self.add_record_of_only_one_db(new_record);
+                self.add_unpaired_record(new_record);
                 return Ok(());
             };
 
@@ -215,7 +215,7 @@ impl<'a> RecordComparison<'a> {
                 && old_kv.version < new_kv.version;
             if was_updated_later {
                 // Agreement on when a key was created is evidence of a common timeline.
-                self.keys_with_equal_create_revision += 1;
+                self.equal_creations += 1;
                 self.newest_matching_revision =
                     self.newest_matching_revision.max(new_kv.create_revision);
             } else if !old_db.kv_equals(old_kv, new_db, new_kv) {
@@ -229,14 +229,15 @@ impl<'a> RecordComparison<'a> {
         }
         for_each_live_key(&old_keys, |old_record| {
             if new_keys.get(old_record.kv.key)?.is_none() {
-                self.add_record_of_only_one_db(old_record);
+                self.add_unpaired_record(old_record);
             }
             Ok(())
         })
     }
 
-    /// Any later compaction may. The exception is the one that a restore of the old db marks at its
-    /// bump, where it leaves a record with an empty key.
+    /// Whether `new_db` may have compacted the tombstones of keys that were deleted after
+    /// `old_revision`. Any later compaction may have, except the one that a restore of the old db
+    /// sets at its bump marker.
     fn may_compaction_hide_deletions(
         &self,
         old_revision: i64,
@@ -248,15 +249,13 @@ impl<'a> RecordComparison<'a> {
             return Ok(false);
         }
 
-        let may_be_compacted_by_restore_of_old = self.new_db_restored_from_revision
-            == Some(old_revision)
-            && looks_like_revision_bump(new_db.compact_revision - old_revision);
-        if !may_be_compacted_by_restore_of_old {
+        let may_be_bump_compaction = self.new_restored_from == Some(old_revision)
+            && is_round_bump(new_db.compact_revision - old_revision);
+        if !may_be_bump_compaction {
             return Ok(true);
         }
 
-        let key_of_revision_bump_marker = b"";
-        let bump_record = new_keys.get(key_of_revision_bump_marker)?;
+        let bump_record = new_keys.get(BUMP_MARKER_KEY)?;
         let is_compacted_only_by_bump =
             bump_record.is_some_and(|bump| bump.key.revision.main == new_db.compact_revision);
         Ok(!is_compacted_only_by_bump)
@@ -269,6 +268,8 @@ struct RecordPair<'a> {
     in_new: Option<Item<'a>>,
 }
 
+/// Walks the records of both dbs in the order of their revisions, and pairs those with the same
+/// one.
 fn pair_records_by_revision<'a>(
     old_db: &IntactDb<'a>,
     new_db: &IntactDb<'a>,
@@ -321,7 +322,7 @@ pub fn for_each_live_key<'a>(
 ) -> Result<(), Error> {
     let mut result = Ok(());
     key_index.for_each_live(|record| {
-        if result.is_ok() && !is_key_of_revision_bump_marker(record.kv.key) {
+        if result.is_ok() && !is_bump_marker_key(record.kv.key) {
             result = visit(record);
         }
     })?;

@@ -87,17 +87,17 @@ impl DataLossLedger {
         }
 
         let consistent_index = replay.consistent_index;
-        let is_freshly_restored = evidence.is_before_first_write_since_restore(consistent_index);
-        let has_no_earlier_write_to_verify_index = is_freshly_restored
-            || is_index_of_own_db_unverifiable(evidence.recovered_db, opened, wal)?;
-        let db_seems_ahead_of_its_index = has_no_earlier_write_to_verify_index
-            && has_db_applied_entries_beyond_its_index(
+        let is_freshly_restored = evidence.is_freshly_restored_at(consistent_index);
+        let is_index_unverified =
+            is_freshly_restored || is_index_unverifiable(evidence.recovered_db, opened, wal)?;
+        let seems_ahead_of_index = is_index_unverified
+            && is_db_ahead_of_index(
                 evidence.recovered_db,
                 replay.revision_before_replay,
                 wal,
                 consistent_index,
             )?;
-        if !db_seems_ahead_of_its_index {
+        if !seems_ahead_of_index {
             return Ok(());
         }
 
@@ -106,9 +106,8 @@ impl DataLossLedger {
         // shows that the index has gone backwards.
         let db_file = opened.reopen_db_file(options.access)?;
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
-        let db_before_last_bolt_commit =
-            bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
-        let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
+        let previous_db = bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
+        let index_may_have_gone_backwards = previous_db.is_none_or(|previous| {
             let is_from_same_raft_log = previous.applied_index
                 <= wal.last_index_including_unreadable
                 && previous.members == evidence.recovered_db.members;
@@ -129,7 +128,9 @@ impl DataLossLedger {
     }
 }
 
-fn is_index_of_own_db_unverifiable(
+/// Whether a WAL was replayed on the member's own db, and its earlier writes can neither confirm
+/// nor contradict the consistent index at which the replay began.
+fn is_index_unverifiable(
     db: &IntactDb<'_>,
     opened: &Opened,
     wal: &WalEntries<'_>,
@@ -151,7 +152,7 @@ fn is_index_of_own_db_unverifiable(
 
 /// Whether the revisions of `db` up to `revision_before_replay` match the writes of `wal`
 /// up to some entry after `consistent_index`. The db then had applied more than that index says.
-fn has_db_applied_entries_beyond_its_index(
+fn is_db_ahead_of_index(
     db: &IntactDb<'_>,
     revision_before_replay: i64,
     wal: &WalEntries<'_>,

@@ -1,4 +1,4 @@
-//! What the requests in a WAL can change, and which revisions their clients have seen.
+//! Tells what the requests in a WAL can change, and which revisions their clients have seen.
 
 use super::log_entries::WalEntries;
 use crate::formats::pb::{
@@ -10,7 +10,7 @@ use crate::formats::pb::{
 
 pub const NO_LEASE: i64 = 0;
 
-/// Both branches of a transaction count.
+/// Whether `request` has a put or a deletion. Both branches of a transaction count.
 pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some()
 }
@@ -49,6 +49,7 @@ pub struct RevisionCondition<'r> {
     pub key: &'r [u8],
 }
 
+/// The compares of a `mod_revision` or `create_revision` in `request`, also in nested transactions.
 pub fn revision_conditions(
     request: &InternalRaftRequest,
 ) -> impl Iterator<Item = RevisionCondition<'_>> {
@@ -62,13 +63,12 @@ pub fn revision_conditions(
     })
 }
 
-/// A higher number is no revision that a client has seen. A million writes a second take 280 years
-/// to reach it.
+/// No client can have seen a higher revision: a million writes a second take 280 years to reach it.
 pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 
 /// The highest revision that a client has named in `wal`, in a compare or a compaction. It is 0 if
 /// there is none.
-pub fn highest_revision_named_in_requests(wal: &WalEntries<'_>) -> i64 {
+pub fn highest_named_revision(wal: &WalEntries<'_>) -> i64 {
     let mut highest_revision = None;
     for request in wal.entries.iter().filter_map(EntryRef::request) {
         let compared_revisions = revision_conditions(&request).map(|condition| condition.revision);

@@ -2,8 +2,8 @@
 //! recovered data.
 
 use super::{
-    db_pair::MIN_SHARED_RECORDS_OF_SAME_CLUSTER,
-    intact_db::{IntactDb, is_revision_bump_marker, revision_of},
+    db_pair::MIN_SHARED_RECORDS,
+    intact_db::{IntactDb, is_bump_marker, revision_of},
     parts::{DbAndWal, LedgerError},
     proof::RecoveryEvidence,
     records::RecordComparison,
@@ -14,20 +14,17 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether the recovered data's raft log began with a restore, and `old_member` has
     /// nothing of that log, so that it is from before the restore. This finds a restore that has
     /// kept the member ids and the revision.
-    pub fn is_outside_raft_log_begun_by_restore(
-        &self,
-        old_member: &DbAndWal<'_>,
-    ) -> Result<bool, LedgerError> {
+    pub fn predates_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, LedgerError> {
         let Some(old_wal) = &old_member.wal else { return Ok(false) };
-        let has_recovered_entries = || self.recovered_prefix_by_shared_entries(old_wal).is_some();
-        let recovered_log_began_with_restore = self.restore_index().is_some();
-        if !recovered_log_began_with_restore || has_recovered_entries() {
+        let has_recovered_entries = || self.prefix_by_shared_entries(old_wal).is_some();
+        let is_restored = self.restore_index().is_some();
+        if !is_restored || has_recovered_entries() {
             return Ok(false);
         }
 
         // Such a WAL would share entries with the recovered raft log if it were a copy of it.
-        let has_start_of_another_raft_log = old_wal.has_entry(1) || old_wal.restore_index.is_some();
-        if has_start_of_another_raft_log {
+        let has_start_of_log = old_wal.has_entry(1) || old_wal.restore_index.is_some();
+        if has_start_of_log {
             return Ok(true);
         }
 
@@ -40,7 +37,7 @@ impl RecoveryEvidence<'_, '_> {
                 .newest_matching_revision;
         let newest_shared_record = old_db.first_record_at(newest_matching_revision)?;
         let shares_write_after_restore =
-            newest_shared_record.is_some_and(|record| self.is_put_in_recovered_entries(&record.kv));
+            newest_shared_record.is_some_and(|record| self.has_recovered_put(&record.kv));
         Ok(!shares_write_after_restore)
     }
 
@@ -48,33 +45,31 @@ impl RecoveryEvidence<'_, '_> {
     /// from after it. Both must have a common past, and `old_db` must have nothing that the
     /// recovered data's cluster wrote since its last restore.
     pub fn may_db_predate_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
-        let shares_write_after_restore = self.shares_record_written_after_last_restore(old_db)?;
+        let shares_write_after_restore = self.shares_record_after_restore(old_db)?;
         let comparison =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
 
         // A cluster that has started empty creates its first keys at the same revisions again.
-        let differs_only_after_shared_records = comparison
+        let differs_only_at_end = comparison
             .first_differing_revision
             .is_none_or(|revision| revision > comparison.newest_matching_revision);
-        let has_common_past = comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
-            || (comparison.equal_records > 0 && differs_only_after_shared_records);
+        let has_common_past = comparison.equal_records >= MIN_SHARED_RECORDS
+            || (comparison.equal_records > 0 && differs_only_at_end);
 
         Ok(has_common_past && !shares_write_after_restore)
     }
 
-    /// A revision bump shows where the last restore was. Without one, only the very last recovered
-    /// record is sure to be from after it.
-    fn shares_record_written_after_last_restore(
-        &self,
-        old_db: &IntactDb<'_>,
-    ) -> Result<bool, LedgerError> {
+    /// Whether `old_db` has a record that the recovered data's cluster wrote after its last
+    /// restore. The bump marker of that restore shows where it was. Without one, only the very last
+    /// recovered record is sure to be from after it.
+    fn shares_record_after_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let mut is_after_last_restore = false;
         let mut shares_record_after_bump = false;
         let mut shares_current_record = false;
 
         for item in self.recovered_db.raw_records() {
             let item = item?;
-            if is_revision_bump_marker(&item) {
+            if is_bump_marker(&item) {
                 let is_bump_of_earlier_restore =
                     revision_of(&item)? < self.recovered_db.min_revision_at_raft_log_start();
                 is_after_last_restore = !is_bump_of_earlier_restore;
@@ -101,11 +96,8 @@ impl RecoveryEvidence<'_, '_> {
     /// restored backup. If `old_db` continues that backup, it had each of them too. Records from
     /// before the raft log of `old_db` are not compared, because `old_db` may itself come from a
     /// restore.
-    pub fn had_diverged_from_recovered_data_before_last_restore(
-        &self,
-        old_db: &IntactDb<'_>,
-    ) -> Result<bool, LedgerError> {
-        let last_revision_from_restored_backup =
+    pub fn diverged_before_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
+        let last_restored_revision =
             self.recovered_db.min_revision_at_raft_log_start().min(old_db.revision);
         // Building this index reads the whole db, so it waits until a compacted record needs it.
         let mut cached_old_keys = None;
@@ -114,11 +106,11 @@ impl RecoveryEvidence<'_, '_> {
             self.progress.go_on().map_err(mvcc::Error::from)?;
             let item = item?;
             let revision = revision_of(&item)?;
-            if revision > last_revision_from_restored_backup {
+            if revision > last_restored_revision {
                 break;
             }
-            let predates_raft_log_of_old_db = revision <= old_db.min_revision_at_raft_log_start();
-            if is_revision_bump_marker(&item) || predates_raft_log_of_old_db {
+            let predates_old_log = revision <= old_db.min_revision_at_raft_log_start();
+            if is_bump_marker(&item) || predates_old_log {
                 continue;
             }
 

@@ -1,4 +1,4 @@
-//! The words of the ledger. Nothing is decided here, and only `line` uses this file.
+//! The messages of the reports. Nothing is decided here, and only `line` uses this file.
 
 use super::{
     folder::SkipCause,
@@ -297,6 +297,7 @@ impl LedgerLine {
         format!("{text}: {}", self.reason)
     }
 
+    /// Names the entries or the revisions that this report is about, or else the whole part.
     fn describe_location(&self) -> String {
         let path = &self.path;
         if let Some((first, last)) = self.entries {
@@ -318,6 +319,7 @@ impl LedgerLine {
         format!("the {part_name} of {path}")
     }
 
+    /// Lists the keys, leases, users and roles that the missing writes affect.
     fn describe_affected_data(&self) -> Vec<String> {
         let mut affected = Vec::new();
         if let Some(key_count @ 1..) = self.keys_written {

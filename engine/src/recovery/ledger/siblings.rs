@@ -1,4 +1,4 @@
-//! The reports on the other files in a folder of backups.
+//! Checks the files in a folder of backups that were not chosen for the recovery.
 
 use std::cmp::Reverse;
 
@@ -40,13 +40,13 @@ impl UnusedFileChecker<'_> {
     ) -> Result<(), LedgerError> {
         let first_report_index = ledger.reports.len();
         let was_highest_revision_unknown = ledger.is_highest_served_revision_unknown;
-        self.compare_unchosen_file_as_needed(ledger, unchosen_file)?;
+        self.compare_unchosen_file(ledger, unchosen_file)?;
 
-        let is_merely_unreadable = ledger.has_possible_loss_in_reports_since(first_report_index)
+        let is_merely_unreadable = ledger.has_possible_loss_since(first_report_index)
             && ledger
-                .possible_losses_in_reports_since(first_report_index)
-                .all(|report| report.cause.is_lack_of_readable_data());
-        if is_merely_unreadable && self.do_member_wals_make_file_redundant(unchosen_file) {
+                .possible_losses_since(first_report_index)
+                .all(|report| report.cause.is_unreadable());
+        if is_merely_unreadable && self.is_covered_by_member_wals(unchosen_file) {
             let path = &unchosen_file.entry.path;
             ledger.replace_reports_from(
                 first_report_index,
@@ -67,25 +67,23 @@ impl UnusedFileChecker<'_> {
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
             // data beyond the revision before the rollback rules that out.
             let revision_before_drop = from;
-            let may_cluster_have_continued_from_rollback = cause
-                == RevisionDropCause::MemberRollback
+            let may_be_current_state = cause == RevisionDropCause::MemberRollback
                 && self.evidence.recovered_db.revision <= revision_before_drop;
-            if report.is_possible_loss() || may_cluster_have_continued_from_rollback {
+            if report.is_possible_loss() || may_be_current_state {
                 report.set_cause(LossCheckOutcome::RevisionDropsInDirectory { from, to });
             }
         }
         Ok(())
     }
 
-    /// When the user gives a folder of backups, one is chosen for the recovery, and each other file
-    /// is an `unchosen_file`. This reports in `ledger` whether the recovered data has the writes of
-    /// that file.
+    /// Compares as much of `unchosen_file` with the recovered data as is needed, and adds the
+    /// result to `ledger`.
     ///
     /// The reason why it was passed over decides how much of it is compared with the recovered
     /// data: nothing if it is irrelevant (`Skipped`), a sample if it is `Earlier`, and all of it if
     /// the file times give no order or it may be newer. A damaged one (`Unusable`)
     /// is searched unless the recovered data is past the revision that it claims.
-    fn compare_unchosen_file_as_needed(
+    fn compare_unchosen_file(
         &self,
         ledger: &mut DataLossLedger,
         unchosen_file: &UnchosenBackupFile,
@@ -98,15 +96,15 @@ impl UnusedFileChecker<'_> {
             WhyNotChosen::Unusable(facts) if self.is_within_replayed_wal_range(facts) => {
                 Some(LedgerLine::new(LossCheckOutcome::UnusableButSuperseded))
             }
-            WhyNotChosen::Unusable(facts) if self.is_empty_file_of_later_backup(entry, facts) => {
+            WhyNotChosen::Unusable(facts) if self.is_empty_later_backup(entry, facts) => {
                 ledger.raise_highest_revision(facts.revision.unwrap_or_default());
                 Some(LedgerLine::new(LossCheckOutcome::UnusableAndLater))
             }
             WhyNotChosen::Earlier { facts, next: next_backup } => {
-                self.spot_check_backup_older_than_chosen(entry, facts, next_backup)?
+                self.spot_check_earlier_backup(entry, facts, next_backup)?
             }
             WhyNotChosen::LowerRevisionOfUnknownAge(facts) => {
-                self.check_lower_revision_backup_of_unknown_age(entry, facts)?
+                self.check_undated_backup(entry, facts)?
             }
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
@@ -124,9 +122,10 @@ impl UnusedFileChecker<'_> {
         Ok(())
     }
 
-    /// An empty file still shows that the cluster ran on. That is a possible loss if its name gives
-    /// a revision, which the caller has found not to be recovered, or if no WAL covers that time.
-    fn is_empty_file_of_later_backup(&self, file: &Entry, backup: &BackupFacts) -> bool {
+    /// Whether `file` is empty, but still shows that the cluster ran on. That is a possible loss if
+    /// its name gives a revision, which the caller has found not to be recovered, or if no WAL
+    /// covers that time.
+    fn is_empty_later_backup(&self, file: &Entry, backup: &BackupFacts) -> bool {
         let has_revision_in_name = backup.revision.is_some();
         file.kind == EntryKind::Empty
             && (has_revision_in_name || !self.evidence.has_wal_of_recovered_db())
@@ -139,23 +138,22 @@ impl UnusedFileChecker<'_> {
     /// Reading every backup would lengthen the outage, so only a sample of its records is compared
     /// with the recovered data. If the sample differs while that of `next_backup` does not, the
     /// history changed between the two, and the backup is compared in full.
-    fn spot_check_backup_older_than_chosen(
+    fn spot_check_earlier_backup(
         &self,
         file: &Entry,
         backup: &BackupFacts,
         next_backup: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
-        let sample = self.compare_sample_of_recovered_puts(backup)?;
-        let is_newest_backup_of_diverged_timeline = sample == SampleComparison::Different
-            && self.compare_sample_of_recovered_puts(next_backup)? != SampleComparison::Different;
-        if is_newest_backup_of_diverged_timeline {
+        let sample = self.compare_sample(backup)?;
+        let ends_diverged_timeline = sample == SampleComparison::Different
+            && self.compare_sample(next_backup)? != SampleComparison::Different;
+        if ends_diverged_timeline {
             // Treat it as if the cluster's revision had gone backwards between the two backups, and
             // then caught up.
             let checker_assuming_rollback =
                 self.with_revision_drop_cause(RevisionDropCause::Unknown);
             let reason_if_diverged = LossCheckOutcome::LaterBackupsHaveDiverged;
-            return checker_assuming_rollback
-                .worst_report_of_full_comparison(file, reason_if_diverged);
+            return checker_assuming_rollback.compare_in_full(file, reason_if_diverged);
         }
 
         Ok(Some(LedgerLine::new(LossCheckOutcome::EarlierBackup {
@@ -165,10 +163,7 @@ impl UnusedFileChecker<'_> {
 
     /// Whether `backup` has the last few puts that the recovered data has up to that backup's
     /// revision, as a backup of the same history must.
-    fn compare_sample_of_recovered_puts(
-        &self,
-        backup: &BackupFacts,
-    ) -> Result<SampleComparison, LedgerError> {
+    fn compare_sample(&self, backup: &BackupFacts) -> Result<SampleComparison, LedgerError> {
         let puts =
             self.evidence.recovered_db.sample_last_puts(backup.revision.unwrap_or_default())?;
         if puts.is_empty() {
@@ -191,20 +186,20 @@ impl UnusedFileChecker<'_> {
     /// revision, and then this backup is the newest. If its raft index suggests that, it is a
     /// possible loss, unless the recovered data has its very last write. Older common records are
     /// not enough, because they can be from before that restore.
-    fn check_lower_revision_backup_of_unknown_age(
+    fn check_undated_backup(
         &self,
         entry: &Entry,
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
         let reason_if_diverged = LossCheckOutcome::DivergedBackupOfUnknownAge;
-        let report = self.worst_report_of_full_comparison(entry, reason_if_diverged)?;
+        let report = self.compare_in_full(entry, reason_if_diverged)?;
 
         let seems_recovered = report.as_ref().is_some_and(LedgerLine::are_all_writes_recovered);
         let backup_revision = facts.revision.unwrap_or(UNKNOWN_REVISION);
         let has_record_at_backup_revision =
             self.evidence.recovered_db.first_record_at(backup_revision)?.is_some();
         let has_last_write = seems_recovered && has_record_at_backup_revision;
-        if !has_last_write && self.may_follow_restore_unknown_to_recovered_data(facts) {
+        if !has_last_write && self.may_follow_unknown_restore(facts) {
             return Ok(Some(LedgerLine::new(LossCheckOutcome::BackupMayFollowLaterRestore)));
         }
         Ok(report)
@@ -216,7 +211,7 @@ impl UnusedFileChecker<'_> {
     /// A contradiction is a possible loss, with `reason_if_diverged` if it shows another
     /// history. A mere lack of evidence is none, because compaction leaves little of any old
     /// backup.
-    fn worst_report_of_full_comparison(
+    fn compare_in_full(
         &self,
         file: &Entry,
         reason_if_diverged: LossCheckOutcome,
@@ -260,7 +255,7 @@ impl UnusedFileChecker<'_> {
     /// Its revision is too high for its raft index, which shows a restore, while the recovered
     /// data's is not. And the recovered data has neither the old records nor a WAL that could show
     /// whether both have one history.
-    fn may_follow_restore_unknown_to_recovered_data(&self, backup: &BackupFacts) -> bool {
+    fn may_follow_unknown_restore(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let no_earlier_backups = &[];
         let was_backup_cluster_ever_restored = backup.shows_restore_since(no_earlier_backups);
@@ -279,25 +274,23 @@ impl UnusedFileChecker<'_> {
     fn is_within_replayed_wal_range(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.evidence.recovered_db;
         let Some(revision) = backup.revision else { return false };
-        let chosen_backup_revision = self.input_being_checked.known_current_revision();
+        let chosen_backup_revision = self.enclosing_input.known_current_revision();
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.
-        let rules_out_later_lease_or_auth_changes = match backup.index {
+        let rules_out_later_changes = match backup.index {
             Some(index) => index <= recovered_db.applied_index,
             None => revision < recovered_db.revision,
         };
-        let is_not_older_than_chosen_backup = chosen_backup_revision <= Some(revision);
-        is_not_older_than_chosen_backup
-            && revision <= recovered_db.revision
-            && rules_out_later_lease_or_auth_changes
+        let follows_chosen_backup = chosen_backup_revision <= Some(revision);
+        follows_chosen_backup && revision <= recovered_db.revision && rules_out_later_changes
     }
 
     /// Whether `unchosen_file`, an unreadable file in a folder of backups, cannot hold writes that
     /// the recovered data lacks, because the recovered data has the complete WALs of the members.
     /// That does not hold if the file suggests that these WALs are old copies, or if a decryption
     /// key or a permission would open it.
-    fn do_member_wals_make_file_redundant(&self, unchosen_file: &UnchosenBackupFile) -> bool {
+    fn is_covered_by_member_wals(&self, unchosen_file: &UnchosenBackupFile) -> bool {
         let UnchosenBackupFile { entry, why_not_chosen } = unchosen_file;
         let may_have_writes_beyond_wals = match why_not_chosen {
             // A damaged backup with a known revision only gets here if the recovered data has not
@@ -317,7 +310,7 @@ impl UnusedFileChecker<'_> {
             | WhyNotChosen::Earlier { .. } => true,
         };
 
-        self.evidence.has_complete_wals_of_half_the_voters()
+        self.evidence.wals_cover_every_quorum()
             && !may_have_writes_beyond_wals
             && !entry.is_inaccessible_backup()
     }
@@ -325,7 +318,7 @@ impl UnusedFileChecker<'_> {
     /// Whether `backup` was written clearly after the last WAL write of all members that the user
     /// gave. Those WALs may then be outdated copies.
     ///
-    /// `input_being_checked` is the backup that was chosen for the recovery. The WALs continue it,
+    /// `enclosing_input` is the backup that was chosen for the recovery. The WALs continue it,
     /// so it must be older than they are. If it looks later too, copying has reset the file times,
     /// and the result is `false`.
     fn is_later_than_member_wals(&self, backup: &BackupFacts) -> bool {
@@ -337,7 +330,7 @@ impl UnusedFileChecker<'_> {
         let last_wal_write_time =
             data_dirs.filter_map(|data_dir| last_write_time(data_dir, self.options)).max();
 
-        let backup_that_wals_continue = &self.input_being_checked.located().path;
+        let backup_that_wals_continue = &self.enclosing_input.located().path;
         let file_known_to_predate_wals =
             self.options.unpacking.file_metadata(backup_that_wals_continue).ok().flatten();
         let has_copying_reset_file_times = is_clearly_later(
@@ -348,6 +341,7 @@ impl UnusedFileChecker<'_> {
     }
 }
 
+/// Whether `entry` may be a folder, because it is neither a file nor a broken link.
 fn may_be_folder_of_backups(entry: &Entry) -> bool {
     let is_file = entry.bytes.is_some();
     let is_broken_link = entry.missing_link_target().is_some();

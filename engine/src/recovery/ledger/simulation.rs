@@ -31,6 +31,7 @@ use crate::{
 /// The longest time to live that a server grants, in seconds.
 const MAX_LEASE_TTL: i64 = 9_000_000_000;
 
+/// In a range request, this revision means the latest one.
 const READ_LATEST_REVISION: i64 = 0;
 
 /// How the recovered data differs from what the entries give.
@@ -42,11 +43,14 @@ pub struct SimulationResult {
     pub missing_keys: BTreeSet<Vec<u8>>,
     /// The keys that it has, and should not have, or has with another revision or value.
     pub differing_keys: BTreeSet<Vec<u8>>,
-    /// Whether every server gets this result.
-    pub is_sure_to_match_etcd: bool,
+    /// Whether etcd is sure to get the same result. It may not if it can have refused a request, or
+    /// if a request could not be simulated.
+    pub is_certain: bool,
 }
 
 impl SimulationResult {
+    /// Records `key` as missing or differing, unless its state in `db` is as `expected`, where
+    /// `None` means that it should not exist. `live_keys` is the index of `db`.
     fn compare_key(
         &mut self,
         db: &IntactDb<'_>,
@@ -80,7 +84,7 @@ pub fn simulate_and_compare<'a>(
     new_db: &IntactDb<'a>,
     progress: &dyn Progress,
 ) -> Result<SimulationResult, Error> {
-    let may_etcd_have_refused_writes = old_db.has_auth_or_alarm || new_db.has_auth_or_alarm;
+    let may_refuse_writes = old_db.has_auth_or_alarm || new_db.has_auth_or_alarm;
     let mut simulation = SimulatedKeys {
         old_db,
         old_keys: old_db.key_index_at(old_revision, progress)?,
@@ -89,7 +93,7 @@ pub fn simulate_and_compare<'a>(
         keys_by_lease: BTreeMap::new(),
         lease_exists: BTreeMap::new(),
         revision: old_revision_after_bump,
-        is_sure_to_match_etcd: !may_etcd_have_refused_writes,
+        is_certain: !may_refuse_writes,
     };
     simulation.old_keys.for_each_leased(|record| {
         simulation.keys_by_lease.entry(record.kv.lease).or_default().push(record.kv.key.to_vec());
@@ -123,10 +127,11 @@ impl KeyMetadata {
     }
 }
 
+/// The state of a key that exists at some point of the simulation.
 #[derive(Clone, Copy, Default)]
 struct LiveKey {
     metadata: KeyMetadata,
-    /// Normally only known if a simulated entry wrote the value.
+    /// The CRC-32C of the value. It is normally only known if a simulated entry wrote the value.
     value_checksum: Option<u32>,
 }
 
@@ -135,6 +140,8 @@ impl LiveKey {
         Self { metadata: KeyMetadata::from_kv(kv), value_checksum: None }
     }
 
+    /// Whether `kv`, a record of `db`, has this state. The values are only compared if both
+    /// checksums are known.
     fn matches(self, db: &IntactDb<'_>, kv: &KeyValueRef<'_>) -> bool {
         if KeyMetadata::from_kv(kv) != self.metadata {
             return false;
@@ -149,18 +156,21 @@ impl LiveKey {
 struct SimulatedKeys<'k, 'a> {
     old_db: &'k IntactDb<'a>,
     old_keys: KeyIndex<'a>,
+    /// The keys that the entries have written. A deleted key has `None`.
     changed_keys: BTreeMap<Vec<u8>, Option<LiveKey>>,
-    /// The live keys, from the first deletion of a range on.
+    /// All live keys. The set is only built when the first range is deleted.
     sorted_live_keys: Option<BTreeSet<Vec<u8>>>,
     /// The keys that each lease ever had.
     keys_by_lease: BTreeMap<i64, Vec<Vec<u8>>>,
     /// Whether each lease that an entry names exists.
     lease_exists: BTreeMap<RecordId, bool>,
     revision: i64,
-    is_sure_to_match_etcd: bool,
+    is_certain: bool,
 }
 
 impl SimulatedKeys<'_, '_> {
+    /// Compares the keys that the simulation has changed with those of `new_db`. If `new_db` was
+    /// compacted after `old_revision`, all other keys are compared too.
     fn compare_with(
         &self,
         new_db: &IntactDb<'_>,
@@ -169,7 +179,7 @@ impl SimulatedKeys<'_, '_> {
     ) -> Result<SimulationResult, Error> {
         let mut result = SimulationResult {
             final_revision: self.revision,
-            is_sure_to_match_etcd: self.is_sure_to_match_etcd,
+            is_certain: self.is_certain,
             ..SimulationResult::default()
         };
         let new_keys = new_db.latest_key_index(progress)?;
@@ -179,8 +189,8 @@ impl SimulatedKeys<'_, '_> {
 
         // Without a compaction between the dbs, the comparison of their records covers the other
         // keys.
-        let may_compaction_hide_other_changes = new_db.compact_revision > old_revision;
-        if !may_compaction_hide_other_changes {
+        let is_compacted_since = new_db.compact_revision > old_revision;
+        if !is_compacted_since {
             return Ok(result);
         }
 
@@ -201,8 +211,7 @@ impl SimulatedKeys<'_, '_> {
             let must_not_exist =
                 kv.create_revision > old_revision && !self.changed_keys.contains_key(kv.key);
             if must_not_exist {
-                let expected_absent = None;
-                result.compare_key(new_db, &new_keys, kv.key, expected_absent)?;
+                result.compare_key(new_db, &new_keys, kv.key, None)?;
             }
             Ok(())
         })?;
@@ -243,11 +252,6 @@ impl SimulatedKeys<'_, '_> {
         self.revision = revision;
     }
 
-    fn delete_key(&mut self, key: &[u8], revision: i64) {
-        let new_version = None;
-        self.set_or_delete(key, new_version, revision);
-    }
-
     fn has_lease(&self, lease_id: i64) -> bool {
         let record_id = RecordId::for_lease(lease_id);
         match self.lease_exists.get(&record_id) {
@@ -263,7 +267,7 @@ impl SimulatedKeys<'_, '_> {
         let next_revision = self.revision.saturating_add(1);
         let toggles_auth = request.auth_enable.is_some() || request.auth_disable.is_some();
         if toggles_auth || changes_alarm(request) {
-            self.is_sure_to_match_etcd = false;
+            self.is_certain = false;
         }
 
         if let Some(grant) = &request.lease_grant
@@ -292,14 +296,16 @@ impl SimulatedKeys<'_, '_> {
         Ok(())
     }
 
+    /// Removes a lease, and deletes the keys that are still attached to it. If the lease itself
+    /// does not exist, etcd may have kept these keys, so the simulation becomes uncertain.
     fn revoke_lease(&mut self, lease_id: i64, revision: i64) -> Result<(), Error> {
         for key in self.keys_by_lease.remove(&lease_id).unwrap_or_default() {
             let is_still_attached =
                 self.get(&key)?.is_some_and(|live_key| live_key.metadata.lease == lease_id);
             if is_still_attached {
-                let may_etcd_have_kept_orphaned_key = !self.has_lease(lease_id);
-                self.is_sure_to_match_etcd &= !may_etcd_have_kept_orphaned_key;
-                self.delete_key(&key, revision);
+                let is_key_orphaned = !self.has_lease(lease_id);
+                self.is_certain &= !is_key_orphaned;
+                self.set_or_delete(&key, None, revision);
             }
         }
 
@@ -307,8 +313,8 @@ impl SimulatedKeys<'_, '_> {
         Ok(())
     }
 
-    /// etcd refuses the whole request if one of its puts needs a key or a lease that does not
-    /// exist.
+    /// Whether one of the puts needs a key or a lease that does not exist. etcd then refuses the
+    /// whole request.
     fn would_etcd_refuse(&self, writes: &[KeyWrite<'_>]) -> Result<bool, Error> {
         for write in writes {
             let KeyWrite::Put(put) = write else { continue };
@@ -338,7 +344,7 @@ impl SimulatedKeys<'_, '_> {
                 self.get(&compare.key)?
             };
             let compare_outcome = evaluate_compare(compare, live_key);
-            self.is_sure_to_match_etcd &= compare_outcome.is_some();
+            self.is_certain &= compare_outcome.is_some();
             let may_hold = compare_outcome.unwrap_or(true);
             do_all_compares_hold &= may_hold;
         }
@@ -349,12 +355,14 @@ impl SimulatedKeys<'_, '_> {
                 Some(Request::Put(put)) => writes.push(KeyWrite::Put(put)),
                 Some(Request::DeleteRange(delete)) => writes.push(KeyWrite::Delete(delete)),
                 Some(Request::Range(range)) if range.revision == READ_LATEST_REVISION => {}
-                _unsimulated_operation => self.is_sure_to_match_etcd = false,
+                _unsimulated_operation => self.is_certain = false,
             }
         }
         Ok(writes)
     }
 
+    /// Simulates `put` at `revision`: creates the key or raises its version, and attaches its
+    /// lease.
     fn put(&mut self, put: &PutRequest, revision: i64) -> Result<(), Error> {
         let previous = self.get(&put.key)?.unwrap_or(LiveKey {
             metadata: KeyMetadata { create_revision: revision, ..KeyMetadata::default() },
@@ -401,6 +409,7 @@ impl SimulatedKeys<'_, '_> {
         Ok(())
     }
 
+    /// Collects the keys that exist at this point of the simulation.
     fn collect_live_keys(&self) -> Result<BTreeSet<Vec<u8>>, Error> {
         let old_keys = self.old_keys.sorted_keys()?.into_iter();
         let unchanged_keys = old_keys.filter(|key| !self.changed_keys.contains_key(*key));

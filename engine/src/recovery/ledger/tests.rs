@@ -6,7 +6,7 @@ use super::{
     leases_and_auth::{describe_leases_and_auth, is_write},
     log_entries::WalEntries,
     parts::DbAndWal,
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::{
         LedgerStatus::{Contained, LeftOut, Unknown},
         WalEvidence,
@@ -76,7 +76,7 @@ fn two_dbs_share_records_or_contradict_each_other() {
     #[derive(Debug, Default, PartialEq)]
     struct ComparisonSummary {
         equal_records: u64,
-        keys_with_equal_create_revision: u64,
+        equal_creations: u64,
         differing_keys: String,
         has_diverged: bool,
         restored_revision: Option<i64>,
@@ -93,10 +93,7 @@ fn two_dbs_share_records_or_contradict_each_other() {
         ("a=1 b=2", differing_in("b")),
         ("a=1 c=1", diverged_in("b")),
         ("a=1 (b=1) c=1", diverged_in("b")),
-        (
-            "a=1 (b=1) b=2 compact:4",
-            ComparisonSummary { keys_with_equal_create_revision: 1, ..sharing_records(1) },
-        ),
+        ("a=1 (b=1) b=2 compact:4", ComparisonSummary { equal_creations: 1, ..sharing_records(1) }),
         ("a=1 (b=1) (-b) c=1 compact:5", sharing_records(1)),
         ("a=1 (c=1) c=2 compact:4", diverged_in("c")),
         ("(a=1) b=1 compact:3", diverged_in("a")),
@@ -119,10 +116,10 @@ fn two_dbs_share_records_or_contradict_each_other() {
 
         let summary = ComparisonSummary {
             equal_records: comparison.equal_records,
-            keys_with_equal_create_revision: comparison.keys_with_equal_create_revision,
+            equal_creations: comparison.equal_creations,
             differing_keys: words(&comparison.differing_keys),
             has_diverged: comparison.differs_in_more_than_values,
-            restored_revision: comparison.new_db_restored_from_revision,
+            restored_revision: comparison.new_restored_from,
         };
         assert_eq!(summary, expected, "{new_records}");
     }
@@ -199,11 +196,7 @@ fn entries_lead_from_the_keys_of_one_db_to_those_of_the_next() {
     let old_db = db_with_records("a=1 b=1~7 lease:7");
     let old_revision = 3;
 
-    for (
-        wal_requests,
-        new_records,
-        (revision, missing_keys, differing_keys, is_sure_to_match_etcd),
-    ) in [
+    for (wal_requests, new_records, (revision, missing_keys, differing_keys, is_certain)) in [
         ("a=2?2 a=3?2 c=1?0", "a=1 b=1~7 a=2 c=1", (5, "", "", true)),
         ("a=2?2 c=1?0", "a=1 b=1~7", (5, "c", "a", true)),
         ("-lease:7 c=1~7 -x", "a=1 b=1~7 -b", (4, "", "", true)),
@@ -230,7 +223,7 @@ fn entries_lead_from_the_keys_of_one_db_to_those_of_the_next() {
         assert_eq!(result.final_revision, revision, "{case}");
         assert_eq!(words(&result.missing_keys), missing_keys, "{case}");
         assert_eq!(words(&result.differing_keys), differing_keys, "{case}");
-        assert_eq!(result.is_sure_to_match_etcd, is_sure_to_match_etcd, "{case}");
+        assert_eq!(result.is_certain, is_certain, "{case}");
     }
 }
 
@@ -290,14 +283,11 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
         let is_rebuilt_from_wal = false;
         let mut evidence =
             RecoveryEvidence::new(&recovered_db, is_rebuilt_from_wal, &inputs, &Silent);
-        let recovered_prefix = WalPrefixInRecoveredData::in_same_raft_log(
-            recovered_db.applied_index,
-            WalEvidence::Applied,
-        );
-        evidence.record_recovered_wal_prefix(InputIndex::new(0), recovered_prefix);
+        let recovered_prefix =
+            RecoveredPrefix::in_same_raft_log(recovered_db.applied_index, WalEvidence::Applied);
+        evidence.record_recovered_prefix(InputIndex::new(0), recovered_prefix);
 
-        let report =
-            evidence.check_db_for_lost_writes(&DbAndWal::default(), &backup, &mut None).unwrap();
+        let report = evidence.check_db(&DbAndWal::default(), &backup, &mut None).unwrap();
 
         let case = format!("{recovered_records} | {wal_requests}: {}", report.reason);
         assert_eq!(report.status, expected_status, "{case}");

@@ -23,19 +23,19 @@ impl DataLossLedger {
     /// continuous archive has one run for each start of its writer, and the runs that were not read
     /// are reported too. `file_checker` names the input. What another given input accounts for is
     /// left out.
-    pub(super) fn report_data_unused_by_recovery(
+    pub(super) fn report_unused_data(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, input_being_checked, given_inputs, .. } = *file_checker;
-        file_checker.report_files_in_data_dir_and_backup_folder(self)?;
+        let UnusedFileChecker { evidence, enclosing_input, given_inputs, .. } = *file_checker;
+        file_checker.report_nearby_files(self)?;
 
         let first_report_index = self.reports.len();
         self.report_unused_archiver_runs(file_checker)?;
-        for unapplied_file in &input_being_checked.ignored_data_files {
-            let is_checked_elsewhere = given_inputs.iter().any(|input| {
-                is_read_by_other_input(input, &unapplied_file.path, input_being_checked)
-            });
+        for unapplied_file in &enclosing_input.ignored_data_files {
+            let is_checked_elsewhere = given_inputs
+                .iter()
+                .any(|input| is_read_by_other_input(input, &unapplied_file.path, enclosing_input));
             if !is_checked_elsewhere {
                 self.report_unapplied_file(unapplied_file, evidence.recovered_db.revision);
             }
@@ -48,23 +48,25 @@ impl DataLossLedger {
         Ok(())
     }
 
+    /// Reports each run of a continuous archive that is not itself an input. If the user chose a
+    /// point in time, these runs are only listed, and not compared.
     fn report_unused_archiver_runs(
         &mut self,
         file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { input_being_checked, given_inputs, .. } = *file_checker;
-        let Some(archive) = input_being_checked.position_in_wal_archive() else { return Ok(()) };
+        let UnusedFileChecker { enclosing_input, given_inputs, .. } = *file_checker;
+        let Some(archive) = enclosing_input.position_in_wal_archive() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
-        let has_user_chosen_point_in_time = archive.requested_point_in_time.is_some();
-        for run in input_being_checked.other_archiver_runs() {
-            let is_an_input = run.path == input_being_checked.located().db
+        let has_requested_time = archive.requested_point_in_time.is_some();
+        for run in enclosing_input.other_archiver_runs() {
+            let is_an_input = run.path == enclosing_input.located().db
                 || given_inputs.iter().any(|input| input.path == run.path);
             if is_an_input {
                 continue;
             }
 
-            if has_user_chosen_point_in_time {
+            if has_requested_time {
                 self.add_report_with_reason(
                     &run.path,
                     LedgerPart::ArchivedTimeline,
@@ -88,8 +90,7 @@ impl DataLossLedger {
         file_checker: &UnusedFileChecker<'_>,
         run: &WalArchiverRun,
     ) -> Result<(), LedgerError> {
-        let UnusedFileChecker { evidence, input_being_checked: archive, options, .. } =
-            *file_checker;
+        let UnusedFileChecker { evidence, enclosing_input: archive, options, .. } = *file_checker;
         let first_report_index = self.reports.len();
         let (final_data, archived_wal) =
             ArchivedWal::read_with_final_state(run, options, evidence.progress)?;
@@ -119,7 +120,7 @@ impl DataLossLedger {
         };
 
         let is_followed_by_restore = || archive.is_restored_after(run, options);
-        if self.may_restore_explain_reports_since(first_report_index)
+        if self.may_restore_explain_losses(first_report_index)
             && is_followed_by_restore()
             && evidence.may_db_predate_last_restore(&IntactDb::from_opened(&final_data)?)?
         {
@@ -133,11 +134,10 @@ impl DataLossLedger {
 
         // A compaction can erase each trace of a rollback from the recovered data, but not from the
         // archive.
-        let may_compaction_hide_rollback_from =
-            |revision: i64| revision < evidence.recovered_db.compact_revision;
+        let is_compacted = |revision: i64| revision < evidence.recovered_db.compact_revision;
         if let Some(final_revision) = final_data.known_current_revision()
-            && may_compaction_hide_rollback_from(final_revision)
-            && !self.has_possible_loss_in_reports_since(first_report_index)
+            && is_compacted(final_revision)
+            && !self.has_possible_loss_since(first_report_index)
             && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)
             && next_run_revision < final_revision
             && !is_followed_by_restore()
@@ -189,15 +189,15 @@ impl DataLossLedger {
     }
 }
 
-/// Whether another `input` of the recovery covers `path`, which was found in `input_being_checked`
+/// Whether another `input` of the recovery covers `path`, which was found in `enclosing_input`
 /// but not used there. It then need not be reported as unused.
 fn is_read_by_other_input(
     input: &RecoveryInput<'_>,
     path: &Path,
-    input_being_checked: &Opened,
+    enclosing_input: &Opened,
 ) -> bool {
     let Ok(opened) = input.opened else { return false };
-    if std::ptr::eq(opened, input_being_checked) {
+    if std::ptr::eq(opened, enclosing_input) {
         return false;
     }
 
@@ -210,7 +210,8 @@ fn is_read_by_other_input(
         || archiver_runs.any(|run| path.starts_with(&run.path))
 }
 
-/// None of the base snapshots of `run`, an unused run of `archive`, can be read.
+/// Whether `run`, an unused run of `archive` without a readable base snapshot, may hold writes. It
+/// may if it has such a snapshot at all, or has entries on a later timeline than the run in use.
 fn may_unreadable_run_have_writes(
     run: &WalArchiverRun,
     archived_wal: &ArchivedWal,
@@ -221,6 +222,6 @@ fn may_unreadable_run_have_writes(
         .opened_archiver_run()
         .is_some_and(|used_run| used_run.timeline_number < run.timeline_number);
     let has_entries = archived_wal.last_archived_index > 0;
-    let has_entries_newer_than_used_run = is_later_timeline && has_entries;
-    archived_wal.has_base_snapshot || has_entries_newer_than_used_run
+    let has_newer_entries = is_later_timeline && has_entries;
+    archived_wal.has_base_snapshot || has_newer_entries
 }

@@ -37,7 +37,7 @@ pub fn find_vanished_keys<'a>(
         let all_revisions = RevisionRange { first: 0, last: i64::MAX };
         vec![all_revisions]
     } else {
-        revisions_lost_with_emptied_leaf_pages(new_db)?
+        revisions_of_empty_leaves(new_db)?
     };
     if revisions_to_check.is_empty() {
         return Ok(BTreeSet::new());
@@ -62,7 +62,8 @@ fn is_in_any_range(sorted_ranges: &[RevisionRange], revision: i64) -> bool {
     sorted_ranges.get(position).is_some_and(|range| range.first <= revision)
 }
 
-/// `leases_by_key` collects all leases that each key may have had.
+/// Removes each key that one of the `entries` may have deleted, directly or by revoking its lease.
+/// The values of `leases_by_key` collect all leases that each key may have had.
 fn remove_possibly_deleted_keys(
     leases_by_key: &mut BTreeMap<Vec<u8>, Vec<i64>>,
     entries: &[EntryRef<'_>],
@@ -104,7 +105,7 @@ fn remove_possibly_deleted_keys(
 /// For each run of empty leaf pages in the bucket `key` of `db`, the revisions of the records
 /// before and after it. bbolt never keeps an empty leaf beside others, so records in that range may
 /// be lost. A run at the end reaches up to `i64::MAX`.
-fn revisions_lost_with_emptied_leaf_pages(db: &IntactDb<'_>) -> Result<Vec<RevisionRange>, Error> {
+fn revisions_of_empty_leaves(db: &IntactDb<'_>) -> Result<Vec<RevisionRange>, Error> {
     let mut ranges = Vec::new();
     let mut previous_revision = 0;
     let mut follows_empty_leaf = false;

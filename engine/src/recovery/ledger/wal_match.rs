@@ -1,4 +1,5 @@
-//! Lays the writes of a log beside the revisions of a db.
+//! Matches the writes of a WAL with the revisions of a db, to tell whether that db has applied
+//! them.
 //!
 //! Values repeat, so one equal value shows nothing. But each revision comes from one entry, in
 //! order, and a plain put always makes one. Only the log that a db has applied fits a whole row of
@@ -24,15 +25,18 @@ const MAX_COMPARED_WRITES: usize = 256;
 /// From how many pairs of a write and a revision that comparison is started at most.
 const MAX_CANDIDATE_PAIRS: usize = 256;
 
-/// So many equal puts in their order end the search.
+/// The search ends as soon as this many puts match in order.
 const CONCLUSIVE_PUTS: usize = 16;
 
-/// So many suffice if a compaction has removed the revisions between them.
+/// This many matching puts are required if a compaction has removed revisions between them, or if
+/// the revision at which they end was guessed.
 const SUFFICIENT_PUTS: usize = 3;
+
 /// How many applied entries a start with `--force-new-cluster` is assumed to have overridden at
 /// most.
-const MAX_ENTRIES_DISCARDED_BY_FORCE_NEW_CLUSTER: u64 = 16;
+const MAX_DISCARDED_ENTRIES: u64 = 16;
 
+/// Whether some WAL entries made certain revisions of a db.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalMatch {
     /// The entries made these revisions.
@@ -67,7 +71,8 @@ enum RequiredEvidence {
     SeveralEqualPuts,
 }
 
-/// The evidence for one way of assigning writes to revisions. A greater score is stronger.
+/// The evidence for an *alignment*, which is one way of assigning writes to revisions. A greater
+/// score is stronger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct AlignmentScore {
     equal_puts: usize,
@@ -126,34 +131,29 @@ impl WalWrite {
 ///
 /// A put is marked as certain to make a revision if it needs no lease and no existing key, and
 /// neither authentication nor an alarm can have been active.
-fn last_contiguous_writes_newest_first(
-    db: &IntactDb<'_>,
-    entries: &[EntryRef<'_>],
-) -> Vec<WalWrite> {
+fn last_contiguous_writes(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<WalWrite> {
     let last_index = entries.last().map_or(0, |entry| entry.index);
     let expected_indexes = (0..=last_index).rev();
-    let mut may_auth_or_alarm_refuse_writes = db.has_auth_or_alarm;
+    let mut may_refuse_writes = db.has_auth_or_alarm;
     let mut writes = Vec::new();
 
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
-        let may_lack_applied_entries_here =
-            entry.index != expected_index || entry.is_forced_removal();
-        if writes.len() == MAX_COMPARED_WRITES || may_lack_applied_entries_here {
+        let may_lack_entries = entry.index != expected_index || entry.is_forced_removal();
+        if writes.len() == MAX_COMPARED_WRITES || may_lack_entries {
             break;
         }
         let Some(request) = entry.request() else { continue };
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.
-        may_auth_or_alarm_refuse_writes |=
-            changes_alarm(&request) || request.auth_disable.is_some();
+        may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
 
         if request.may_create_revision() {
             let is_unconditional_put = request
                 .put
                 .as_ref()
                 .is_some_and(|put| put.lease == NO_LEASE && !put.ignore_value && !put.ignore_lease);
-            let must_create_revision = is_unconditional_put && !may_auth_or_alarm_refuse_writes;
+            let must_create_revision = is_unconditional_put && !may_refuse_writes;
             writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
         }
     }
@@ -168,7 +168,7 @@ pub fn match_wal_with_db(
     revision_after_entries: i64,
     entries: &[EntryRef<'_>],
 ) -> Result<WalMatch, Error> {
-    let writes = last_contiguous_writes_newest_first(db, entries);
+    let writes = last_contiguous_writes(db, entries);
     match_writes_backwards(db, revision_after_entries, RequiredEvidence::OneEqualPut, &writes)
 }
 
@@ -184,11 +184,12 @@ fn match_writes_backwards(
     writes_newest_first: &[WalWrite],
 ) -> Result<WalMatch, Error> {
     // An alignment in which more than half of the puts have failed is no evidence.
-    let has_revisions_for_half_of_puts =
+    let have_enough_puts_succeeded =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
     let is_one_put_enough = required_evidence == RequiredEvidence::OneEqualPut;
-    // Has each revision that the db may have had before the writes so far.
+    // The keys are the revisions that the db may have had before the writes that were visited so
+    // far.
     let mut alignments_by_revision =
         map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
     let mut records_newest_first = Vec::new();
@@ -206,8 +207,8 @@ fn match_writes_backwards(
         };
         let mut alignments_before_write = alignments_if_write_changed_nothing;
         for (revision, mut score) in alignments_by_revision {
-            let can_write_have_created_revision = revision > EMPTY_DB_REVISION;
-            if !can_write_have_created_revision {
+            let is_written_revision = revision > EMPTY_DB_REVISION;
+            if !is_written_revision {
                 continue;
             }
 
@@ -223,7 +224,7 @@ fn match_writes_backwards(
                 None => continue,
             }
             if score.equal_puts >= CONCLUSIVE_PUTS
-                && has_revisions_for_half_of_puts(revision_before_write, put_count)
+                && have_enough_puts_succeeded(revision_before_write, put_count)
             {
                 return Ok(WalMatch::Confirmed);
             }
@@ -239,7 +240,7 @@ fn match_writes_backwards(
     }
 
     for (revision, score) in alignments_by_revision {
-        if has_revisions_for_half_of_puts(revision, put_count) && score.has_enough_equal_puts() {
+        if have_enough_puts_succeeded(revision, put_count) && score.has_enough_equal_puts() {
             return Ok(WalMatch::Confirmed);
         }
     }
@@ -254,7 +255,7 @@ pub fn find_raft_index_of_revision(
     entries: &[EntryRef<'_>],
 ) -> Result<Option<u64>, Error> {
     let Some(record) = db.first_record_at(revision)? else { return Ok(None) };
-    let writes = last_contiguous_writes_newest_first(db, entries);
+    let writes = last_contiguous_writes(db, entries);
 
     for (position, write) in writes.iter().enumerate() {
         if !write.may_have_produced(db, &record) {
@@ -281,11 +282,9 @@ pub fn find_last_applied_write(
     db: &IntactDb<'_>,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<AppliedWrite>, Error> {
-    let writes = last_contiguous_writes_newest_first(db, entries);
+    let writes = last_contiguous_writes(db, entries);
 
-    for WriteRevisionPair { write_position, revision } in
-        pair_writes_with_possible_revisions(db, &writes)?
-    {
+    for WriteRevisionPair { write_position, revision } in candidate_pairs(db, &writes)? {
         let this_and_earlier_writes = writes.get(write_position..).unwrap_or_default();
         let wal_match = match_writes_backwards(
             db,
@@ -301,20 +300,19 @@ pub fn find_last_applied_write(
     Ok(None)
 }
 
-fn pair_writes_with_possible_revisions(
+/// Pairs each write with the revisions of `db` that it may have made, as starting points for
+/// [`match_writes_backwards`]. At most `MAX_CANDIDATE_PAIRS` are kept, those of the newest writes.
+fn candidate_pairs(
     db: &IntactDb<'_>,
     writes_newest_first: &[WalWrite],
 ) -> Result<BTreeSet<WriteRevisionPair>, Error> {
     let put_keys = set_of(writes_newest_first.iter().flat_map(WalWrite::put_keys));
     // Each later revision needs an entry, apart from the few that a forced start has discarded.
-    let max_applied_then_discarded_entries = if db.may_have_forced_new_cluster() {
-        MAX_ENTRIES_DISCARDED_BY_FORCE_NEW_CLUSTER
-    } else {
-        0
-    };
-    let max_applied_index = db.applied_index.saturating_add(max_applied_then_discarded_entries);
+    let max_discarded_entries =
+        if db.may_have_forced_new_cluster() { MAX_DISCARDED_ENTRIES } else { 0 };
+    let max_applied_index = db.applied_index.saturating_add(max_discarded_entries);
 
-    let mut pairs_newest_write_first = BTreeSet::new();
+    let mut pairs = BTreeSet::new();
     for item in db.raw_records() {
         let record = Record::decode(&item?)?;
         let is_first_of_transaction = record.key.revision.sub <= 0;
@@ -333,15 +331,15 @@ fn pair_writes_with_possible_revisions(
             let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
                 continue;
             };
-            let has_entry_for_each_later_revision = later_revisions <= later_entries;
-            if has_entry_for_each_later_revision && write.may_have_produced(db, &record) {
-                pairs_newest_write_first.insert(WriteRevisionPair { write_position, revision });
+            let has_enough_entries = later_revisions <= later_entries;
+            if has_enough_entries && write.may_have_produced(db, &record) {
+                pairs.insert(WriteRevisionPair { write_position, revision });
             }
         }
 
-        while pairs_newest_write_first.len() > MAX_CANDIDATE_PAIRS {
-            pairs_newest_write_first.pop_last();
+        while pairs.len() > MAX_CANDIDATE_PAIRS {
+            pairs.pop_last();
         }
     }
-    Ok(pairs_newest_write_first)
+    Ok(pairs)
 }

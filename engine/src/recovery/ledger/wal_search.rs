@@ -2,39 +2,42 @@
 
 use super::{
     log_entries::{WalEntries, entries_after, entry_at},
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::WalEvidence,
-    requests::highest_revision_named_in_requests,
+    requests::highest_named_revision,
     wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
 };
 use crate::keyspace::mvcc::Error;
 
 impl RecoveryEvidence<'_, '_> {
-    /// Finds the WALs in which the recovered data ends. They are copies of its raft log.
-    pub fn record_wals_with_last_recovered_entry(&mut self) -> Result<(), Error> {
+    /// Finds the WALs that have the recovered data's last entry, and records them as copies of its
+    /// raft log.
+    pub fn record_matching_wals(&mut self) -> Result<(), Error> {
         let applied_index = self.recovered_db.applied_index;
         for input in self.inputs {
             let Some(wal) = &input.wal else { continue };
             let is_already_recorded = self
-                .recovered_wal_prefix_of(input.input_index)
+                .recovered_prefix_of(input.input_index)
                 .is_some_and(|recovered_prefix| recovered_prefix.last_index >= applied_index);
 
-            if !is_already_recorded && self.is_last_recovered_entry_in(wal)? {
-                let recovered_prefix = WalPrefixInRecoveredData::in_same_raft_log(
+            if !is_already_recorded && self.has_last_recovered_entry(wal)? {
+                let recovered_prefix = RecoveredPrefix::in_same_raft_log(
                     applied_index,
                     WalEvidence::LastWritesMatchRecoveredRevisions,
                 );
-                self.record_recovered_wal_prefix(input.input_index, recovered_prefix);
+                self.record_recovered_prefix(input.input_index, recovered_prefix);
             }
         }
         Ok(())
     }
 
-    fn is_last_recovered_entry_in(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
+    /// Whether `wal` has the last entry that the recovered data applied. The index and the term
+    /// must fit, and the writes up to there must match the last recovered revisions.
+    fn has_last_recovered_entry(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
         let applied_index = self.recovered_db.applied_index;
         let Some(entry) = entry_at(&wal.entries, applied_index) else { return Ok(false) };
         let has_same_term = self.recovered_db.term.is_none_or(|term| term == entry.term);
-        if !has_same_term || !self.may_be_copy_of_recovered_log(wal, applied_index) {
+        if !has_same_term || !self.may_be_recovered_log(wal, applied_index) {
             return Ok(false);
         }
 
@@ -49,10 +52,10 @@ impl RecoveryEvidence<'_, '_> {
     /// Looks for the last writes of `wal`, whose db is lost, among the revisions of the recovered
     /// data. If they are there in the same order, the recovered data has applied that WAL, and the
     /// result says up to which entry.
-    pub fn recovered_prefix_by_matching_writes(
+    pub fn prefix_by_matching_writes(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<WalPrefixInRecoveredData>, Error> {
+    ) -> Result<Option<RecoveredPrefix>, Error> {
         let recovered_db = self.recovered_db;
         // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
         // from after a restore.
@@ -75,8 +78,7 @@ impl RecoveryEvidence<'_, '_> {
         let do_clients_contradict_match = || {
             let should_whole_wal_be_applied =
                 wal.last_index_including_unreadable <= recovered_db.applied_index;
-            should_whole_wal_be_applied
-                && highest_revision_named_in_requests(wal) > recovered_db.revision
+            should_whole_wal_be_applied && highest_named_revision(wal) > recovered_db.revision
         };
         if is_match_weakened_by_compaction && do_clients_contradict_match() {
             return Ok(None);
@@ -84,17 +86,17 @@ impl RecoveryEvidence<'_, '_> {
 
         // The later entries may have made no revision, or a compaction may have removed it.
         let later_entries = entries_after(entries, matched_write.raft_index);
-        let may_be_discarded_by_force_new_cluster =
+        let may_be_discarded =
             recovered_db.may_have_forced_new_cluster() && last_entry.index > wal.commit_index;
         let has_applied_later_entries = self
-            .may_have_applied_without_leaving_put_records(later_entries, matched_write.revision)?
-            && !may_be_discarded_by_force_new_cluster
-            && self.may_be_copy_of_recovered_log(wal, last_entry.index);
+            .may_have_applied_invisibly(later_entries, matched_write.revision)?
+            && !may_be_discarded
+            && self.may_be_recovered_log(wal, last_entry.index);
 
         let last_index =
             if has_applied_later_entries { last_entry.index } else { matched_write.raft_index };
-        let is_same_raft_log = self.may_be_copy_of_recovered_log(wal, last_index);
-        Ok(Some(WalPrefixInRecoveredData {
+        let is_same_raft_log = self.may_be_recovered_log(wal, last_index);
+        Ok(Some(RecoveredPrefix {
             last_index,
             is_same_raft_log,
             evidence: WalEvidence::LastWritesMatchRecoveredRevisions,
@@ -104,10 +106,8 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether `wal` can be a copy of the recovered data's own raft log up to the entry `index`: no
     /// entry conflicts, the recovered data lists its member, and its term is not later than the
     /// recovered data's.
-    fn may_be_copy_of_recovered_log(&self, wal: &WalEntries<'_>, index: u64) -> bool {
-        let has_conflict = self
-            .first_conflicting_recovered_entry(wal)
-            .is_some_and(|conflict| conflict.index <= index);
+    fn may_be_recovered_log(&self, wal: &WalEntries<'_>, index: u64) -> bool {
+        let has_conflict = self.first_conflict(wal).is_some_and(|conflict| conflict.index <= index);
         let is_from_unknown_member =
             wal.owner.is_some_and(|owner| !self.recovered_db.members.contains(&owner));
 

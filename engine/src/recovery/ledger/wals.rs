@@ -1,4 +1,4 @@
-//! The reports on a log.
+//! Checks whether the recovered data has the writes in a WAL.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,13 +6,13 @@ use std::{
 };
 
 use super::{
-    leases_and_auth::{RecordId, has_write, is_write, lease_or_auth_record_changed_by},
+    leases_and_auth::{RecordId, has_write, is_write, record_changed_by},
     line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, entries_up_to},
     parts::DbAndWal,
-    proof::{RecoveryEvidence, WalPrefixInRecoveredData},
+    proof::{RecoveredPrefix, RecoveryEvidence},
     reason::LossCheckOutcome,
-    requests::{deletes_key, highest_revision_named_in_requests},
+    requests::{deletes_key, highest_named_revision},
     wal_match::find_last_applied_write,
 };
 use crate::{
@@ -21,28 +21,29 @@ use crate::{
     keyspace::mvcc::{Error, View},
 };
 
-/// The end of a log, which the recovered data is not shown to have.
-struct PossiblyLostWalTail<'t> {
+/// The last entries of a WAL, which the recovered data is not shown to have.
+struct WalTail<'t> {
     wal: &'t WalEntries<'t>,
     index_before_tail: u64,
     entries: &'t [EntryRef<'t>],
     /// Whether the entries before it are those of the recovered data's own log.
-    shares_prefix_with_recovered_log: bool,
+    is_same_raft_log: bool,
     /// The first entry that the recovered data's own log has in place of one of these.
-    conflicting_recovered_entry: Option<EntryRef<'t>>,
-    /// Whether the recovered data's own log has a forced start after the common entries.
-    may_be_discarded_by_force_new_cluster: bool,
+    conflict: Option<EntryRef<'t>>,
+    /// Whether the recovered data's own log has a forced start after the common entries, which may
+    /// have discarded these.
+    may_be_discarded: bool,
     /// Whether all of its entries can be read.
     are_all_entries_readable: bool,
 }
 
-impl PossiblyLostWalTail<'_> {
+impl WalTail<'_> {
     /// The raft index at which this end of a WAL departs from the recovered data: that of the first
     /// conflicting entry, or, without a conflict, the first one that the recovered data is not
     /// shown to have.
     fn first_differing_index(&self) -> u64 {
         let first_unproven_index = self.index_before_tail.saturating_add(1);
-        self.conflicting_recovered_entry.map_or(first_unproven_index, |entry| entry.index)
+        self.conflict.map_or(first_unproven_index, |entry| entry.index)
     }
 }
 
@@ -50,7 +51,7 @@ impl RecoveryEvidence<'_, '_> {
     /// Whether applying `entries` to the recovered data would change nothing. etcd 3.4 stores a
     /// lease without the index of its entry, so the recovered data may already have the leases that
     /// they grant, and lack those that they revoke.
-    fn would_leave_recovered_db_unchanged(&self, entries: &[EntryRef<'_>]) -> bool {
+    fn are_no_ops(&self, entries: &[EntryRef<'_>]) -> bool {
         let mut should_exist_by_lease = BTreeMap::new();
         for request in entries.iter().filter_map(EntryRef::request).filter(is_write) {
             if let Some(grant) = request.lease_grant {
@@ -74,14 +75,14 @@ impl RecoveryEvidence<'_, '_> {
     pub fn lacks_only_no_op_entries(
         &self,
         input: &DbAndWal<'_>,
-        recovered_prefix: WalPrefixInRecoveredData,
+        recovered_prefix: RecoveredPrefix,
         index: u64,
     ) -> bool {
         let Some(wal) = &input.wal else { return false };
         let lacking_entries = entries_up_to(wal.after(recovered_prefix.last_index), index);
         let are_all_readable =
             lacking_entries.len() as u64 == index.saturating_sub(recovered_prefix.last_index);
-        are_all_readable && self.would_leave_recovered_db_unchanged(lacking_entries)
+        are_all_readable && self.are_no_ops(lacking_entries)
     }
 
     /// Checks whether the recovered data has the writes in `wal`, the WAL of `input`.
@@ -90,32 +91,27 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// If writes seem to be lacking and no intact db can speak for this WAL, it searches for more
     /// evidence, extends `recovered_prefix`, and checks again.
-    pub fn check_wal_and_extend_recovered_prefix(
+    pub fn check_wal(
         &self,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
         db_report: Option<&LedgerLine>,
-        recovered_prefix: &mut Option<WalPrefixInRecoveredData>,
+        recovered_prefix: &mut Option<RecoveredPrefix>,
     ) -> Result<LedgerLine, Error> {
-        let does_replayed_tail_contradict_recovered_db =
-            db_report.is_some_and(LedgerLine::has_diverged_only_in_uncommitted_entries);
-        let report = self.check_wal_tail(
-            wal,
-            *recovered_prefix,
-            does_replayed_tail_contradict_recovered_db,
-        )?;
-        let were_writes_already_compared_via_db = input.replayed_db().is_some();
-        if !report.is_possible_loss() || were_writes_already_compared_via_db {
+        let has_tail_diverged = db_report.is_some_and(LedgerLine::has_only_tail_diverged);
+        let report = self.check_wal_tail(wal, *recovered_prefix, has_tail_diverged)?;
+        let is_compared_via_db = input.replayed_db().is_some();
+        if !report.is_possible_loss() || is_compared_via_db {
             return Ok(report);
         }
 
         let other_proven_prefixes = [
-            self.recovered_prefix_by_matching_writes(wal)?,
-            self.recovered_prefix_by_member_removal(wal),
-            self.recovered_prefix_by_later_restore(wal)?,
+            self.prefix_by_matching_writes(wal)?,
+            self.prefix_by_member_removal(wal),
+            self.prefix_by_later_restore(wal)?,
         ];
         *recovered_prefix = other_proven_prefixes.into_iter().fold(*recovered_prefix, Option::max);
-        self.check_wal_tail(wal, *recovered_prefix, does_replayed_tail_contradict_recovered_db)
+        self.check_wal_tail(wal, *recovered_prefix, has_tail_diverged)
     }
 
     /// Checks whether the recovered data has the writes in `wal`, and returns the result as a
@@ -124,17 +120,17 @@ impl RecoveryEvidence<'_, '_> {
     ///
     /// The rest is harmless if it changes nothing. It is also harmless if a later leader has
     /// replaced it with entries that are known to be committed; if they are not, the rest may still
-    /// have been acknowledged. `does_replayed_tail_contradict_recovered_db` is evidence for such a
+    /// have been acknowledged. `has_tail_diverged` is evidence for such a
     /// leader: the recovered data has other revisions than the rest would have made.
     fn check_wal_tail(
         &self,
         wal: &WalEntries<'_>,
-        recovered_prefix: Option<WalPrefixInRecoveredData>,
-        does_replayed_tail_contradict_recovered_db: bool,
+        recovered_prefix: Option<RecoveredPrefix>,
+        has_tail_diverged: bool,
     ) -> Result<LedgerLine, Error> {
         let tail = self.tail_after_recovered_prefix(wal, recovered_prefix);
         let changes_nothing = if recovered_prefix.is_some() {
-            self.would_leave_recovered_db_unchanged(tail.entries)
+            self.are_no_ops(tail.entries)
         } else {
             !has_write(tail.entries)
         };
@@ -155,9 +151,9 @@ impl RecoveryEvidence<'_, '_> {
 
         // The recovered data has applied the unreadable entries too, if it has gone past them in
         // the same raft log.
-        let is_recovered_db_past_tail = tail.shares_prefix_with_recovered_log
-            && !tail.may_be_discarded_by_force_new_cluster
-            && tail.conflicting_recovered_entry.is_none()
+        let is_recovered_db_past_tail = tail.is_same_raft_log
+            && !tail.may_be_discarded
+            && tail.conflict.is_none()
             && wal.last_index_including_unreadable <= self.recovered_db.applied_index;
         if changes_nothing && (tail.are_all_entries_readable || is_recovered_db_past_tail) {
             let reason = match recovered_prefix {
@@ -167,55 +163,52 @@ impl RecoveryEvidence<'_, '_> {
                 None => LossCheckOutcome::HasNoWrites,
             };
             let has_diverged = false;
-            let timeline =
-                RelationToRecoveredData::new(tail.shares_prefix_with_recovered_log, has_diverged);
+            let timeline = RelationToRecoveredData::new(tail.is_same_raft_log, has_diverged);
             return Ok(LedgerLine { timeline, ..LedgerLine::new(reason) });
         }
 
-        if tail.entries.is_empty()
-            && recovered_prefix.is_none()
-            && tail.conflicting_recovered_entry.is_none()
-        {
+        if tail.entries.is_empty() && recovered_prefix.is_none() && tail.conflict.is_none() {
             return Ok(LedgerLine::new(LossCheckOutcome::NoEntryReadable));
         }
-        self.describe_missing_tail(&tail, does_replayed_tail_contradict_recovered_db)
+        self.describe_missing_tail(&tail, has_tail_diverged)
     }
 
+    /// Reports the entries and writes of `tail`, and why the recovered data lacks them. They are no
+    /// loss if a later leader has replaced them with entries that no election can undo.
     fn describe_missing_tail(
         &self,
-        tail: &PossiblyLostWalTail<'_>,
-        does_replayed_tail_contradict_recovered_db: bool,
+        tail: &WalTail<'_>,
+        has_tail_diverged: bool,
     ) -> Result<LedgerLine, Error> {
-        let is_superseded =
-            self.is_superseded_by_later_leader(tail, does_replayed_tail_contradict_recovered_db);
+        let is_superseded = self.is_superseded_by_later_leader(tail, has_tail_diverged);
         let reason = if !is_superseded {
             self.reason_for_missing_tail(tail)
-        } else if self.is_recovered_entry_safe_from_elections(tail.first_differing_index()) {
+        } else if self.is_safe_from_elections(tail.first_differing_index()) {
             LossCheckOutcome::OverruledByLaterLeader
         } else {
             LossCheckOutcome::MaybeAcknowledgedButMissedByLaterLeader
         };
-        let has_diverged = tail.conflicting_recovered_entry.is_some() && !is_superseded;
+        let has_diverged = tail.conflict.is_some() && !is_superseded;
 
         let mut report = self.describe_missing_writes(reason, tail.entries)?;
         report.entries = Some((
             tail.index_before_tail.saturating_add(1),
             tail.wal.last_index_including_unreadable,
         ));
-        report.timeline =
-            RelationToRecoveredData::new(tail.shares_prefix_with_recovered_log, has_diverged);
+        report.timeline = RelationToRecoveredData::new(tail.is_same_raft_log, has_diverged);
         if !tail.are_all_entries_readable {
-            let unknown_count = None;
-            report.writes = unknown_count;
+            report.writes = None;
         }
         Ok(report)
     }
 
+    /// Collects the entries of `wal` after `recovered_prefix`, and how they relate to the recovered
+    /// log. Without a prefix, these are all entries except those that a restore wrote.
     fn tail_after_recovered_prefix<'t>(
         &'t self,
         wal: &'t WalEntries<'t>,
-        recovered_prefix: Option<WalPrefixInRecoveredData>,
-    ) -> PossiblyLostWalTail<'t> {
+        recovered_prefix: Option<RecoveredPrefix>,
+    ) -> WalTail<'t> {
         let index_before_wal = wal.entries.first().map_or(0, |entry| entry.index.saturating_sub(1));
         let index_before_tail = match recovered_prefix {
             Some(recovered_prefix) => recovered_prefix.last_index,
@@ -226,20 +219,19 @@ impl RecoveryEvidence<'_, '_> {
         let entries = wal.after(index_before_tail);
         let expected_entry_count =
             wal.last_index_including_unreadable.saturating_sub(index_before_tail);
-        let conflicting_recovered_entry =
-            self.first_conflicting_recovered_entry_after(wal, index_before_tail);
-        let may_be_discarded_by_force_new_cluster =
+        let conflict = self.first_conflict_after(wal, index_before_tail);
+        let may_be_discarded =
             self.force_new_cluster_index().is_some_and(|index| index > index_before_tail)
-                || conflicting_recovered_entry.as_ref().is_some_and(EntryRef::is_forced_removal);
+                || conflict.as_ref().is_some_and(EntryRef::is_forced_removal);
 
-        PossiblyLostWalTail {
+        WalTail {
             wal,
             index_before_tail,
             entries,
-            shares_prefix_with_recovered_log: recovered_prefix
+            is_same_raft_log: recovered_prefix
                 .is_some_and(|recovered_prefix| recovered_prefix.is_same_raft_log),
-            conflicting_recovered_entry,
-            may_be_discarded_by_force_new_cluster,
+            conflict,
+            may_be_discarded,
             are_all_entries_readable: entries.len() as u64 >= expected_entry_count,
         }
     }
@@ -248,43 +240,33 @@ impl RecoveryEvidence<'_, '_> {
     /// and the recovered data comes from a leader of a later term that lacked them. A db of etcd
     /// 3.4 stores no term, so there it is enough that the recovered data has other revisions than
     /// these entries would have made.
-    fn is_superseded_by_later_leader(
-        &self,
-        tail: &PossiblyLostWalTail<'_>,
-        does_replayed_tail_contradict_recovered_db: bool,
-    ) -> bool {
+    fn is_superseded_by_later_leader(&self, tail: &WalTail<'_>, has_tail_diverged: bool) -> bool {
         let logged_terms = self.recovered_log_slices().filter_map(|slice| Some(slice.last()?.term));
         let recovered_term = logged_terms.chain(self.recovered_db.term).max();
         let has_later_term =
             tail.entries.last().is_some_and(|entry| recovered_term > Some(entry.term));
         // If the recovered entry at that index is known, as a conflict, its term has been counted.
-        let can_compare_terms =
-            tail.conflicting_recovered_entry.is_some() || self.recovered_db.term.is_some();
-        let has_later_leader =
-            has_later_term || (!can_compare_terms && does_replayed_tail_contradict_recovered_db);
+        let can_compare_terms = tail.conflict.is_some() || self.recovered_db.term.is_some();
+        let has_later_leader = has_later_term || (!can_compare_terms && has_tail_diverged);
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
         // A single voter may come from a forced start, whose higher term proves no election.
         let has_at_most_one_voter = self.recovered_db.voters.len() <= 1;
-        let may_term_come_from_force_new_cluster =
-            tail.may_be_discarded_by_force_new_cluster || has_at_most_one_voter;
-        tail.shares_prefix_with_recovered_log
-            && has_later_leader
-            && may_be_uncommitted
-            && !may_term_come_from_force_new_cluster
+        let may_be_forced_term = tail.may_be_discarded || has_at_most_one_voter;
+        tail.is_same_raft_log && has_later_leader && may_be_uncommitted && !may_be_forced_term
     }
 
     /// Why the recovered data lacks, or may lack, the entries of `tail`, the end of some member's
     /// WAL, if no election explains that.
     ///
     /// The recovered data's own raft log may have other entries at the same indexes, which is a
-    /// `conflicting_recovered_entry`. Or the WAL goes on after the recovered data ends. Or only the
+    /// conflict. Or the WAL goes on after the recovered data ends. Or only the
     /// revisions that its clients named show that it is ahead.
-    fn reason_for_missing_tail(&self, tail: &PossiblyLostWalTail<'_>) -> LossCheckOutcome {
+    fn reason_for_missing_tail(&self, tail: &WalTail<'_>) -> LossCheckOutcome {
         let recovered_db = self.recovered_db;
-        if tail.conflicting_recovered_entry.is_some() {
-            let is_before_restore = !tail.shares_prefix_with_recovered_log
-                && self.do_requests_predate_restore(tail.wal);
+        if tail.conflict.is_some() {
+            let is_before_restore =
+                !tail.is_same_raft_log && self.do_requests_predate_restore(tail.wal);
             return if is_before_restore {
                 LossCheckOutcome::FollowedByRestore
             } else {
@@ -294,7 +276,7 @@ impl RecoveryEvidence<'_, '_> {
 
         // Raft indexes can only be compared if no restore has begun to count them anew.
         let are_indexes_comparable =
-            tail.shares_prefix_with_recovered_log || !recovered_db.is_known_to_be_restored();
+            tail.is_same_raft_log || !recovered_db.is_known_to_be_restored();
         if are_indexes_comparable
             && tail.wal.last_index_including_unreadable > recovered_db.applied_index
         {
@@ -303,17 +285,17 @@ impl RecoveryEvidence<'_, '_> {
             } else {
                 LossCheckOutcome::EntriesDamaged
             }
-        } else if highest_revision_named_in_requests(tail.wal) > recovered_db.revision {
+        } else if highest_named_revision(tail.wal) > recovered_db.revision {
             LossCheckOutcome::ClientsSawHigherRevisions
         } else {
             LossCheckOutcome::EntriesNotFound
         }
     }
 
-    /// A raft log that began above revision 1 comes from a restore. If the clients of `wal` only
-    /// named lower revisions, it may simply be from before that restore.
+    /// Whether the clients of `wal` only named revisions below the one at which the recovered log
+    /// began. That log then comes from a restore, and the WAL may simply be from before it.
     fn do_requests_predate_restore(&self, wal: &WalEntries<'_>) -> bool {
-        let highest_revision = highest_revision_named_in_requests(wal);
+        let highest_revision = highest_named_revision(wal);
         let names_any_revision = highest_revision > 0;
         let min_restored_revision = self.recovered_db.min_revision_at_raft_log_start();
         names_any_revision && highest_revision < min_restored_revision
@@ -330,36 +312,34 @@ impl RecoveryEvidence<'_, '_> {
     ) -> Result<Option<LedgerLine>, Error> {
         let Some(first_discarded) = discarded.first() else { return Ok(None) };
         let Some(last_discarded) = discarded.last() else { return Ok(None) };
-        if self.would_leave_recovered_db_unchanged(discarded) {
+        if self.are_no_ops(discarded) {
             return Ok(None);
         }
 
         let last_kept_index = first_discarded.index.saturating_sub(1);
-        let wal_before_force_new_cluster = WalEntries {
+        let original_wal = WalEntries {
             entries: [wal.up_to(last_kept_index), discarded].concat(),
             ..WalEntries::default()
         };
 
+        // Find the last of these entries that the recovered data has applied.
         let last_shared_index = self
-            .recovered_prefix_by_shared_entries(&wal_before_force_new_cluster)
+            .prefix_by_shared_entries(&original_wal)
             .map_or(0, |recovered_prefix| recovered_prefix.last_index);
-        let matched_write =
-            find_last_applied_write(self.recovered_db, &wal_before_force_new_cluster.entries)?;
+        let matched_write = find_last_applied_write(self.recovered_db, &original_wal.entries)?;
         let last_matched_index = matched_write.map_or(0, |write| write.raft_index);
         let last_applied_index = last_matched_index.max(last_shared_index).max(last_kept_index);
 
         // The recovered leases and users show directly whether a change to them was applied.
-        let entries_since_force_new_cluster = wal.after(last_kept_index);
-        let mut missing_entries = wal_before_force_new_cluster.after(last_applied_index).to_vec();
-        let is_recovered_lease_or_auth_change = |entry: &EntryRef<'_>| {
+        let later_entries = wal.after(last_kept_index);
+        let mut missing_entries = original_wal.after(last_applied_index).to_vec();
+        let is_change_recovered = |entry: &EntryRef<'_>| {
             entry.request().is_some_and(|request| {
-                self.recovered_db
-                    .leases_and_auth
-                    .has_effect_of(&request, entries_since_force_new_cluster)
+                self.recovered_db.leases_and_auth.has_effect_of(&request, later_entries)
             })
         };
-        missing_entries.retain(|entry| !is_recovered_lease_or_auth_change(entry));
-        if self.would_leave_recovered_db_unchanged(&missing_entries) {
+        missing_entries.retain(|entry| !is_change_recovered(entry));
+        if self.are_no_ops(&missing_entries) {
             return Ok(Some(LedgerLine::new(LossCheckOutcome::DiscardedButRecovered)));
         }
 
@@ -398,7 +378,7 @@ impl RecoveryEvidence<'_, '_> {
         for request in entries.iter().filter_map(EntryRef::request).filter(is_write) {
             self.progress.go_on()?;
             write_count += 1;
-            changed_leases_and_auth.extend(lease_or_auth_record_changed_by(&request));
+            changed_leases_and_auth.extend(record_changed_by(&request));
 
             for write in request.writes() {
                 match write {
@@ -429,13 +409,15 @@ impl RecoveryEvidence<'_, '_> {
     }
 }
 
+/// The positions in `sorted_keys` of the keys that `delete` covers.
 fn positions_deleted_by(delete: &DeleteRangeRequest, sorted_keys: &[&[u8]]) -> Range<usize> {
     let start = sorted_keys.partition_point(|key| *key < delete.key.as_slice());
     let count = sorted_keys[start..].partition_point(|key| deletes_key(delete, key));
     start..start + count
 }
 
-/// Many ranges can cover the same keys, so each key is visited only once.
+/// Adds the `keys` at the positions in `ranges` to `target`. Many ranges can cover the same keys,
+/// so each key is visited only once.
 fn insert_keys_in_ranges(
     target: &mut BTreeSet<Vec<u8>>,
     keys: &[&[u8]],
