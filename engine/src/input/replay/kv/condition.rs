@@ -53,6 +53,12 @@ impl Borrow<[u8]> for Bytes<'_> {
     }
 }
 
+// Indexes in `Fields::numbers`.
+const VERSION: usize = 0;
+const CREATE_REV: usize = 1;
+const MOD_REV: usize = 2;
+const LEASE: usize = 3;
+
 /// The fields of a key that a condition can compare.
 #[derive(Clone, Debug)]
 pub(super) struct Fields<'a> {
@@ -68,12 +74,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The value that a condition compares with.
+/// The field that a condition compares, and the value that it compares it with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted<'c> {
+pub(super) enum Operand<'c> {
     /// A number to compare with the element of [`Fields::numbers`] at this index.
     Number(usize, i64),
-    /// The value.
+    /// Bytes to compare with the value of a key.
     Value(&'c [u8]),
     /// Servers do not know this target. They treat all keys as equal to it.
     Unknown,
@@ -82,36 +88,42 @@ pub(super) enum Wanted<'c> {
 /// A condition of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Condition<'c> {
-    pub(super) wanted: Wanted<'c>,
+    pub(super) operand: Operand<'c>,
     /// `None` if servers do not know the operator. The condition then always holds.
     pub(super) result: Option<CompareResult>,
 }
 
 impl<'c> Condition<'c> {
-    /// Decodes `compare`.
+    /// Interprets a comparison of a transaction as etcd does.
     pub fn new(compare: &'c Compare) -> Self {
         use TargetUnion::{CreateRevision, Lease, ModRevision, Value, Version};
         // If the number belongs to a different target, it counts as zero.
         let union = compare.target_union.as_ref();
-        let wanted = match (CompareTarget::try_from(compare.target), union) {
-            (Ok(CompareTarget::Version), Some(Version(number))) => Wanted::Number(0, *number),
-            (Ok(CompareTarget::Version), _) => Wanted::Number(0, 0),
-            (Ok(CompareTarget::Create), Some(CreateRevision(number))) => Wanted::Number(1, *number),
-            (Ok(CompareTarget::Create), _) => Wanted::Number(1, 0),
-            (Ok(CompareTarget::Mod), Some(ModRevision(number))) => Wanted::Number(2, *number),
-            (Ok(CompareTarget::Mod), _) => Wanted::Number(2, 0),
-            (Ok(CompareTarget::Lease), Some(Lease(number))) => Wanted::Number(3, *number),
-            (Ok(CompareTarget::Lease), _) => Wanted::Number(3, 0),
-            (Ok(CompareTarget::Value), Some(Value(value))) => Wanted::Value(value),
-            (Ok(CompareTarget::Value), _) => Wanted::Value(&[]),
-            (Err(_), _) => Wanted::Unknown,
+        let operand = match (CompareTarget::try_from(compare.target), union) {
+            (Ok(CompareTarget::Version), Some(Version(number))) => {
+                Operand::Number(VERSION, *number)
+            }
+            (Ok(CompareTarget::Version), _) => Operand::Number(VERSION, 0),
+            (Ok(CompareTarget::Create), Some(CreateRevision(number))) => {
+                Operand::Number(CREATE_REV, *number)
+            }
+            (Ok(CompareTarget::Create), _) => Operand::Number(CREATE_REV, 0),
+            (Ok(CompareTarget::Mod), Some(ModRevision(number))) => {
+                Operand::Number(MOD_REV, *number)
+            }
+            (Ok(CompareTarget::Mod), _) => Operand::Number(MOD_REV, 0),
+            (Ok(CompareTarget::Lease), Some(Lease(number))) => Operand::Number(LEASE, *number),
+            (Ok(CompareTarget::Lease), _) => Operand::Number(LEASE, 0),
+            (Ok(CompareTarget::Value), Some(Value(value))) => Operand::Value(value),
+            (Ok(CompareTarget::Value), _) => Operand::Value(&[]),
+            (Err(_), _) => Operand::Unknown,
         };
-        Self { wanted, result: CompareResult::try_from(compare.result).ok() }
+        Self { operand, result: CompareResult::try_from(compare.result).ok() }
     }
 
     /// Whether the result depends on the value of a key.
     pub(crate) fn compares_values(&self) -> bool {
-        matches!(self.wanted, Wanted::Value(_))
+        matches!(self.operand, Operand::Value(_))
     }
 
     /// Whether the condition holds for an existing key.
@@ -120,34 +132,36 @@ impl<'c> Condition<'c> {
         self.accepts(self.compare(&numbers, kv.value))
     }
 
-    /// Whether the condition holds for a missing key. Conditions on the value are never met; all others are evaluated
-    /// with zeros.
+    /// Whether the condition holds for a missing key. Conditions on the value are never met; all
+    /// others are evaluated with zeros.
     pub(crate) fn holds_for_nothing(&self) -> bool {
-        !matches!(self.wanted, Wanted::Value(_)) && self.holds_for(&KeyValueRef::default())
+        !matches!(self.operand, Operand::Value(_)) && self.holds_for(&KeyValueRef::default())
     }
 
+    /// Compares the condition's field of a key with the operand.
     pub(super) fn compare(&self, numbers: &[i64; 4], value: &[u8]) -> Ordering {
-        match self.wanted {
-            Wanted::Number(place, wanted) => {
-                numbers.get(place).copied().unwrap_or_default().cmp(&wanted)
+        match self.operand {
+            Operand::Number(field, operand) => {
+                numbers.get(field).copied().unwrap_or_default().cmp(&operand)
             }
-            Wanted::Value(wanted) => value.cmp(wanted),
-            Wanted::Unknown => Ordering::Equal,
+            Operand::Value(operand) => value.cmp(operand),
+            Operand::Unknown => Ordering::Equal,
         }
     }
 
-    fn accepts(&self, found: Ordering) -> bool {
+    /// Whether the operator is satisfied if the field compares to the operand as `ordering`.
+    fn accepts(&self, ordering: Ordering) -> bool {
         match self.result {
-            Some(CompareResult::Equal) => found.is_eq(),
-            Some(CompareResult::NotEqual) => found.is_ne(),
-            Some(CompareResult::Greater) => found.is_gt(),
-            Some(CompareResult::Less) => found.is_lt(),
+            Some(CompareResult::Equal) => ordering.is_eq(),
+            Some(CompareResult::NotEqual) => ordering.is_ne(),
+            Some(CompareResult::Greater) => ordering.is_gt(),
+            Some(CompareResult::Less) => ordering.is_lt(),
             None => true,
         }
     }
 
-    /// Whether the condition holds for all keys, given the comparisons for the smallest and the greatest field. This is
-    /// sufficient for every operator except "not equal".
+    /// Whether the condition holds for all keys, given the comparisons for the smallest and the
+    /// greatest field. This is sufficient for every operator except "not equal".
     pub(super) fn holds_between(&self, least: Ordering, greatest: Ordering) -> bool {
         self.accepts(least) && self.accepts(greatest)
     }

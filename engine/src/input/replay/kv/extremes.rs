@@ -1,10 +1,11 @@
-//! Evaluates a condition for all keys of a range at once, using the minimum and maximum of each field.
+//! Evaluates a condition for all keys of a range at once, using the minimum and maximum of each
+//! field.
 //!
-//! A condition on a range must hold for each of its keys. A server checks the keys one by one, so a log with many
-//! conditions over many keys costs the product of both. Here the keys are in a search tree in which each node stores
-//! the minimum and maximum of its subtree, so a condition only costs the depth of the tree. "Not equal" is evaluated
-//! with a sorted set of all fields. The shape of the tree is random, so no log can make it deep, and results do not
-//! depend on it.
+//! A condition on a range must hold for each of its keys. A server checks the keys one by one, so a
+//! log with many conditions over many keys costs the product of both. Here the keys are in a search
+//! tree in which each node stores the minimum and maximum of its subtree, so a condition only costs
+//! the depth of the tree. "Not equal" is evaluated with a sorted set of all fields. The tree is a
+//! treap, whose shape is random, so no log can make it deep, and results do not depend on it.
 
 use std::{
     cmp::Ordering,
@@ -14,20 +15,22 @@ use std::{
 
 use super::{
     Interval,
-    condition::{Bytes, Condition, Fields, Wanted},
+    condition::{Bytes, Condition, Fields, Operand},
 };
 use crate::formats::pb::kvpb::CompareResult;
 
 type Link<'a> = Option<Box<Node<'a>>>;
 /// The values of one field with their keys. For the value of a key, its hash is stored.
-type ByField<'a> = BTreeSet<(u64, Bytes<'a>)>;
+type FieldIndex<'a> = BTreeSet<(u64, Bytes<'a>)>;
 
 /// A key, with the minimum and maximum of all fields in its subtree.
 #[derive(Debug)]
 struct Node<'a> {
     key: Bytes<'a>,
-    own: Fields<'a>,
-    lot: u64,
+    /// The fields of this key.
+    fields: Fields<'a>,
+    /// A random number. No node in the subtree has a higher one.
+    priority: u64,
     left: Link<'a>,
     right: Link<'a>,
     least: Fields<'a>,
@@ -39,24 +42,26 @@ struct Node<'a> {
 pub(super) struct Extremes<'a> {
     root: Link<'a>,
     random: RandomState,
-    lots: u64,
+    /// A counter whose hash is the priority of the next node.
+    insertions: u64,
     /// Sets for version, create revision, mod revision, lease and value. Created on first use.
-    by_field: [Option<ByField<'a>>; 5],
+    by_field: [Option<FieldIndex<'a>>; 5],
 }
 
 impl<'a> Extremes<'a> {
     /// Adds or updates a key.
-    pub(super) fn set(&mut self, key: Bytes<'a>, own: Fields<'a>) {
+    pub(super) fn set(&mut self, key: Bytes<'a>, fields: Fields<'a>) {
         self.remove(key.as_slice());
-        self.each_field(&own, &key, |set, entry| {
+        self.update_field_indexes(&fields, &key, |set, entry| {
             set.insert(entry);
         });
-        self.lots = self.lots.wrapping_add(1);
-        let lot = self.random.hash_one(self.lots);
-        let (least, greatest) = (own.clone(), own.clone());
-        let (before, behind) = split(self.root.take(), key.as_slice());
-        let node = Node { key, own, lot, left: None, right: None, least, greatest };
-        self.root = merge(merge(before, Some(Box::new(node))), behind);
+
+        self.insertions = self.insertions.wrapping_add(1);
+        let priority = self.random.hash_one(self.insertions);
+        let (least, greatest) = (fields.clone(), fields.clone());
+        let (before, after) = split(self.root.take(), key.as_slice());
+        let node = Node { key, fields, priority, left: None, right: None, least, greatest };
+        self.root = merge(merge(before, Some(Box::new(node))), after);
     }
 
     /// Removes a key.
@@ -64,11 +69,13 @@ impl<'a> Extremes<'a> {
         if self.find(key).is_none() {
             return;
         }
+
+        // `key` followed by a zero byte is the next possible key, so `found` contains only `key`.
         let (before, rest) = split(self.root.take(), key);
-        let (found, behind) = split(rest, &[key, &[0]].concat());
-        self.root = merge(before, behind);
+        let (found, after) = split(rest, &[key, &[0]].concat());
+        self.root = merge(before, after);
         if let Some(node) = found {
-            self.each_field(&node.own, &node.key, |set, entry| {
+            self.update_field_indexes(&node.fields, &node.key, |set, entry| {
                 set.remove(&entry);
             });
         }
@@ -82,44 +89,47 @@ impl<'a> Extremes<'a> {
     ) -> Option<bool> {
         let (from, to) = (Some(interval.from()), Some(interval));
         if condition.result == Some(CompareResult::NotEqual) {
-            decide(&self.root, from, to, &ANYTHING)?;
-            return Some(!self.some_equals(interval, condition));
+            // This only finds out whether the range is empty.
+            holds_in_subtree(&self.root, from, to, &ANYTHING)?;
+            return Some(!self.any_equals(interval, condition));
         }
-        decide(&self.root, from, to, condition)
+        holds_in_subtree(&self.root, from, to, condition)
     }
 
     /// Whether a key in `interval` is equal to the value in `condition`.
-    fn some_equals(&mut self, interval: Interval<'_>, condition: &Condition<'_>) -> bool {
-        let (field, wanted) = match condition.wanted {
-            Wanted::Number(place, number) => (place, number.cast_unsigned()),
-            Wanted::Value(value) => (VALUE, self.random.hash_one(value)),
-            Wanted::Unknown => return true,
+    fn any_equals(&mut self, interval: Interval<'_>, condition: &Condition<'_>) -> bool {
+        let (field, operand) = match condition.operand {
+            Operand::Number(field, number) => (field, number.cast_unsigned()),
+            Operand::Value(value) => (VALUE, self.random.hash_one(value)),
+            Operand::Unknown => return true,
         };
+
         if self.by_field.get(field).is_some_and(Option::is_none) {
-            let mut set = ByField::new();
-            each(&self.root, &mut |node| {
-                set.insert((number(&self.random, &node.own, field), node.key.clone()));
+            let mut set = FieldIndex::new();
+            for_each_node(&self.root, &mut |node| {
+                set.insert((index_number(&self.random, &node.fields, field), node.key.clone()));
             });
-            if let Some(place) = self.by_field.get_mut(field) {
-                *place = Some(set);
+            if let Some(slot) = self.by_field.get_mut(field) {
+                *slot = Some(set);
             }
         }
+
         let Some(Some(set)) = self.by_field.get(field) else { return false };
-        let same = set.range((wanted, Bytes::shared(interval.from()))..);
-        let mut same =
-            same.take_while(|(found, key)| *found == wanted && interval.contains(key.as_slice()));
+        let candidates = set.range((operand, Bytes::shared(interval.from()))..);
+        let mut candidates = candidates
+            .take_while(|(found, key)| *found == operand && interval.contains(key.as_slice()));
         // Different values can have the same hash, so compare the values too.
-        same.any(|(_, key)| {
+        candidates.any(|(_, key)| {
             self.find(key.as_slice()).is_some_and(|node| {
-                condition.compare(&node.own.numbers, node.own.value.as_slice()).is_eq()
+                condition.compare(&node.fields.numbers, node.fields.value.as_slice()).is_eq()
             })
         })
     }
 
     fn find(&self, key: &[u8]) -> Option<&Node<'a>> {
-        let mut at = self.root.as_deref();
-        while let Some(node) = at {
-            at = match key.cmp(node.key.as_slice()) {
+        let mut current = self.root.as_deref();
+        while let Some(node) = current {
+            current = match key.cmp(node.key.as_slice()) {
                 Ordering::Equal => return Some(node),
                 Ordering::Less => node.left.as_deref(),
                 Ordering::Greater => node.right.as_deref(),
@@ -128,48 +138,53 @@ impl<'a> Extremes<'a> {
         None
     }
 
-    fn each_field(
+    /// Calls `change` with each [`FieldIndex`] that exists so far, and with the entry of `key` in
+    /// it.
+    fn update_field_indexes(
         &mut self,
-        own: &Fields<'a>,
+        fields: &Fields<'a>,
         key: &Bytes<'a>,
-        change: impl Fn(&mut ByField<'a>, (u64, Bytes<'a>)),
+        change: impl Fn(&mut FieldIndex<'a>, (u64, Bytes<'a>)),
     ) {
         for (field, set) in self.by_field.iter_mut().enumerate() {
             if let Some(set) = set {
-                change(set, (number(&self.random, own, field), key.clone()));
+                change(set, (index_number(&self.random, fields, field), key.clone()));
             }
         }
     }
 }
 
 /// A condition that holds for every key.
-const ANYTHING: Condition<'static> = Condition { wanted: Wanted::Unknown, result: None };
+const ANYTHING: Condition<'static> = Condition { operand: Operand::Unknown, result: None };
 /// Index of the value in the list of fields, after the numbers.
 const VALUE: usize = 4;
 
-fn number(random: &RandomState, own: &Fields<'_>, field: usize) -> u64 {
-    match own.numbers.get(field) {
+/// Returns the number by which a [`FieldIndex`] sorts `field`: the field itself, or the hash of the
+/// value.
+fn index_number(random: &RandomState, fields: &Fields<'_>, field: usize) -> u64 {
+    match fields.numbers.get(field) {
         Some(number) => number.cast_unsigned(),
-        None => random.hash_one(own.value.as_slice()),
+        None => random.hash_one(fields.value.as_slice()),
     }
 }
 
 impl Node<'_> {
+    /// Recomputes the minimum and maximum of each field from this node and its children.
     fn update(&mut self) {
-        self.least = self.own.clone();
-        self.greatest = self.own.clone();
-        for below in [&self.left, &self.right].into_iter().flatten() {
-            for (least, other) in self.least.numbers.iter_mut().zip(below.least.numbers) {
+        self.least = self.fields.clone();
+        self.greatest = self.fields.clone();
+        for child in [&self.left, &self.right].into_iter().flatten() {
+            for (least, other) in self.least.numbers.iter_mut().zip(child.least.numbers) {
                 *least = other.min(*least);
             }
-            for (greatest, other) in self.greatest.numbers.iter_mut().zip(below.greatest.numbers) {
+            for (greatest, other) in self.greatest.numbers.iter_mut().zip(child.greatest.numbers) {
                 *greatest = other.max(*greatest);
             }
-            if below.least.value < self.least.value {
-                self.least.value = below.least.value.clone();
+            if child.least.value < self.least.value {
+                self.least.value = child.least.value.clone();
             }
-            if below.greatest.value > self.greatest.value {
-                self.greatest.value = below.greatest.value.clone();
+            if child.greatest.value > self.greatest.value {
+                self.greatest.value = child.greatest.value.clone();
             }
         }
     }
@@ -179,13 +194,13 @@ impl Node<'_> {
 fn split<'a>(link: Link<'a>, key: &[u8]) -> (Link<'a>, Link<'a>) {
     let Some(mut node) = link else { return (None, None) };
     if node.key.as_slice() < key {
-        let (before, behind) = split(node.right.take(), key);
+        let (before, after) = split(node.right.take(), key);
         node.right = before;
         node.update();
-        (Some(node), behind)
+        (Some(node), after)
     } else {
-        let (before, behind) = split(node.left.take(), key);
-        node.left = behind;
+        let (before, after) = split(node.left.take(), key);
+        node.left = after;
         node.update();
         (before, Some(node))
     }
@@ -195,7 +210,7 @@ fn split<'a>(link: Link<'a>, key: &[u8]) -> (Link<'a>, Link<'a>) {
 fn merge<'a>(first: Link<'a>, second: Link<'a>) -> Link<'a> {
     match (first, second) {
         (None, link) | (link, None) => link,
-        (Some(mut first), Some(second)) if first.lot > second.lot => {
+        (Some(mut first), Some(second)) if first.priority > second.priority => {
             first.right = merge(first.right.take(), Some(second));
             first.update();
             Some(first)
@@ -208,9 +223,9 @@ fn merge<'a>(first: Link<'a>, second: Link<'a>) -> Link<'a> {
     }
 }
 
-/// Whether `condition` holds for each key below `link`. Ignores keys before `from` and after the end of `to`. Returns
-/// `None` if there are no keys. Must not be used for "not equal".
-fn decide(
+/// Whether `condition` holds for each key below `link`. Ignores keys before `from` and after the
+/// end of `to`. Returns `None` if there are no keys. Must not be used for "not equal".
+fn holds_in_subtree(
     link: &Link<'_>,
     from: Option<&[u8]>,
     to: Option<Interval<'_>>,
@@ -218,29 +233,31 @@ fn decide(
 ) -> Option<bool> {
     let node = link.as_deref()?;
     let key = node.key.as_slice();
-    let compare = |of: &Fields<'_>| condition.compare(&of.numbers, of.value.as_slice());
+    let compare = |fields: &Fields<'_>| condition.compare(&fields.numbers, fields.value.as_slice());
     if from.is_none() && to.is_none() {
         return Some(condition.holds_between(compare(&node.least), compare(&node.greatest)));
     }
     if from.is_some_and(|from| key < from) {
-        return decide(&node.right, from, to, condition);
+        return holds_in_subtree(&node.right, from, to, condition);
     }
-    if to.is_some_and(|to| !to.ends_behind(key)) {
-        return decide(&node.left, from, to, condition);
+    if to.is_some_and(|to| !to.ends_after(key)) {
+        return holds_in_subtree(&node.left, from, to, condition);
     }
-    let own = compare(&node.own);
+
+    let ordering = compare(&node.fields);
     Some(
-        condition.holds_between(own, own)
-            && decide(&node.left, from, None, condition).unwrap_or(true)
-            && decide(&node.right, None, to, condition).unwrap_or(true),
+        condition.holds_between(ordering, ordering)
+            && holds_in_subtree(&node.left, from, None, condition).unwrap_or(true)
+            && holds_in_subtree(&node.right, None, to, condition).unwrap_or(true),
     )
 }
 
-fn each<'a>(link: &Link<'a>, visit: &mut impl FnMut(&Node<'a>)) {
+/// Visits the nodes below `link` in key order.
+fn for_each_node<'a>(link: &Link<'a>, visit: &mut impl FnMut(&Node<'a>)) {
     if let Some(node) = link {
-        each(&node.left, visit);
+        for_each_node(&node.left, visit);
         visit(node);
-        each(&node.right, visit);
+        for_each_node(&node.right, visit);
     }
 }
 
@@ -275,14 +292,14 @@ mod tests {
                     plain.remove(&key);
                 }
                 _ => {
-                    let wanted = rng.i64(0..3);
+                    let operand = rng.i64(0..3);
                     let target = rng.i32(0..5);
                     let union = match target {
-                        0 => TargetUnion::Version(wanted),
-                        1 => TargetUnion::CreateRevision(wanted),
-                        2 => TargetUnion::ModRevision(wanted),
-                        3 => TargetUnion::Value(vec![b'v'; wanted as usize]),
-                        _ => TargetUnion::Lease(wanted),
+                        0 => TargetUnion::Version(operand),
+                        1 => TargetUnion::CreateRevision(operand),
+                        2 => TargetUnion::ModRevision(operand),
+                        3 => TargetUnion::Value(vec![b'v'; operand as usize]),
+                        _ => TargetUnion::Lease(operand),
                     };
                     let end = if rng.u8(..5) == 0 { vec![0] } else { other };
                     let compare = Compare {

@@ -18,8 +18,8 @@ impl<'k> Interval<'k> {
     /// All keys.
     pub(crate) const ALL: Interval<'static> = Interval { from: &[], end: End::Open };
 
-    /// Interprets `key` and `range_end` of a request: an empty end means only `key`, a single zero byte means all keys
-    /// from `key` on, anything else is the exclusive end.
+    /// Interprets `key` and `range_end` of a request: an empty end means only `key`, a single zero
+    /// byte means all keys from `key` on, anything else is the exclusive end.
     pub fn new(key: &'k [u8], range_end: &'k [u8]) -> Self {
         let end = match range_end {
             [] => End::Single,
@@ -29,12 +29,12 @@ impl<'k> Interval<'k> {
         Self { from: key, end }
     }
 
-    /// The key, if there is only one.
+    /// Returns the key if this is a single key and not a range.
     pub fn single(&self) -> Option<&'k [u8]> {
         (self.end == End::Single).then_some(self.from)
     }
 
-    /// The lower bound of the range.
+    /// Returns the inclusive lower bound of the range.
     pub fn from(&self) -> &'k [u8] {
         self.from
     }
@@ -48,7 +48,7 @@ impl<'k> Interval<'k> {
     }
 
     /// Whether the range ends after `key`, wherever it starts.
-    pub(super) fn ends_behind(&self, key: &[u8]) -> bool {
+    pub(super) fn ends_after(&self, key: &[u8]) -> bool {
         match self.end {
             End::Single => key <= self.from,
             End::Open => true,
@@ -56,9 +56,9 @@ impl<'k> Interval<'k> {
         }
     }
 
-    /// Whether the range contains `key`.
+    /// Returns whether the range contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
-        key >= self.from && self.ends_behind(key)
+        key >= self.from && self.ends_after(key)
     }
 }
 

@@ -1,16 +1,18 @@
-//! What the conditions and checks of a transaction read.
+//! The view of a key space that the conditions and checks of a transaction need.
 
 use std::borrow::Cow;
 
 use super::{Condition, Interval, KeyValues, LeaseKeys};
 use crate::{formats::pb::wire::KeyValueRef, keyspace::mvcc::Error};
 
-/// A key space on which the conditions of a transaction, and the permissions of users, are evaluated.
+/// A key space on which the conditions of a transaction, and the permissions of users, are
+/// evaluated.
 pub(crate) trait Keys {
     /// The latest record of `key`, or `None` if it does not exist.
     fn get(&self, key: &[u8]) -> Result<Option<KeyValueRef<'_>>, Error>;
 
-    /// Whether `condition` holds for every key in `interval`. If there are none, whether it holds for a missing key.
+    /// Whether `condition` holds for every key in `interval`. If there are none, whether it holds
+    /// for a missing key.
     fn all(&self, interval: Interval<'_>, condition: &Condition<'_>) -> Result<bool, Error>;
 
     /// The newest revision.

@@ -2,16 +2,16 @@
 
 use std::cell::Cell;
 
-/// A sorted list of keys. Iteration skips any number of removed keys at once, because each removed key refers to a
-/// later position, and these references are shortened whenever they are followed.
+/// A sorted list of keys. Iteration skips any number of removed keys at once, because each removed
+/// key refers to a later position, and these references are shortened whenever they are followed.
 #[derive(Debug)]
-pub(super) struct Sorted<'a> {
+pub(super) struct SortedKeys<'a> {
     keys: Vec<&'a [u8]>,
     /// For each key its own index, or a later one if the key was removed.
     next: Vec<Cell<usize>>,
 }
 
-impl<'a> Sorted<'a> {
+impl<'a> SortedKeys<'a> {
     /// Wraps `keys`, which must be sorted.
     pub(super) fn new(keys: Vec<&'a [u8]>) -> Self {
         let next = (0..keys.len()).map(Cell::new).collect();
@@ -20,38 +20,38 @@ impl<'a> Sorted<'a> {
 
     /// Removes `key` if it is in the list.
     pub(super) fn remove(&self, key: &[u8]) {
-        if let Ok(place) = self.keys.binary_search(&key)
-            && let Some(next) = self.next.get(place)
-            && next.get() == place
+        if let Ok(index) = self.keys.binary_search(&key)
+            && let Some(next) = self.next.get(index)
+            && next.get() == index
         {
-            next.set(place.saturating_add(1));
+            next.set(index.saturating_add(1));
         }
     }
 
     /// The remaining keys, starting at `key`.
-    pub(super) fn from(&self, key: &[u8]) -> impl Iterator<Item = &'a [u8]> {
-        let mut place = self.keys.partition_point(|own| *own < key);
+    pub(super) fn iter_from(&self, key: &[u8]) -> impl Iterator<Item = &'a [u8]> {
+        let mut index = self.keys.partition_point(|listed| *listed < key);
         std::iter::from_fn(move || {
-            let left = self.left(place);
-            place = left.saturating_add(1);
-            self.keys.get(left).copied()
+            let remaining = self.next_remaining(index);
+            index = remaining.saturating_add(1);
+            self.keys.get(remaining).copied()
         })
     }
 
-    /// The index of the first remaining key at or after `place`.
-    fn left(&self, mut place: usize) -> usize {
-        while let Some(next) = self.next.get(place) {
+    /// The index of the first remaining key at or after `index`.
+    fn next_remaining(&self, mut index: usize) -> usize {
+        while let Some(next) = self.next.get(index) {
             let ahead = next.get();
-            if ahead == place {
+            if ahead == index {
                 break;
             }
             // Shorten the reference, so that the next call skips twice as far.
             if let Some(further) = self.next.get(ahead) {
                 next.set(further.get());
             }
-            place = ahead;
+            index = ahead;
         }
-        place
+        index
     }
 }
 
@@ -62,8 +62,8 @@ mod tests {
     #[test]
     fn keys_struck_out_are_passed_over() {
         let names: Vec<Vec<u8>> = (0..100_u8).map(|n| vec![n]).collect();
-        let sorted = Sorted::new(names.iter().map(Vec::as_slice).collect());
-        let left = |from: u8| sorted.from(&[from]).map(|key| key[0]).collect::<Vec<_>>();
+        let sorted = SortedKeys::new(names.iter().map(Vec::as_slice).collect());
+        let left = |from: u8| sorted.iter_from(&[from]).map(|key| key[0]).collect::<Vec<_>>();
         assert_eq!(left(97), [97, 98, 99]);
         for n in (1..99).rev().chain(10..20) {
             sorted.remove(&[n]);
@@ -78,11 +78,11 @@ mod tests {
     #[test]
     fn a_long_row_struck_out_is_not_walked_again_and_again() {
         let names: Vec<[u8; 4]> = (0..100_000_u32).map(u32::to_be_bytes).collect();
-        let sorted = Sorted::new(names.iter().map(<[u8; 4]>::as_slice).collect());
+        let sorted = SortedKeys::new(names.iter().map(<[u8; 4]>::as_slice).collect());
         names.iter().for_each(|name| sorted.remove(name));
         // Without shortened references, this would take ten billion steps.
         for name in &names {
-            assert_eq!(sorted.from(name).next(), None);
+            assert_eq!(sorted.iter_from(name).next(), None);
         }
     }
 }

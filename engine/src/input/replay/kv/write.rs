@@ -28,14 +28,15 @@ impl<'k, 'a> Write<'k, 'a> {
         Self { keys, main, sub: 0 }
     }
 
-    /// The current key space.
+    /// Returns the key space, including the changes of this transaction.
     pub fn view(&self) -> &KeyValues<'a> {
         self.keys
     }
 
-    /// Records that a value of `bytes` bytes will be copied. Returns the total of all copied values.
-    pub(in crate::input::replay) fn copy(&mut self, bytes: usize) -> u64 {
-        self.keys.copy(bytes)
+    /// Records that a value of `bytes` bytes will be copied. Returns the total of all copied
+    /// values.
+    pub(in crate::input::replay) fn add_copied_bytes(&mut self, bytes: usize) -> u64 {
+        self.keys.add_copied_bytes(bytes)
     }
 
     /// Writes a key.
@@ -48,23 +49,26 @@ impl<'k, 'a> Write<'k, 'a> {
         let old_lease = old.map_or(0, |old| old.lease);
         let record = KeyValueRef { key, value, lease, ..KeyValueRef::default() };
         let record = record.put_over(old.as_ref(), self.main);
-        self.keys.gained += i64::from(old.is_none() && !key.is_empty());
-        self.changes(key, old_lease);
+
+        // Clients cannot read the empty key, so it is not counted.
+        self.keys.key_count_change += i64::from(old.is_none() && !key.is_empty());
+        self.mark_changed(key, old_lease);
         if lease != 0
-            && let Some(leased) = self.keys.leased.get_mut()
+            && let Some(lease_keys) = self.keys.lease_keys.get_mut()
         {
-            leased.entry(lease).or_default().attach(key);
+            lease_keys.entry(lease).or_default().attach(key);
         }
         if let Some(extremes) = self.keys.extremes.get_mut() {
             let numbers = [record.version, record.create_revision, self.main, lease];
-            let own = Fields { numbers, value: Bytes::shared(value) };
-            extremes.set(Bytes::shared(key), own);
+            let fields = Fields { numbers, value: Bytes::shared(value) };
+            extremes.set(Bytes::shared(key), fields);
         }
-        let at = self.record(&record, false);
-        if self.keys.put.insert(record.key, at).is_none() {
+
+        let position = self.append_record(&record, false);
+        if self.keys.latest_puts.insert(record.key, position).is_none() {
             self.keys.deleted.remove(key);
-            if let Some(ordered) = self.keys.ordered.get_mut() {
-                ordered.insert(key.to_vec());
+            if let Some(sorted_puts) = self.keys.sorted_puts.get_mut() {
+                sorted_puts.insert(key.to_vec());
             }
         }
         Ok(())
@@ -79,19 +83,21 @@ impl<'k, 'a> Write<'k, 'a> {
         let deleted = keys.len();
         for key in keys {
             // The old lease is only needed if the keys of leases are being tracked.
-            let old_lease = match self.keys.leased.get() {
+            let old_lease = match self.keys.lease_keys.get() {
                 Some(_) => self.keys.get(&key)?.map_or(0, |old| old.lease),
                 None => 0,
             };
-            self.keys.gained -= i64::from(!key.is_empty());
-            self.changes(&key, old_lease);
+
+            self.keys.key_count_change -= i64::from(!key.is_empty());
+            self.mark_changed(&key, old_lease);
             if let Some(extremes) = self.keys.extremes.get_mut() {
                 extremes.remove(&key);
             }
-            self.record(&KeyValue { key: key.clone(), ..KeyValue::default() }, true);
-            self.keys.put.remove(&key);
-            if let Some(ordered) = self.keys.ordered.get_mut() {
-                ordered.remove(&key);
+
+            self.append_record(&KeyValue { key: key.clone(), ..KeyValue::default() }, true);
+            self.keys.latest_puts.remove(&key);
+            if let Some(sorted_puts) = self.keys.sorted_puts.get_mut() {
+                sorted_puts.remove(&key);
             }
             self.keys.deleted.insert(key);
         }
@@ -99,18 +105,19 @@ impl<'k, 'a> Write<'k, 'a> {
     }
 
     /// Records that `key` differs from the db, and detaches it from its old lease.
-    fn changes(&mut self, key: &[u8], old_lease: i64) {
+    fn mark_changed(&mut self, key: &[u8], old_lease: i64) {
         if let Some(unchanged) = self.keys.unchanged.get() {
             unchanged.remove(key);
         }
-        if let Some(leased) = self.keys.leased.get_mut()
-            && let Some(old) = leased.get_mut(&old_lease)
+        if let Some(lease_keys) = self.keys.lease_keys.get_mut()
+            && let Some(old) = lease_keys.get_mut(&old_lease)
         {
             old.keys.remove(key);
         }
     }
 
-    fn record(&mut self, record: &KeyValue, tombstone: bool) -> usize {
+    /// Adds `record` with the next sub revision, and returns its position among the new records.
+    fn append_record(&mut self, record: &KeyValue, tombstone: bool) -> usize {
         let revision = Revision { main: self.main, sub: self.sub };
         self.sub += 1;
         self.keys.revision = self.main;
