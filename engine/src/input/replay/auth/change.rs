@@ -1,8 +1,8 @@
 //! Applies requests that change users and roles. Source: etcd `server/auth/store.go`.
 
 use super::{
-    Allowed, Auth, ROOT, has_root_role,
-    permission::{Held, is_valid},
+    Auth, ROOT, UserPermissions, has_root_role,
+    permission::{RolePermissions, is_valid},
 };
 use crate::{
     formats::pb::{
@@ -43,11 +43,12 @@ impl Auth {
             auth_role_revoke_permission,
             ..
         } = request;
-        let asks = authenticate.is_some()
-            || [auth_status, auth_user_list, auth_role_list].iter().any(|asked| asked.is_some())
+
+        let is_read_only = authenticate.is_some()
+            || [auth_status, auth_user_list, auth_role_list].iter().any(|field| field.is_some())
             || auth_user_get.is_some()
             || auth_role_get.is_some();
-        Some(if asks {
+        Some(if is_read_only {
             Ok(())
         } else if auth_enable.is_some() {
             self.enable()
@@ -77,12 +78,14 @@ impl Auth {
         })
     }
 
-    /// Increments the auth revision. Every accepted change does this, except enabling authentication.
-    fn count(&mut self) {
+    /// Increments the auth revision. Every accepted change does this, except enabling
+    /// authentication.
+    fn increment_revision(&mut self) {
         self.revision = self.revision.saturating_add(1);
         self.changed = true;
     }
 
+    /// Enables authentication, which requires the user root with the role root.
     fn enable(&mut self) -> Result<(), Refusal> {
         if self.is_enabled() {
             return Ok(());
@@ -99,7 +102,7 @@ impl Auth {
     fn disable(&mut self) {
         if self.is_enabled() {
             self.enabled = Some(false);
-            self.count();
+            self.increment_revision();
         }
     }
 
@@ -110,12 +113,14 @@ impl Auth {
         if self.user(&request.name).is_some() {
             return Err(Refusal::UserExists);
         }
+
         let options = request.options.unwrap_or(UserAddOptions { no_password: false });
         let password = if options.no_password {
             Password::Hashed(Vec::new())
         } else {
             Password::of(line, &request.password, &request.hashed_password)?
         };
+
         let name = request.name.clone();
         let user = User {
             name: name.clone(),
@@ -125,20 +130,20 @@ impl Auth {
         };
         self.users.insert(name.clone(), user);
         self.set_password(&name, password);
-        self.count();
+        self.increment_revision();
         Ok(())
     }
 
     /// Sets a user's password, unless the user was created without one.
     fn set_password(&mut self, name: &[u8], password: Password) {
-        self.clear.remove(name);
+        self.clear_passwords.remove(name);
         let Some(user) = self.users.get_mut(name) else { return };
         user.password = Vec::new();
         match password {
             _ if user.options.is_some_and(|options| options.no_password) => {}
             Password::Hashed(hashed) => user.password = hashed,
-            Password::Clear(clear) => {
-                self.clear.insert(name.to_vec(), clear);
+            Password::Clear(clear_text) => {
+                self.clear_passwords.insert(name.to_vec(), clear_text);
             }
         }
     }
@@ -148,21 +153,21 @@ impl Auth {
             return Err(Refusal::AuthManagement);
         }
         let user = self.users.remove(name).ok_or(Refusal::UserNotFound)?;
-        self.clear.remove(name);
-        self.allowed.get_mut().remove(name);
+        self.clear_passwords.remove(name);
+        self.cache.get_mut().remove(name);
         for role in &user.roles {
-            self.leaves(name, role);
+            self.remove_from_role(name, role);
         }
-        self.count();
+        self.increment_revision();
         Ok(())
     }
 
-    /// Records that a user no longer has a role.
-    fn leaves(&mut self, name: &[u8], role: &[u8]) {
-        if let Some(holders) = self.holders.get_mut(role) {
-            holders.remove(name);
-            if holders.is_empty() {
-                self.holders.remove(role);
+    /// Removes the user `name` from the users of `role`.
+    fn remove_from_role(&mut self, name: &[u8], role: &[u8]) {
+        if let Some(users) = self.role_users.get_mut(role) {
+            users.remove(name);
+            if users.is_empty() {
+                self.role_users.remove(role);
             }
         }
     }
@@ -181,21 +186,23 @@ impl Auth {
             Password::of(line, &request.password, &request.hashed_password)?
         };
         self.set_password(&request.name, password);
-        self.count();
+        self.increment_revision();
         Ok(())
     }
 
     fn grant_role(&mut self, request: &AuthUserGrantRoleRequest) -> Result<(), Refusal> {
-        let known = request.role == ROOT || self.roles.contains_key(&request.role);
+        // The role root can be granted without having been created.
+        let role_exists = request.role == ROOT || self.roles.contains_key(&request.role);
         let user = self.users.get_mut(&request.user).ok_or(Refusal::UserNotFound)?;
-        if !known {
+        if !role_exists {
             return Err(Refusal::RoleNotFound);
         }
-        if let Err(place) = user.roles.binary_search(&request.role) {
-            user.roles.insert(place, request.role.clone());
-            self.holders.entry(request.role.clone()).or_default().insert(request.user.clone());
-            self.allowed.get_mut().remove(&request.user);
-            self.count();
+
+        if let Err(position) = user.roles.binary_search(&request.role) {
+            user.roles.insert(position, request.role.clone());
+            self.role_users.entry(request.role.clone()).or_default().insert(request.user.clone());
+            self.cache.get_mut().remove(&request.user);
+            self.increment_revision();
         }
         Ok(())
     }
@@ -210,9 +217,10 @@ impl Auth {
         if user.roles.len() == before {
             return Err(Refusal::RoleNotGranted);
         }
-        self.leaves(&request.name, &request.role);
-        self.allowed.get_mut().remove(&request.name);
-        self.count();
+
+        self.remove_from_role(&request.name, &request.role);
+        self.cache.get_mut().remove(&request.name);
+        self.increment_revision();
         Ok(())
     }
 
@@ -223,23 +231,24 @@ impl Auth {
         if self.roles.contains_key(name) {
             return Err(Refusal::RoleExists);
         }
-        self.roles.insert(name.to_vec(), Held::default());
-        self.count();
+        self.roles.insert(name.to_vec(), RolePermissions::default());
+        self.increment_revision();
         Ok(())
     }
 
+    /// Deletes a role, and takes it from all users who have it.
     fn delete_role(&mut self, name: &[u8]) -> Result<(), Refusal> {
         if self.is_enabled() && name == ROOT {
             return Err(Refusal::AuthManagement);
         }
         self.roles.remove(name).ok_or(Refusal::RoleNotFound)?;
-        for holder in self.holders.remove(name).into_iter().flatten() {
-            if let Some(user) = self.users.get_mut(&holder) {
+        for user_name in self.role_users.remove(name).into_iter().flatten() {
+            if let Some(user) = self.users.get_mut(&user_name) {
                 user.roles.retain(|role| role != name);
             }
-            self.allowed.get_mut().remove(&holder);
+            self.cache.get_mut().remove(&user_name);
         }
-        self.count();
+        self.increment_revision();
         Ok(())
     }
 
@@ -249,19 +258,21 @@ impl Auth {
         request: &AuthRoleGrantPermissionRequest,
     ) -> Result<(), Refusal> {
         let permission = request.perm.as_ref().ok_or(Refusal::PermissionNotGiven)?;
-        // Checked since 3.5.8. Older patch releases accepted any range.
+        // etcd checks the range since 3.5.8. Older patch releases accepted any range.
         if line >= Line::V3_5 && !is_valid(&permission.key, &permission.range_end) {
             return Err(Refusal::AuthManagement);
         }
+
         let role = self.roles.get_mut(&request.name).ok_or(Refusal::RoleNotFound)?;
         let added = role.grant(permission);
-        self.each_allowed(&request.name, |own, roles| {
+        self.update_cache(&request.name, |permissions, roles| {
+            // If an existing permission changed its type, it may allow less than before.
             if !added {
-                own.renew(permission, roles);
+                permissions.rebuild_range(permission, roles);
             }
-            own.add(permission);
+            permissions.add(permission);
         });
-        self.count();
+        self.increment_revision();
         Ok(())
     }
 
@@ -273,27 +284,35 @@ impl Auth {
         if !role.revoke(&request.key, &request.range_end) {
             return Err(Refusal::PermissionNotGranted);
         }
+
         let AuthRoleRevokePermissionRequest { key, range_end, .. } = request.clone();
         let revoked = Permission { perm_type: 0, key, range_end };
-        self.each_allowed(&request.role, |own, roles| own.renew(&revoked, roles));
-        self.count();
+        self.update_cache(&request.role, |permissions, roles| {
+            permissions.rebuild_range(&revoked, roles)
+        });
+        self.increment_revision();
         Ok(())
     }
 
-    /// Applies `change` to the cached permissions of all users who have `role`. `change` also receives all roles of the
-    /// user.
-    fn each_allowed(&mut self, role: &[u8], change: impl Fn(&mut Allowed, &[&Held])) {
-        let allowed = self.allowed.get_mut();
-        if allowed.is_empty() {
+    /// Applies `change` to the cached permissions of all users who have `role`. `change` also
+    /// receives all roles of the user.
+    fn update_cache(
+        &mut self,
+        role: &[u8],
+        change: impl Fn(&mut UserPermissions, &[&RolePermissions]),
+    ) {
+        let cache = self.cache.get_mut();
+        if cache.is_empty() {
             return;
         }
-        for holder in self.holders.get(role).into_iter().flatten() {
-            if let Some(own) = allowed.get_mut(holder)
-                && let Some(user) = self.users.get(holder)
+
+        for user_name in self.role_users.get(role).into_iter().flatten() {
+            if let Some(permissions) = cache.get_mut(user_name)
+                && let Some(user) = self.users.get(user_name)
             {
-                let roles: Vec<&Held> =
+                let roles: Vec<&RolePermissions> =
                     user.roles.iter().filter_map(|role| self.roles.get(role)).collect();
-                change(own, &roles);
+                change(permissions, &roles);
             }
         }
     }
@@ -308,6 +327,8 @@ enum Password {
 }
 
 impl Password {
+    /// Chooses between the clear text and the base64-encoded hash in a request. The clear text is
+    /// used if there is no hash; since 3.5, it must also not be empty.
     fn of(line: Line, password: &[u8], hashed: &[u8]) -> Result<Self, Refusal> {
         if hashed.is_empty() && (line == Line::V3_4 || !password.is_empty()) {
             return Ok(Password::Clear(password.to_vec()));

@@ -22,7 +22,7 @@ impl Auth {
             user.roles.retain(|role| *role != grant.role);
         }
         if let Some(revoke) = change.auth_user_revoke_role.as_ref().filter(|_| was_accepted) {
-            self.assign(&revoke.name, &revoke.role);
+            self.assign_role(&revoke.name, &revoke.role);
         }
         if let Some(add) = &change.auth_role_add {
             self.roles.remove(&add.name);
@@ -36,14 +36,15 @@ impl Auth {
 
         // etcd permits everything while authentication is off, and protects root while it is on.
         self.enabled = Some(true);
-        self.assign(ROOT, ROOT);
-        self.allowed = Cache::default();
+        self.assign_role(ROOT, ROOT);
+        self.cache = Cache::default();
     }
 
-    fn assign(&mut self, name: &[u8], role: &[u8]) {
+    /// Gives `role` to a user without any check, and creates the user if necessary.
+    fn assign_role(&mut self, name: &[u8], role: &[u8]) {
         let new_user = || User { name: name.to_vec(), ..User::default() };
         let roles = &mut self.users.entry(name.to_vec()).or_insert_with(new_user).roles;
-        if let Err(position) = roles.binary_search_by(|held| held.as_slice().cmp(role)) {
+        if let Err(position) = roles.binary_search_by(|assigned| assigned.as_slice().cmp(role)) {
             roles.insert(position, role.to_vec());
         }
     }

@@ -22,11 +22,15 @@ impl<K: AsRef<[u8]>> Bound<K> {
             (Bound::Open, Bound::Open) => Ordering::Equal,
             (Bound::Open, _) => Ordering::Greater,
             (_, Bound::Open) => Ordering::Less,
-            (Bound::Key(own), Bound::Key(other)) | (Bound::After(own), Bound::After(other)) => {
-                own.as_ref().cmp(other.as_ref())
+            (Bound::Key(key), Bound::Key(other)) | (Bound::After(key), Bound::After(other)) => {
+                key.as_ref().cmp(other.as_ref())
             }
-            (Bound::After(own), Bound::Key(other)) => after(own.as_ref(), other.as_ref()),
-            (Bound::Key(own), Bound::After(other)) => after(other.as_ref(), own.as_ref()).reverse(),
+            (Bound::After(key), Bound::Key(other)) => {
+                compare_successor(key.as_ref(), other.as_ref())
+            }
+            (Bound::Key(key), Bound::After(other)) => {
+                compare_successor(other.as_ref(), key.as_ref()).reverse()
+            }
         }
     }
 
@@ -39,26 +43,26 @@ impl<K: AsRef<[u8]>> Bound<K> {
     }
 }
 
-/// Compares the first key after `own` with `other`.
-fn after(own: &[u8], other: &[u8]) -> Ordering {
-    match other.strip_prefix(own) {
+/// Compares the first key after `key` with `other`.
+fn compare_successor(key: &[u8], other: &[u8]) -> Ordering {
+    match other.strip_prefix(key) {
         Some([]) => Ordering::Greater,
         Some([0]) => Ordering::Equal,
         Some(_) => Ordering::Less,
-        None => own.cmp(other),
+        None => key.cmp(other),
     }
 }
 
 /// The keys from `begin` (inclusive) to `end` (exclusive).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span<K> {
+pub(super) struct KeyRange<K> {
     begin: Bound<K>,
     end: Bound<K>,
 }
 
-impl<'k> Span<&'k [u8]> {
-    /// The range given by `key` and `range_end`, in a permission or in a request. etcd treats an empty key as the end
-    /// of the key space.
+impl<'k> KeyRange<&'k [u8]> {
+    /// The range given by `key` and `range_end`, in a permission or in a request. etcd treats an
+    /// empty key as the end of the key space.
     pub(super) fn new(key: &'k [u8], range_end: &'k [u8]) -> Self {
         let begin = if key.is_empty() { Bound::Open } else { Bound::Key(key) };
         let end = match range_end {
@@ -70,188 +74,203 @@ impl<'k> Span<&'k [u8]> {
     }
 }
 
-/// The keys of a permission, if it allows `wanted`.
-fn allowed(permission: &Permission, wanted: PermissionType) -> Option<Span<&[u8]>> {
+/// Returns the keys of a permission, if it allows `access`.
+fn permitted_range(permission: &Permission, access: PermissionType) -> Option<KeyRange<&[u8]>> {
     let allows = match PermissionType::try_from(permission.perm_type) {
         Ok(PermissionType::ReadWrite) => true,
-        Ok(held) => held == wanted,
+        Ok(granted) => granted == access,
         Err(_) => false,
     };
-    let span = Span::new(&permission.key, &permission.range_end);
+    let range = KeyRange::new(&permission.key, &permission.range_end);
     // Older servers accepted permissions with an empty range.
-    (allows && span.begin.compare(&span.end).is_lt()).then_some(span)
+    (allows && range.begin.compare(&range.end).is_lt()).then_some(range)
 }
 
 /// All keys for which a set of permissions allows an operation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coverage {
     /// Ranges by their first key. They never touch or overlap.
-    spans: BTreeMap<Vec<u8>, Bound<Vec<u8>>>,
+    ranges: BTreeMap<Vec<u8>, Bound<Vec<u8>>>,
 }
 
 impl Coverage {
-    /// Combines all `permissions` that allow `wanted`.
+    /// Combines all `permissions` that allow `access`.
     pub(super) fn of<'p>(
         permissions: impl Iterator<Item = &'p Permission>,
-        wanted: PermissionType,
+        access: PermissionType,
     ) -> Self {
         let mut coverage = Self::default();
-        coverage.extend(permissions, wanted);
+        coverage.merge_and_insert(permissions, access);
         coverage
     }
 
-    /// Adds the range of `permission` if it allows `wanted`. Ranges that touch or overlap are merged. Source: etcd
-    /// `adt.IntervalTree.Contains`.
-    pub(super) fn add(&mut self, permission: &Permission, wanted: PermissionType) {
-        let Some(Span { begin, end }) = allowed(permission, wanted) else { return };
+    /// Adds the range of `permission` if it allows `access`. Ranges that touch or overlap are
+    /// merged. Source: etcd `adt.IntervalTree.Contains`.
+    pub(super) fn add(&mut self, permission: &Permission, access: PermissionType) {
+        let Some(KeyRange { begin, end }) = permitted_range(permission, access) else { return };
         let Bound::Key(mut key) = begin else { return };
-        let before = self.before(key).filter(|(_, own)| own.compare(&begin).is_ge());
-        let before = before.map(|(key, _)| key.clone());
-        if let Some(before) = &before {
-            key = before;
+
+        let previous =
+            self.range_at_or_before(key).filter(|(_, other_end)| other_end.compare(&begin).is_ge());
+        let previous = previous.map(|(key, _)| key.clone());
+        if let Some(previous) = &previous {
+            key = previous;
         }
+
         let mut end = end.to_owned();
         // Merge all ranges that start inside the new one or directly after it.
         let from = |key| (RangeBound::Included(key), RangeBound::Unbounded);
-        while let Some((next, _)) = self.spans.range::<[u8], _>(from(key)).next()
+        while let Some((next, _)) = self.ranges.range::<[u8], _>(from(key)).next()
             && Bound::Key(next).compare(&end).is_le()
         {
             let next = next.clone();
-            if let Some(own) = self.spans.remove(&next)
-                && own.compare(&end).is_gt()
+            if let Some(other_end) = self.ranges.remove(&next)
+                && other_end.compare(&end).is_gt()
             {
-                end = own;
+                end = other_end;
             }
         }
-        self.spans.insert(key.to_vec(), end);
+        self.ranges.insert(key.to_vec(), end);
     }
 
-    /// Recomputes the range around `permission`, which was revoked or changed, from all `roles`.
-    pub(super) fn renew(
+    /// Rebuilds the merged key range that contains `permission`, which was revoked or changed. Its
+    /// keys cannot simply be subtracted, because other permissions in `roles` may still cover them.
+    pub(super) fn rebuild_range(
         &mut self,
         permission: &Permission,
-        roles: &[&Held],
-        wanted: PermissionType,
+        roles: &[&RolePermissions],
+        access: PermissionType,
     ) {
-        let Span { begin, .. } = Span::new(&permission.key, &permission.range_end);
-        let around = self.before(&permission.key);
-        let around = around.filter(|(_, end)| end.compare(&begin).is_gt());
-        let Some(first) = around.map(|(first, _)| first.clone()) else { return };
-        let Some(end) = self.spans.remove(&first) else { return };
-        let within = roles.iter().flat_map(|held| held.within(&first, &end));
-        self.extend(within, wanted);
+        let KeyRange { begin, .. } = KeyRange::new(&permission.key, &permission.range_end);
+        let candidate = self.range_at_or_before(&permission.key);
+        let containing = candidate.filter(|(_, end)| end.compare(&begin).is_gt());
+        let Some(first_key) = containing.map(|(key, _)| key.clone()) else { return };
+        let Some(end) = self.ranges.remove(&first_key) else { return };
+
+        let remaining = roles.iter().flat_map(|role| role.permissions_in(&first_key, &end));
+        self.merge_and_insert(remaining, access);
     }
 
-    /// Adds all `permissions` that allow `wanted`. None of them may touch an existing range.
-    fn extend<'p>(
+    /// Merges the ranges of all `permissions` that allow `access`, and inserts them. None of them
+    /// may touch an existing range.
+    fn merge_and_insert<'p>(
         &mut self,
         permissions: impl Iterator<Item = &'p Permission>,
-        wanted: PermissionType,
+        access: PermissionType,
     ) {
-        let mut spans: Vec<Span<&[u8]>> =
-            permissions.filter_map(|permission| allowed(permission, wanted)).collect();
-        spans.stable_sort_by(|a, b| a.begin.compare(&b.begin));
-        let mut spans = spans.into_iter();
-        let Some(mut last) = spans.next() else { return };
-        let mut insert = |span: Span<&[u8]>| {
-            if let Bound::Key(begin) = span.begin {
-                self.spans.insert(begin.to_vec(), span.end.to_owned());
+        let mut ranges: Vec<KeyRange<&[u8]>> =
+            permissions.filter_map(|permission| permitted_range(permission, access)).collect();
+        ranges.stable_sort_by(|a, b| a.begin.compare(&b.begin));
+
+        let mut ranges = ranges.into_iter();
+        let Some(mut merged) = ranges.next() else { return };
+        let mut insert = |range: KeyRange<&[u8]>| {
+            if let Bound::Key(begin) = range.begin {
+                self.ranges.insert(begin.to_vec(), range.end.to_owned());
             }
         };
-        for span in spans {
-            if last.end.compare(&span.begin).is_lt() {
-                insert(std::mem::replace(&mut last, span));
-            } else if last.end.compare(&span.end).is_lt() {
-                last.end = span.end;
+        for range in ranges {
+            if merged.end.compare(&range.begin).is_lt() {
+                insert(std::mem::replace(&mut merged, range));
+            } else if merged.end.compare(&range.end).is_lt() {
+                merged.end = range.end;
             }
         }
-        insert(last);
+        insert(merged);
     }
 
     /// The last range that starts at or before `key`.
-    fn before(&self, key: &[u8]) -> Option<(&Vec<u8>, &Bound<Vec<u8>>)> {
+    fn range_at_or_before(&self, key: &[u8]) -> Option<(&Vec<u8>, &Bound<Vec<u8>>)> {
         let up_to = (RangeBound::Unbounded, RangeBound::Included(key));
-        self.spans.range::<[u8], _>(up_to).next_back()
+        self.ranges.range::<[u8], _>(up_to).next_back()
     }
 
-    /// Whether all keys of `span` are covered.
-    pub(super) fn holds(&self, span: &Span<&[u8]>) -> bool {
-        let Bound::Key(key) = span.begin else { return false };
+    /// Whether all keys of `range` are covered.
+    pub(super) fn covers_range(&self, range: &KeyRange<&[u8]>) -> bool {
+        let Bound::Key(key) = range.begin else { return false };
         let before =
-            self.spans.range::<[u8], _>((RangeBound::Unbounded, RangeBound::Included(key)));
+            self.ranges.range::<[u8], _>((RangeBound::Unbounded, RangeBound::Included(key)));
         before.last().is_some_and(|(begin, end)| {
-            end.compare(&span.end).is_ge()
-                // If the end of a request is not after its start, the covering range must contain both.
-                && Bound::Key(begin).compare(&span.end).is_lt()
-                && end.compare(&span.begin).is_gt()
+            end.compare(&range.end).is_ge()
+                // If the end of a request is not after its start, the covering range must contain
+                // both.
+                && Bound::Key(begin).compare(&range.end).is_lt()
+                && end.compare(&range.begin).is_gt()
         })
     }
 }
 
 /// The permissions of a role.
 #[derive(Clone, Debug)]
-pub(super) enum Held {
-    /// Sorted by key. Permissions for the same key are in the order in which they were granted. This is how servers
-    /// keep them.
+pub(super) enum RolePermissions {
+    /// Sorted by key. Permissions for the same key are in the order in which they were granted.
+    /// This is how servers keep them.
     Sorted(BTreeMap<Vec<u8>, Vec<Permission>>),
     /// In the order of the db, if that is not sorted.
     Stored(Vec<Permission>),
 }
 
-impl Default for Held {
+impl Default for RolePermissions {
     fn default() -> Self {
-        Held::Sorted(BTreeMap::new())
+        RolePermissions::Sorted(BTreeMap::new())
     }
 }
 
-impl Held {
+impl RolePermissions {
     /// Wraps the permissions of a role from the db.
     pub(super) fn new(permissions: Vec<Permission>) -> Self {
         if permissions.is_sorted_by(|a, b| a.key <= b.key) {
-            Held::Sorted(by_key(permissions))
+            RolePermissions::Sorted(group_by_key(permissions))
         } else {
-            Held::Stored(permissions)
+            RolePermissions::Stored(permissions)
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Permission> {
         let (sorted, stored) = match self {
-            Held::Sorted(sorted) => (Some(sorted), None),
-            Held::Stored(stored) => (None, Some(stored)),
+            RolePermissions::Sorted(sorted) => (Some(sorted), None),
+            RolePermissions::Stored(stored) => (None, Some(stored)),
         };
         let sorted = sorted.into_iter().flat_map(BTreeMap::values).flatten();
         sorted.chain(stored.into_iter().flatten())
     }
 
-    /// The permissions whose key is in a range.
-    fn within(&self, first: &[u8], end: &Bound<Vec<u8>>) -> impl Iterator<Item = &Permission> {
+    /// Iterates over the permissions whose key is at least `first` and before `end`.
+    fn permissions_in(
+        &self,
+        first: &[u8],
+        end: &Bound<Vec<u8>>,
+    ) -> impl Iterator<Item = &Permission> {
         let (sorted, stored) = match self {
-            Held::Sorted(sorted) => (Some(sorted), None),
-            Held::Stored(stored) => (None, Some(stored)),
+            RolePermissions::Sorted(sorted) => (Some(sorted), None),
+            RolePermissions::Stored(stored) => (None, Some(stored)),
         };
+
         let from = (RangeBound::Included(first), RangeBound::Unbounded);
         let sorted = sorted.into_iter().flat_map(move |sorted| sorted.range::<[u8], _>(from));
         let inside = move |key: &[u8]| key >= first && Bound::Key(key).compare(end).is_lt();
-        let sorted = sorted.take_while(move |(key, _)| inside(key)).flat_map(|(_, same)| same);
-        sorted.chain(stored.into_iter().flatten().filter(move |own| inside(&own.key)))
+        let sorted =
+            sorted.take_while(move |(key, _)| inside(key)).flat_map(|(_, same_key)| same_key);
+        sorted.chain(stored.into_iter().flatten().filter(move |permission| inside(&permission.key)))
     }
 
-    /// Grants a permission and returns true. If the first permission for the same key has the same range, changes its
-    /// type instead and returns false.
+    /// Grants a permission and returns true. If the first permission for the same key has the same
+    /// range, changes its type instead and returns false.
     pub(super) fn grant(&mut self, permission: &Permission) -> bool {
-        if let Held::Stored(stored) = self {
+        if let RolePermissions::Stored(stored) = self {
             // Go's sort keeps the order of equal keys in short lists such as this one.
-            *self = Held::Sorted(by_key(std::mem::take(stored)));
+            *self = RolePermissions::Sorted(group_by_key(std::mem::take(stored)));
         }
-        let Held::Sorted(sorted) = self else { return false };
-        let same = sorted.entry(permission.key.clone()).or_default();
-        match same.first_mut() {
+        let RolePermissions::Sorted(sorted) = self else { return false };
+
+        let same_key = sorted.entry(permission.key.clone()).or_default();
+        match same_key.first_mut() {
             Some(first) if first.range_end == permission.range_end => {
                 first.perm_type = permission.perm_type;
                 false
             }
             _ => {
-                same.push(permission.clone());
+                same_key.push(permission.clone());
                 true
             }
         }
@@ -259,19 +278,20 @@ impl Held {
 
     /// Revokes the permissions for exactly this range. Returns false if there are none.
     pub(super) fn revoke(&mut self, key: &[u8], range_end: &[u8]) -> bool {
-        let stays = |own: &Permission| own.key != key || own.range_end != range_end;
+        let stays =
+            |permission: &Permission| permission.key != key || permission.range_end != range_end;
         match self {
-            Held::Sorted(sorted) => {
-                let Some(same) = sorted.get_mut(key) else { return false };
-                let before = same.len();
-                same.retain(stays);
-                let revoked = same.len() != before;
-                if same.is_empty() {
+            RolePermissions::Sorted(sorted) => {
+                let Some(same_key) = sorted.get_mut(key) else { return false };
+                let before = same_key.len();
+                same_key.retain(stays);
+                let revoked = same_key.len() != before;
+                if same_key.is_empty() {
                     sorted.remove(key);
                 }
                 revoked
             }
-            Held::Stored(stored) => {
+            RolePermissions::Stored(stored) => {
                 let before = stored.len();
                 stored.retain(stays);
                 stored.len() != before
@@ -280,7 +300,7 @@ impl Held {
     }
 }
 
-fn by_key(permissions: Vec<Permission>) -> BTreeMap<Vec<u8>, Vec<Permission>> {
+fn group_by_key(permissions: Vec<Permission>) -> BTreeMap<Vec<u8>, Vec<Permission>> {
     let mut sorted: BTreeMap<Vec<u8>, Vec<Permission>> = BTreeMap::new();
     for permission in permissions {
         sorted.entry(permission.key.clone()).or_default().push(permission);
@@ -302,7 +322,8 @@ mod tests {
     }
 
     fn covers(permissions: &[Permission], key: &[u8], range_end: &[u8]) -> bool {
-        Coverage::of(permissions.iter(), PermissionType::Write).holds(&Span::new(key, range_end))
+        Coverage::of(permissions.iter(), PermissionType::Write)
+            .covers_range(&KeyRange::new(key, range_end))
     }
 
     #[test]
@@ -333,7 +354,7 @@ mod tests {
         let three = [b"a".as_slice(), b"a\0", b"a\0\0"];
         let three = three.map(|key| held(PermissionType::Write, key, b""));
         assert!(covers(&three, b"a", b"a\0\0\0") && !covers(&three, b"a", b"a\0\x01"));
-        assert_eq!(Coverage::of(three.iter(), PermissionType::Write).spans.len(), 1);
+        assert_eq!(Coverage::of(three.iter(), PermissionType::Write).ranges.len(), 1);
         // A request whose end is before its start.
         let around = [held(PermissionType::Write, b"a", b"z")];
         assert!(covers(&around, b"m", b"c") && !covers(&around, b"m", b"a"));
@@ -367,16 +388,16 @@ mod tests {
                 coverage
             });
             // All of them were granted, and some were revoked again.
-            let held = Held::new(picked.iter().copied().cloned().collect());
+            let held = RolePermissions::new(picked.iter().copied().cloned().collect());
             let mut renewed = Coverage::of(all.iter(), PermissionType::Write);
             for gone in all.iter().filter(|own| !picked.contains(own)) {
-                renewed.renew(gone, &[&held], PermissionType::Write);
+                renewed.rebuild_range(gone, &[&held], PermissionType::Write);
             }
             for key in [&b"a"[..], b"b", b"c", b"d", b"d\0", b"e", b"h", b"k", b"k\0", b"z"] {
                 for end in ends {
-                    let span = Span::new(key, end);
-                    let answers =
-                        [&ahead, &back, &mixed, &renewed].map(|coverage| coverage.holds(&span));
+                    let range = KeyRange::new(key, end);
+                    let answers = [&ahead, &back, &mixed, &renewed]
+                        .map(|coverage| coverage.covers_range(&range));
                     assert!(answers == [answers[0]; 4], "{picked:?} {key:?} {end:?}: {answers:?}");
                 }
             }
@@ -386,7 +407,7 @@ mod tests {
     #[test]
     fn permissions_are_kept_in_order_and_the_first_of_a_key_changes_its_type() {
         use PermissionType::{Read, Write};
-        let mut own = Held::new(vec![held(Read, b"b", b""), held(Read, b"a", b"")]);
+        let mut own = RolePermissions::new(vec![held(Read, b"b", b""), held(Read, b"a", b"")]);
         assert!(!own.revoke(b"c", b"") && own.revoke(b"b", b""));
         own.grant(&held(Read, b"b", b"d"));
         own.grant(&held(Read, b"b", b"c"));

@@ -1,13 +1,14 @@
-//! Checks whether the user of a request has permission for it, as servers do when they apply the request.
+//! Checks whether the user of a request has permission for it, as servers do when they apply the
+//! request.
 //!
-//! [`Asking`] has one function for each kind of request. A replay calls them for the entries of a log, and `api` for the
-//! requests of clients.
+//! [`Asking`] has one function for each kind of request. A replay calls them for the entries of a
+//! log, and `serve` for the requests of clients.
 
 use std::collections::HashMap;
 
 use super::{
     Auth, has_root_role, permission,
-    permission::{Coverage, Held},
+    permission::{Coverage, RolePermissions},
 };
 use crate::{
     formats::pb::{
@@ -24,7 +25,8 @@ use crate::{
     keyspace::mvcc::Error,
 };
 
-/// Either the db is damaged or the request is refused.
+/// The reason why a permission check did not pass: either the db is damaged or the request is
+/// refused.
 pub(crate) enum Stop {
     Error(Error),
     Refused(Refusal),
@@ -43,7 +45,8 @@ impl From<Refusal> for Stop {
 }
 
 impl Auth {
-    /// Whether the user in the request's header has permission for it. Source: etcd `apply_auth.go`.
+    /// Checks whether the user in the request's header has permission for it. Source: etcd
+    /// `apply_auth.go`.
     ///
     /// # Errors
     /// If the db is damaged. `Ok(Err(_))` means that the request is refused.
@@ -57,18 +60,19 @@ impl Auth {
         if !self.is_enabled() {
             return Ok(Ok(()));
         }
-        let nobody = RequestHeader::default();
-        let who = request.header.as_ref().unwrap_or(&nobody);
+        let anonymous = RequestHeader::default();
+        let who = request.header.as_ref().unwrap_or(&anonymous);
         let asking = Asking { line, reads, auth: self, keys, who };
-        match asking.request(request) {
+        match asking.check_request(request) {
             Ok(()) => Ok(Ok(())),
             Err(Stop::Refused(refusal)) => Ok(Err(refusal)),
             Err(Stop::Error(error)) => Err(error),
         }
     }
 
-    /// Whether every release has permitted this earlier request: users and roles have not changed since. Which keys a lease had is
-    /// unknown, so only root may use one.
+    /// Whether every release must have permitted this earlier request. That is only known if users
+    /// and roles have not changed since. The keys that a lease had are unknown, so a request with a
+    /// lease only counts for root. `no_keys` must be an empty key space.
     pub(in crate::input::replay) fn has_permitted(
         &self,
         request: &InternalRaftRequest,
@@ -81,24 +85,28 @@ impl Auth {
         else {
             return Ok(false);
         };
+
         let has_lease = request.lease_revoke.is_some()
             || request.writes().any(|it| matches!(it, KeyWrite::Put(put) if put.lease != 0));
-        Ok(!administers(request)
-            && (!has_lease || self.may_administer(who).is_ok())
+        Ok(!needs_root_role(request)
+            && (!has_lease || self.check_admin(who).is_ok())
             && self.permits(Line::V3_7, Reads::Checked, request, no_keys)?.is_ok())
     }
 
-    /// Whether a request that met these users and roles was permitted. Returns `None` if that depends on the release, on the
-    /// member that received it, or on the keys of a lease.
+    /// Whether a request was permitted, if these users and roles were in force when it was applied.
+    /// Returns `None` if that depends on the release, on the member that received it, or on the
+    /// keys of a lease.
     pub(crate) fn permits_in_every_release(&self, request: &InternalRaftRequest) -> Option<bool> {
         let no_keys = KeyValues::empty().ok()?;
+        // These rules check the least.
         if self.permits(Line::V3_4, Reads::Dropped, request, &no_keys).ok()?.is_err() {
             return Some(false);
         }
         self.has_permitted(request, &no_keys).ok()?.then_some(true)
     }
 
-    fn may_administer(&self, who: &RequestHeader) -> Result<(), Refusal> {
+    /// Checks that the user in the header `who` has the role root.
+    fn check_admin(&self, who: &RequestHeader) -> Result<(), Refusal> {
         if who.username.is_empty() {
             return Err(Refusal::UserEmpty);
         }
@@ -109,44 +117,46 @@ impl Auth {
         }
     }
 
-    fn may(
+    /// Checks that the user in the header `who` has `access` to all keys of a range.
+    fn check_range(
         &self,
         who: &RequestHeader,
         key: &[u8],
         range_end: &[u8],
-        wanted: PermissionType,
+        access: PermissionType,
     ) -> Result<(), Refusal> {
-        let span = permission::Span::new(key, range_end);
-        self.check(who, wanted, |coverage, _| coverage.holds(&span))
+        let key_range = permission::KeyRange::new(key, range_end);
+        self.check_coverage(who, access, |coverage, _| coverage.covers_range(&key_range))
     }
 
-    /// Like [`Auth::may`] for each key of `lease`, which must have keys. A key is only checked once, as long as the
-    /// user's permissions are not reduced.
-    fn may_write_all(
+    /// Like [`Auth::check_range`] for each key of `lease`, which must have keys. A key is only
+    /// checked once, as long as the user's permissions are not reduced.
+    fn check_lease_keys(
         &self,
         who: &RequestHeader,
         lease: i64,
-        own: &LeaseKeys,
+        lease_keys: &LeaseKeys,
     ) -> Result<(), Refusal> {
-        self.check(who, PermissionType::Write, |coverage, asked| {
-            let done = asked.entry(lease).or_default();
-            let new = own.attached.get(*done..).unwrap_or_default().iter();
-            let held = new.take_while(|key| {
-                coverage.holds(&permission::Span::new(key, &[])) || !own.keys.contains(*key)
+        self.check_coverage(who, PermissionType::Write, |coverage, checked_counts| {
+            let checked = checked_counts.entry(lease).or_default();
+            let unchecked = lease_keys.attached.get(*checked..).unwrap_or_default().iter();
+            let writable = unchecked.take_while(|key| {
+                coverage.covers_range(&permission::KeyRange::new(key, &[]))
+                    || !lease_keys.keys.contains(*key)
             });
-            *done = done.saturating_add(held.count());
-            *done >= own.attached.len()
+            *checked = checked.saturating_add(writable.count());
+            *checked >= lease_keys.attached.len()
         })
     }
 
-    /// Whether the user has signed in since the last auth change, and `holds` returns true. `holds` receives everything
-    /// that the user's roles allow, and the number of keys of each lease that were already checked. The permissions are
-    /// computed once, and again after some were revoked.
-    fn check(
+    /// Checks that the user has signed in since the last auth change, and is root or passes
+    /// `is_covered`. That function receives the keys to which the user has `access`, and the number
+    /// of keys of each lease that were already checked. Both come from the cache.
+    fn check_coverage(
         &self,
         who: &RequestHeader,
-        wanted: PermissionType,
-        holds: impl FnOnce(&Coverage, &mut HashMap<i64, usize>) -> bool,
+        access: PermissionType,
+        is_covered: impl FnOnce(&Coverage, &mut HashMap<i64, usize>) -> bool,
     ) -> Result<(), Refusal> {
         if who.auth_revision == 0 {
             return Err(Refusal::UserEmpty);
@@ -158,18 +168,28 @@ impl Auth {
         if has_root_role(user) {
             return Ok(());
         }
-        let mut allowed = self.allowed.lock();
-        let own = allowed.entry(user.name.clone()).or_default();
-        let coverage = if wanted == PermissionType::Write { &mut own.write } else { &mut own.read };
+
+        let mut cache = self.cache.lock();
+        let permissions = cache.entry(user.name.clone()).or_default();
+        let coverage = if access == PermissionType::Write {
+            &mut permissions.write
+        } else {
+            &mut permissions.read
+        };
         let coverage = coverage.get_or_insert_with(|| {
             let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
-            Coverage::of(roles.flat_map(Held::iter), wanted)
+            Coverage::of(roles.flat_map(RolePermissions::iter), access)
         });
-        if holds(coverage, &mut own.leases) { Ok(()) } else { Err(Refusal::PermissionDenied) }
+        if is_covered(coverage, &mut permissions.leases) {
+            Ok(())
+        } else {
+            Err(Refusal::PermissionDenied)
+        }
     }
 }
 
-/// The user of a request, and everything needed to check it.
+/// Checks the permissions of the user of one request. Each method checks one kind of request, and
+/// does not execute it.
 #[derive(Clone, Copy)]
 pub(crate) struct Asking<'q> {
     /// The release line of the server.
@@ -185,8 +205,9 @@ pub(crate) struct Asking<'q> {
 }
 
 impl Asking<'_> {
-    fn request(&self, request: &InternalRaftRequest) -> Result<(), Stop> {
-        if administers(request) {
+    /// Calls the check for the kind of `request`. All users may make the other kinds.
+    fn check_request(&self, request: &InternalRaftRequest) -> Result<(), Stop> {
+        if needs_root_role(request) {
             self.administer()?;
         } else if let Some(range) = &request.range {
             self.read(&range.key, &range.range_end)?;
@@ -206,33 +227,34 @@ impl Asking<'_> {
         Ok(())
     }
 
-    /// Only users with the role `root` may do this.
+    /// Checks that the user has the role `root`.
     pub fn administer(&self) -> Result<(), Refusal> {
-        self.auth.may_administer(self.who)
+        self.auth.check_admin(self.who)
     }
 
-    /// Users may read their own roles.
+    /// Checks a request for the roles of the user `name`. Users may read their own roles.
     pub fn read_user(&self, name: &[u8]) -> Result<(), Refusal> {
         if name == self.who.username { Ok(()) } else { self.administer() }
     }
 
-    /// Users may read the permissions of their own roles.
+    /// Checks a request for the permissions of the role `name`. Users may read the permissions of
+    /// their own roles.
     pub fn read_role(&self, name: &[u8]) -> Result<(), Refusal> {
-        let own = self.auth.user(&self.who.username);
-        let has_role = own.is_some_and(|user| user.roles.iter().any(|role| role == name));
+        let user = self.auth.user(&self.who.username);
+        let has_role = user.is_some_and(|user| user.roles.iter().any(|role| role == name));
         if has_role { Ok(()) } else { self.administer() }
     }
 
-    /// Reads a key or a range.
+    /// Checks a read of a key or a range.
     pub fn read(&self, key: &[u8], range_end: &[u8]) -> Result<(), Refusal> {
-        self.auth.may(self.who, key, range_end, PermissionType::Read)
+        self.auth.check_range(self.who, key, range_end, PermissionType::Read)
     }
 
     fn write(&self, key: &[u8], range_end: &[u8]) -> Result<(), Refusal> {
-        self.auth.may(self.who, key, range_end, PermissionType::Write)
+        self.auth.check_range(self.who, key, range_end, PermissionType::Write)
     }
 
-    /// Writes a key, and attaches it to a lease if the request has one.
+    /// Checks a put, including its lease and the read that `prev_kv` implies.
     pub fn put(&self, put: &PutRequest) -> Result<(), Stop> {
         self.write(&put.key, &[])?;
         self.lease(put.lease)?;
@@ -242,37 +264,38 @@ impl Asking<'_> {
         Ok(())
     }
 
-    /// Deletes a key or a range, and reads it with `prev_kv`.
+    /// Checks the deletion of a key or a range, including the read that `prev_kv` implies.
     pub fn delete(&self, key: &[u8], range_end: &[u8], prev_kv: bool) -> Result<(), Refusal> {
         self.write(key, range_end)?;
         if prev_kv { self.read(key, range_end) } else { Ok(()) }
     }
 
-    /// To attach a key to a lease, or to revoke the lease, a user needs write permission for all keys of the lease.
-    /// Root does not need it, but up to 3.4.23 even root must have signed in since the last auth change.
+    /// To attach a key to a lease, or to revoke the lease, a user needs write permission for all
+    /// keys of the lease. Root does not need it, but up to 3.4.23 even root must have signed in
+    /// since the last auth change.
     pub fn lease(&self, lease: i64) -> Result<(), Stop> {
-        let root = self.line >= Line::V3_5 && self.administer().is_ok();
-        if lease == 0 || root {
+        let is_exempt = self.line >= Line::V3_5 && self.administer().is_ok();
+        if lease == 0 || is_exempt {
             return Ok(());
         }
         match self.keys.keys_of_lease(lease)? {
-            Some(own) if !own.keys.is_empty() => {
-                Ok(self.auth.may_write_all(self.who, lease, &own)?)
+            Some(lease_keys) if !lease_keys.keys.is_empty() => {
+                Ok(self.auth.check_lease_keys(self.who, lease, &lease_keys)?)
             }
             _ => Ok(()),
         }
     }
 
-    /// Runs a transaction. All of its conditions and operations are checked, whichever would be chosen.
+    /// Checks all conditions and operations of a transaction, whichever branch would be selected.
     pub fn txn(&self, txn: &TxnRequest) -> Result<(), Stop> {
-        // 3.4 checks nested transactions only since 3.4.42, and the files do not show which patch release wrote them.
-        // Refusing fewer requests cannot lose an acknowledged write.
+        // 3.4 checks nested transactions only since 3.4.42, and the files do not show which patch
+        // release wrote them. Refusing fewer requests cannot lose an acknowledged write.
         let levels = if self.line > Line::V3_4 { usize::MAX } else { 1 };
-        for (_, id, own) in txn.iter().filter(|(level, ..)| *level <= levels) {
-            for compare in &own.compare {
+        for (_, id, current) in txn.iter().filter(|(level, ..)| *level <= levels) {
+            for compare in &current.compare {
                 self.read(&compare.key, &compare.range_end)?;
             }
-            for op in own.ops() {
+            for op in current.ops() {
                 if !self.reads.ignore(id, op) {
                     self.op(op)?;
                 }
@@ -281,7 +304,7 @@ impl Asking<'_> {
         Ok(())
     }
 
-    /// Nested transactions are checked separately.
+    /// Checks one operation of a transaction. Nested transactions are checked separately.
     fn op(&self, op: &RequestOp) -> Result<(), Stop> {
         match &op.request {
             Some(Request::Range(range)) => self.read(&range.key, &range.range_end)?,
@@ -296,7 +319,7 @@ impl Asking<'_> {
 }
 
 /// Whether only the role `root` may make this request.
-fn administers(request: &InternalRaftRequest) -> bool {
+fn needs_root_role(request: &InternalRaftRequest) -> bool {
     request.auth_enable.is_some()
         || request.auth_disable.is_some()
         || request.auth_status.is_some()
