@@ -1,4 +1,5 @@
-//! Members, raft's configuration, cluster version and downgrades while entries are applied.
+//! Tracks the members, raft's configuration, the cluster version and downgrades while entries are
+//! applied.
 
 mod proven;
 mod roster;
@@ -50,7 +51,7 @@ impl Conf {
     }
 
     /// Changes voters and learners as raft does.
-    fn make(&mut self, change: &ConfChange) {
+    fn apply(&mut self, change: &ConfChange) {
         let node = change.node_id();
         let kind = change.r#type();
         if node == 0 || kind == ConfChangeType::UpdateNode {
@@ -69,7 +70,9 @@ impl Conf {
 /// The membership of a cluster, from the point of view of one member.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
-    own: Option<MemberId>,
+    /// The member whose log is applied.
+    owner: Option<MemberId>,
+    /// The members in the db.
     db: Roster,
     /// Up to 3.5, members are also in the v2 store, which decides whether a change is valid.
     v2: Option<Roster>,
@@ -80,7 +83,7 @@ pub struct Membership {
     /// Ids whose records in bucket `members` differ from the db.
     changed: BTreeSet<MemberId>,
     /// The original records of the db, which are kept for unchanged members.
-    raw: BTreeMap<Vec<u8>, Vec<u8>>,
+    stored_records: BTreeMap<Vec<u8>, Vec<u8>>,
     removed_changed: bool,
     cluster_changed: bool,
 }
@@ -92,9 +95,9 @@ impl Membership {
     /// If a page or record is damaged.
     pub fn load(store: &Store<'_>) -> Result<Self, Error> {
         let (meta, _) = MetaRecords::read(store)?;
-        let listed = error::all(members::members(store)?)?.into_iter();
-        let removed = error::all(members::removed(store)?)?;
-        let raw = match store.bucket(bucket::MEMBERS)? {
+        let listed = error::require_intact(members::members(store)?)?.into_iter();
+        let removed = error::require_intact(members::removed(store)?)?;
+        let stored_records = match store.bucket(bucket::MEMBERS)? {
             Some(members) => {
                 let pair =
                     |item: crate::formats::bolt::Item<'_>| (item.key.to_vec(), item.value.to_vec());
@@ -102,15 +105,16 @@ impl Membership {
             }
             None => BTreeMap::new(),
         };
+
         let mut db = Roster::default();
         listed.for_each(|member| db.insert(member));
-        removed.into_iter().for_each(|id| db.ban(id));
+        removed.into_iter().for_each(|id| db.mark_removed(id));
         Ok(Self {
             db,
             conf: meta.conf_state.unwrap_or_default().into(),
             cluster_version: meta.cluster_version,
             downgrade: meta.downgrade,
-            raw,
+            stored_records,
             ..Self::default()
         })
     }
@@ -121,8 +125,8 @@ impl Membership {
     }
 
     /// Sets the owner of the log, and raft's configuration before the first entry.
-    pub fn begin(&mut self, own: Option<MemberId>, conf: &raftpb::ConfState) {
-        self.own = own;
+    pub fn begin(&mut self, owner: Option<MemberId>, conf: &raftpb::ConfState) {
+        self.owner = owner;
         self.conf = Conf::from(ConfState {
             voters: conf.voters.clone(),
             learners: conf.learners.clone(),
@@ -141,20 +145,20 @@ impl Membership {
     pub fn note_applied(&mut self, line: Line, change: &ConfChange) {
         match &mut self.v2 {
             Some(v2) => {
-                // If the change was refused when the member applied it, it is refused again, and raft's configuration
-                // stays the same.
+                // If the change was refused when the member applied it, it is refused again, and
+                // raft's configuration stays the same.
                 if let Ok(valid) = v2.validate(change) {
-                    v2.make(line, &valid);
-                    self.conf.make(change);
+                    v2.apply(line, &valid);
+                    self.conf.apply(change);
                 }
             }
             // The db is newer than this change, so it cannot show whether the change was valid.
-            None => self.conf.make(change),
+            None => self.conf.apply(change),
         }
     }
 
-    /// Records an entry that the db already contains.
-    pub(super) fn note(&mut self, line: Line, entry: &Decoded) {
+    /// Records an entry that the db already contains, for raft and for the v2 store.
+    pub(super) fn note_applied_entry(&mut self, line: Line, entry: &Decoded) {
         match entry {
             Decoded::ConfChange(change) => self.note_applied(line, change),
             Decoded::V2(request) => {
@@ -168,17 +172,17 @@ impl Membership {
         }
     }
 
-    /// Raft's configuration.
+    /// Returns raft's configuration.
     pub fn conf_state(&self) -> ConfState {
         self.conf.state()
     }
 
-    /// The members, sorted by id.
+    /// Iterates over the members, sorted by id.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.db.members()
     }
 
-    /// The cluster version.
+    /// Returns the cluster version, if it is set.
     pub fn cluster_version(&self) -> Option<&str> {
         self.cluster_version.as_deref()
     }
@@ -187,22 +191,28 @@ impl Membership {
     ///
     /// # Errors
     /// If the change is not valid.
-    pub(crate) fn conf_change(&mut self, line: Line, change: &ConfChange) -> Result<bool, Refusal> {
-        let judge = match &self.v2 {
+    pub(crate) fn apply_conf_change(
+        &mut self,
+        line: Line,
+        change: &ConfChange,
+    ) -> Result<bool, Refusal> {
+        let validator = match &self.v2 {
             Some(v2) if line <= Line::V3_5 => v2,
             _ => &self.db,
         };
-        let valid = judge.validate(change)?;
-        self.conf.make(change);
+        let valid = validator.validate(change)?;
+
+        self.conf.apply(change);
         self.conf_changed = true;
         if let Some(v2) = &mut self.v2 {
-            v2.make(line, &valid);
+            v2.apply(line, &valid);
         }
-        self.db.make(line, &valid);
+        self.db.apply(line, &valid);
+
         let id = valid.id();
         self.removed_changed |= matches!(valid, Change::Remove(_));
         self.changed.insert(id);
-        Ok(matches!(valid, Change::Remove(_)) && self.own == Some(id))
+        Ok(matches!(valid, Change::Remove(_)) && self.owner == Some(id))
     }
 
     /// Applies `request` if it is about the cluster. Returns `None` otherwise.
@@ -222,9 +232,9 @@ impl Membership {
         Some(())
     }
 
-    /// Applies the effect of a v2 request on the db: it can publish a member's attributes or set the cluster version.
-    /// All other v2 requests only change the v2 store.
-    pub(crate) fn v2_request(&mut self, request: &crate::formats::pb::requestpb::V2Request) {
+    /// Applies the effect of a v2 request on the db: it can publish a member's attributes or set
+    /// the cluster version. All other v2 requests only change the v2 store.
+    pub(crate) fn apply_v2_request(&mut self, request: &crate::formats::pb::requestpb::V2Request) {
         match v2::effect(request) {
             Some(v2::Effect::Attributes(id, name, urls)) => self.set_attributes(id, name, urls),
             Some(v2::Effect::Version(version)) => self.set_cluster_version(&version),
@@ -237,13 +247,15 @@ impl Membership {
         self.cluster_changed = true;
     }
 
+    /// Sets the name and client URLs of a member, in the v2 store and in the db.
     fn set_attributes(&mut self, id: MemberId, name: String, client_urls: Vec<String>) {
         if let Some(v2) = &mut self.v2
             && v2.set_attributes(id, name.clone(), client_urls.clone())
             && self.db.get(id).is_none()
             && let Some(member) = v2.get(id)
         {
-            // Such a server copies the member from the v2 store, even if the db does not list it.
+            // A server with a v2 store copies the member from the v2 store, even if the db does not
+            // list it.
             self.db.insert(member.clone());
         }
         if self.db.set_attributes(id, name, client_urls) {
@@ -256,7 +268,7 @@ impl Membership {
         self.conf_changed.then(|| json::conf_state(&self.conf.state()).into_bytes())
     }
 
-    /// The content of all buckets that the entries changed.
+    /// Returns the content of all buckets that the entries changed.
     pub(super) fn changed_buckets(&self) -> Vec<(&'static str, Records)> {
         let mut buckets = Vec::new();
         if self.cluster_changed {
@@ -270,8 +282,9 @@ impl Membership {
             });
             buckets.push((bucket::CLUSTER, version.chain(downgrade).collect()));
         }
+
         if !self.changed.is_empty() {
-            let mut records = self.raw.clone();
+            let mut records = self.stored_records.clone();
             for id in &self.changed {
                 let key = id.to_string().into_bytes();
                 match self.db.get(*id) {
@@ -281,6 +294,7 @@ impl Membership {
             }
             buckets.push((bucket::MEMBERS, records.into_iter().collect()));
         }
+
         if self.removed_changed {
             // Keys are sorted as text, not as numbers.
             let keys: BTreeSet<String> =

@@ -23,16 +23,20 @@ pub struct Start<'s> {
 }
 
 impl<'s> Start<'s> {
-    /// The newest snapshot that is known to be committed according to `log`. Up to 3.4, only its snapfile has the
-    /// configuration; without that, an older snapshot is used, as a server does.
+    /// Finds the newest snapshot that is known to be committed according to `log`. Up to 3.4, only
+    /// its snapfile has the configuration; without that, an older snapshot is used, as a server
+    /// does.
     pub fn of(log: &Log<'_>, snapfiles: &'s [ReadSnapfile]) -> Self {
         let mut newest = None;
         for mark in log.valid_snapshots().rev() {
             let (term, index) = (mark.term(), mark.index());
-            let named = |file: &&ReadSnapfile| (file.name.term, file.name.index) == (term, index);
-            let content = snapfiles.iter().find(named).and_then(|file| file.content.as_ref().ok());
+            let matches_mark =
+                |file: &&ReadSnapfile| (file.name.term, file.name.index) == (term, index);
+            let content =
+                snapfiles.iter().find(matches_mark).and_then(|file| file.content.as_ref().ok());
             let conf = mark.conf_state.clone().or_else(|| content?.metadata.clone()?.conf_state);
             let v2_store = content.and_then(|content| content.data.as_deref());
+
             let is_known = index == 0 || conf.is_some();
             let start = Self { term, index, conf: conf.unwrap_or_default(), v2_store };
             if is_known && log.entries_behind(index).is_ok() {
@@ -44,28 +48,32 @@ impl<'s> Start<'s> {
     }
 }
 
-/// The members after the entry `index`, sorted by id. Returns `None` if the files do not prove them: the beginning of
-/// the log is missing and no snapfile lists the members, or the effect of a change depends on a server's flags.
+/// Derives the members after the entry `index` from the log and the snapfiles, and sorts them by
+/// id. Returns `None` if the files do not prove them: the beginning of the log is missing and no
+/// snapfile lists the members, or the effect of a change depends on a server's flags.
 pub fn proven(log: &Log<'_>, snapfiles: &[ReadSnapfile], index: u64) -> Option<Vec<Member>> {
     if log.is_behind(index) {
         // A lost entry may have changed the members.
         return None;
     }
+
     let start = Start::of(log, snapfiles);
-    let (from, known) = match start.v2_store.and_then(v2::roster) {
+    let (start_index, initial) = match start.v2_store.and_then(v2::roster) {
         Some(roster) if start.index <= index => (start.index, roster),
         // The log contains all members that ever existed.
         _ if log.begins_at_first() => (0, Roster::default()),
         _ => return None,
     };
-    let mut membership = Membership { v2: Some(known), ..Membership::default() };
-    for logged in log.entries_behind(from).ok()? {
+
+    let mut membership = Membership { v2: Some(initial), ..Membership::default() };
+    for logged in log.entries_behind(start_index).ok()? {
         if logged.entry.index > index {
             break;
         }
         if !logged.may_concern_cluster() {
             continue;
         }
+
         let decoded = Decoded::from_entry(&logged.entry);
         match &decoded {
             Decoded::ConfChange(change) => {
@@ -93,8 +101,9 @@ pub fn proven(log: &Log<'_>, snapfiles: &[ReadSnapfile], index: u64) -> Option<V
             Decoded::Unknown if !logged.entry.is_normal() => return None,
             _ => {}
         }
-        // If the URLs of a learner change, servers of 3.4 no longer treat it as a learner, but raft does.
-        membership.note(Line::V3_5, &decoded);
+        // The rules of 3.5 are used for every release: if the URLs of a learner change, servers of
+        // 3.4 no longer treat it as a learner, but raft does.
+        membership.note_applied_entry(Line::V3_5, &decoded);
     }
     Some(membership.v2?.members().cloned().collect())
 }

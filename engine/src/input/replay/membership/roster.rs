@@ -1,4 +1,4 @@
-//! A list of current and removed members. Decides which membership changes are valid.
+//! A list of current and removed members. It decides which membership changes are valid.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of learners, unless a flag changes it (since 3.6).
 const MAX_LEARNERS: usize = 1;
 
-/// The member in a membership change.
+/// The JSON in the `context` field of a membership change.
 #[derive(Deserialize)]
 struct Context {
     #[serde(flatten)]
@@ -29,7 +29,8 @@ struct Context {
 pub(crate) struct Roster {
     members: BTreeMap<MemberId, Member>,
     removed: BTreeSet<MemberId>,
-    /// The members with each peer URL. Usually there is only one, because changes cannot add a URL twice.
+    /// The members with each peer URL. Usually there is only one, because changes cannot add a URL
+    /// twice.
     urls: HashMap<String, BTreeSet<MemberId>>,
     learners: usize,
 }
@@ -63,7 +64,7 @@ impl Roster {
         self.members.get(&id)
     }
 
-    /// Sorted by id.
+    /// Iterates over the current members, sorted by id.
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
@@ -89,10 +90,11 @@ impl Roster {
     }
 
     /// Records that a member was removed at some time, even if it is listed.
-    pub(crate) fn ban(&mut self, id: MemberId) {
+    pub(crate) fn mark_removed(&mut self, id: MemberId) {
         self.removed.insert(id);
     }
 
+    /// Takes a member out of the list, without recording its id as removed.
     fn take(&mut self, id: MemberId) -> Option<Member> {
         let member = self.members.remove(&id)?;
         for url in &member.peer_urls {
@@ -126,32 +128,34 @@ impl Roster {
         if self.removed.contains(&member) {
             return Err(Refusal::MemberRemoved { member });
         }
-        let known = self.members.get(&member);
+
+        let existing = self.members.get(&member);
         match change.r#type() {
             ConfChangeType::AddNode | ConfChangeType::AddLearnerNode => {
-                let context = context(change)?;
+                let context = decode_context(change)?;
                 if context.is_promote {
-                    return match known {
+                    return match existing {
                         None => Err(Refusal::MemberNotFound { member }),
-                        Some(known) if known.is_learner => Ok(Change::Promote(member)),
+                        Some(existing) if existing.is_learner => Ok(Change::Promote(member)),
                         Some(_) => Err(Refusal::NotLearner { member }),
                     };
                 }
-                if known.is_some() {
+
+                if existing.is_some() {
                     return Err(Refusal::MemberExists { member });
                 }
-                self.urls_are_new(&context.member.peer_urls, None)?;
-                let learner =
+                self.check_urls_unused(&context.member.peer_urls, None)?;
+                let is_new_learner =
                     context.member.is_learner && change.r#type() == ConfChangeType::AddLearnerNode;
-                if learner && self.learners >= MAX_LEARNERS {
+                if is_new_learner && self.learners >= MAX_LEARNERS {
                     return Err(Refusal::TooManyLearners);
                 }
                 Ok(Change::Add(context.member))
             }
-            ConfChangeType::RemoveNode if known.is_some() => Ok(Change::Remove(member)),
-            ConfChangeType::UpdateNode if known.is_some() => {
-                let Member { peer_urls, is_learner, .. } = context(change)?.member;
-                self.urls_are_new(&peer_urls, Some(member))?;
+            ConfChangeType::RemoveNode if existing.is_some() => Ok(Change::Remove(member)),
+            ConfChangeType::UpdateNode if existing.is_some() => {
+                let Member { peer_urls, is_learner, .. } = decode_context(change)?.member;
+                self.check_urls_unused(&peer_urls, Some(member))?;
                 Ok(Change::Update { id: member, peer_urls, is_learner })
             }
             ConfChangeType::RemoveNode | ConfChangeType::UpdateNode => {
@@ -160,24 +164,26 @@ impl Roster {
         }
     }
 
-    fn urls_are_new(&self, urls: &[String], own: Option<MemberId>) -> Result<(), Refusal> {
-        let taken = |url: &&String| {
+    /// Refuses `urls` if a member other than `except` has one of them.
+    fn check_urls_unused(&self, urls: &[String], except: Option<MemberId>) -> Result<(), Refusal> {
+        let is_taken = |url: &&String| {
             let owners = self.urls.get(*url).into_iter().flatten();
             // If there are two owners, at least one is a different member.
-            owners.take(2).any(|owner| Some(*owner) != own)
+            owners.take(2).any(|owner| Some(*owner) != except)
         };
-        match urls.iter().find(taken) {
+        match urls.iter().find(is_taken) {
             Some(url) => Err(Refusal::PeerUrlExists { url: url.clone() }),
             None => Ok(()),
         }
     }
 
     /// Applies a change as a server of `line` does. Ignores changes of members that do not exist.
-    pub(crate) fn make(&mut self, line: Line, change: &Change) {
+    pub(crate) fn apply(&mut self, line: Line, change: &Change) {
         let changed = |member: Member| match change {
             Change::Promote(_) => Member { is_learner: false, ..member },
             Change::Update { peer_urls, is_learner, .. } => {
-                // 3.4 copies all raft attributes of the member from the request, later releases only the URLs.
+                // 3.4 copies all raft attributes of the member from the request, later releases
+                // only the URLs.
                 let is_learner = if line == Line::V3_4 { *is_learner } else { member.is_learner };
                 Member { peer_urls: peer_urls.clone(), is_learner, ..member }
             }
@@ -195,7 +201,7 @@ impl Roster {
     }
 }
 
-fn context(change: &ConfChange) -> Result<Context, Refusal> {
+fn decode_context(change: &ConfChange) -> Result<Context, Refusal> {
     let context = change.context.as_deref().unwrap_or_default();
     serde_json::from_slice(context).map_err(|_| Refusal::MemberContext)
 }
@@ -218,7 +224,7 @@ mod tests {
         let add =
             change(ConfChangeType::AddNode, 1, r#"{"id":1,"peerURLs":["http://a"],"name":"a"}"#);
         let add = roster.validate(&add).unwrap();
-        roster.make(Line::V3_5, &add);
+        roster.apply(Line::V3_5, &add);
         roster
     }
 
@@ -232,7 +238,7 @@ mod tests {
         for (kind, context) in [(AddLearnerNode, learner), (AddNode, promote), (UpdateNode, moved)]
         {
             let change = roster.validate(&change(kind, 2, context)).unwrap();
-            roster.make(Line::V3_5, &change);
+            roster.apply(Line::V3_5, &change);
         }
         let two = roster.get(MemberId(2)).unwrap();
         assert_eq!(
@@ -241,7 +247,7 @@ mod tests {
         );
         let remove = change(RemoveNode, 2, "");
         let gone = roster.validate(&remove).unwrap();
-        roster.make(Line::V3_5, &gone);
+        roster.apply(Line::V3_5, &gone);
         let member = MemberId(2);
         assert_eq!(roster.validate(&remove), Err(Refusal::MemberRemoved { member }));
         let again = change(AddNode, 2, learner);
@@ -270,7 +276,7 @@ mod tests {
         assert_eq!(refused(&roster, AddNode, 2, promote), Refusal::MemberNotFound { member: two });
         let learner = r#"{"id":2,"peerURLs":["http://b"],"isLearner":true}"#;
         let add = roster.validate(&change(AddLearnerNode, 2, learner)).unwrap();
-        roster.make(Line::V3_5, &add);
+        roster.apply(Line::V3_5, &add);
         let third = r#"{"id":3,"peerURLs":["http://d"],"isLearner":true}"#;
         assert_eq!(refused(&roster, AddLearnerNode, 3, third), Refusal::TooManyLearners);
     }
@@ -286,7 +292,7 @@ mod tests {
                 (UpdateNode, r#"{"id":2,"peerURLs":["http://c"]}"#),
             ] {
                 let valid = roster.validate(&change(kind, 2, context)).unwrap();
-                roster.make(line, &valid);
+                roster.apply(line, &valid);
             }
             assert_eq!(roster.get(MemberId(2)).unwrap().is_learner, stays, "{line}");
             let third = r#"{"id":3,"peerURLs":["http://b"],"isLearner":true}"#;

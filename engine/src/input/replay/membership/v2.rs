@@ -34,7 +34,7 @@ struct RaftAttributes {
     is_learner: bool,
 }
 
-/// The effect of `request` on the db, or `None` if it only changes the v2 store.
+/// Returns the effect of `request` on the db, or `None` if it only changes the v2 store.
 pub(in crate::input::replay) fn effect(request: &V2Request) -> Option<Effect> {
     if request.method != b"PUT" {
         return None;
@@ -44,6 +44,7 @@ pub(in crate::input::replay) fn effect(request: &V2Request) -> Option<Effect> {
     if request.path == b"/0/version" {
         return Some(Effect::Version(val.into_owned()));
     }
+
     let path = std::str::from_utf8(&request.path).ok()?;
     let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
     let id = MemberId(u64::from_str_radix(id, 16).ok()?);
@@ -51,24 +52,28 @@ pub(in crate::input::replay) fn effect(request: &V2Request) -> Option<Effect> {
     Some(Effect::Attributes(id, attributes.name, attributes.client_urls.unwrap_or_default()))
 }
 
-/// The members in the JSON of a v2 store, or `None` if it contains no members.
+/// Reads the members in the JSON of a v2 store. Returns `None` if it has no directory of members,
+/// or cannot be decoded.
 pub(crate) fn roster(json: &[u8]) -> Option<Roster> {
     let (tree, mut roster) = (json::read(json).ok()?, Roster::default());
-    let id_of = |name| u64::from_str_radix(str::from_utf8(name).ok()?, 16).ok().map(MemberId);
+    let parse_id = |name| u64::from_str_radix(str::from_utf8(name).ok()?, 16).ok().map(MemberId);
+
     for (name, _) in tree.children(tree.get(b"/0/members")?) {
-        let file = |file: &[u8]| tree.value(&[b"/0/members/", name, file].concat());
-        let id = id_of(name)?;
-        let raft: RaftAttributes = serde_json::from_slice(file(b"/raftAttributes")?).ok()?;
+        let read_file = |file: &[u8]| tree.value(&[b"/0/members/", name, file].concat());
+        let id = parse_id(name)?;
+        let raft: RaftAttributes = serde_json::from_slice(read_file(b"/raftAttributes")?).ok()?;
         let attributes: Option<Attributes> =
-            file(b"/attributes").and_then(|json| serde_json::from_slice(json).ok());
-        let (name, client_urls) = attributes
-            .map_or_else(Default::default, |own| (own.name, own.client_urls.unwrap_or_default()));
+            read_file(b"/attributes").and_then(|json| serde_json::from_slice(json).ok());
+        let (name, client_urls) = attributes.map_or_else(Default::default, |attributes| {
+            (attributes.name, attributes.client_urls.unwrap_or_default())
+        });
         let peer_urls = raft.peer_urls.unwrap_or_default();
         let is_learner = raft.is_learner;
         roster.insert(Member { id, peer_urls, is_learner, name, client_urls });
     }
+
     for (name, _) in tree.get(b"/0/removed_members").into_iter().flat_map(|it| tree.children(it)) {
-        roster.ban(id_of(name)?);
+        roster.mark_removed(parse_id(name)?);
     }
     Some(roster)
 }
@@ -79,22 +84,23 @@ pub(in crate::input::replay) struct StoreSummary {
     /// The cluster version.
     pub(in crate::input::replay) version: Option<String>,
     /// Whether the store contains users' data. Source: etcd `IsMetaStoreOnly`.
-    pub(in crate::input::replay) used: bool,
+    pub(in crate::input::replay) has_user_data: bool,
 }
 
-/// Checks the JSON of a v2 store. If it cannot be decoded, the result is empty.
+/// Summarises the JSON of a v2 store. If it cannot be decoded, the result is empty.
 pub(in crate::input::replay) fn summary(json: &[u8]) -> StoreSummary {
     let tree = json::read(json).unwrap_or_default();
     let has_children = |node| tree.children(node).next().is_some();
     let mut top = tree.get(b"/").into_iter().flat_map(|root| tree.children(root));
-    let used = top.any(|(name, node)| match name {
+    let has_user_data = top.any(|(name, node)| match name {
+        // This directory contains the members and the cluster version.
         b"0" => false,
         // The directories of users and roles remain even if they are empty.
         b"2" => tree.children(node).any(|(_, node)| has_children(node)),
         _ => has_children(node),
     });
     let version = tree.value(b"/0/version").map(|it| String::from_utf8_lossy(it).into_owned());
-    StoreSummary { version, used }
+    StoreSummary { version, has_user_data }
 }
 
 #[cfg(test)]
@@ -156,9 +162,9 @@ mod tests {
         let look =
             |top: &str| summary(format!(r#"{{"Root":{{"Children":{{{top}}}}}}}"#).as_bytes());
         let version = r#""0":{"Children":{"version":{"Value":"3.5.0","Children":null}}}"#;
-        let of = |version: Option<&str>, used| StoreSummary {
+        let of = |version: Option<&str>, has_user_data| StoreSummary {
             version: version.map(str::to_owned),
-            used,
+            has_user_data,
         };
         assert_eq!(look(version), of(Some("3.5.0"), false));
         assert_eq!(look(r#""1":{"Children":{}}"#), of(None, false));
@@ -168,7 +174,10 @@ mod tests {
                 r#""2":{{"Children":{{"enabled":{{"Value":"true","Children":null}},"roles":{{"Children":{{{roles}}}}}}}}}"#
             )
         };
-        assert_eq!((look(&roles("")).used, look(&roles(r#""r":{}"#)).used), (false, true));
+        assert_eq!(
+            (look(&roles("")).has_user_data, look(&roles(r#""r":{}"#)).has_user_data),
+            (false, true)
+        );
         assert_eq!(summary(b"{"), StoreSummary::default());
     }
 }
