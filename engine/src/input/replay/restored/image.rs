@@ -1,4 +1,4 @@
-//! Changes a backup as a restore does.
+//! Applies to a backup the changes that a restore makes.
 
 use crate::{
     base::collections::StableSort,
@@ -15,15 +15,17 @@ use crate::{
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, json, meta},
 };
 
-/// The pages that turn `backup` into the db with which `log` began, at revision `start`.
+/// Creates the pages that turn `backup` into the db with which `log` began, at revision `start`.
 pub(crate) fn patch_as_restored(
     backup: &Db<'_>,
     log: &Log<'_>,
     start: i64,
 ) -> Result<Patched, Error> {
-    let last = log.restored().unwrap_or_default();
+    let restore_index = log.restored().unwrap_or_default();
+
+    // A restore writes one entry for each member.
     let (mut members, mut conf) = (Records::new(), meta::ConfState::default());
-    for logged in log.entries.iter().take_while(|logged| logged.entry.index <= last) {
+    for logged in log.entries.iter().take_while(|logged| logged.entry.index <= restore_index) {
         let decoded = Decoded::from_entry(&logged.entry);
         if let Decoded::ConfChange(change) = decoded {
             members
@@ -32,23 +34,28 @@ pub(crate) fn patch_as_restored(
         }
     }
     members.stable_sort();
-    members.dedup_by(|one, other| one.0 == other.0);
-    let mut content = raise(backup, start)?;
-    content.meta.push((meta::CONSISTENT_INDEX, last.to_be_bytes().to_vec()));
-    let (old, _) = MetaRecords::read(&Store::new(*backup))?;
-    content.meta.extend(old.term.map(|_| (meta::TERM, 1_u64.to_be_bytes().to_vec())));
-    content.meta.extend(old.conf_state.map(|_| (meta::CONF_STATE, json::conf_state(&conf).into())));
+    members.dedup_by(|member, other| member.0 == other.0);
+
+    let mut content = bump_changes(backup, start)?;
+    content.meta.push((meta::CONSISTENT_INDEX, restore_index.to_be_bytes().to_vec()));
+    let (old_meta, _) = MetaRecords::read(&Store::new(*backup))?;
+    content.meta.extend(old_meta.term.map(|_| (meta::TERM, 1_u64.to_be_bytes().to_vec())));
+    content
+        .meta
+        .extend(old_meta.conf_state.map(|_| (meta::CONF_STATE, json::conf_state(&conf).into())));
     content.buckets = vec![(bucket::MEMBERS, members), (bucket::MEMBERS_REMOVED, Records::new())];
     content.buckets.extend((!keeps_alarms(log)).then_some((bucket::ALARM, Records::new())));
     patch_with(backup, content)
 }
 
-/// The pages that raise the revision of `db` to `revision`, and mark it as compacted.
+/// Creates the pages that raise the revision of `db` to `revision`, and mark it as compacted.
 pub(crate) fn patch_with_bumped_revision(db: &Db<'_>, revision: i64) -> Result<Patched, Error> {
-    patch_with(db, raise(db, revision)?)
+    patch_with(db, bump_changes(db, revision)?)
 }
 
-fn raise(db: &Db<'_>, main: i64) -> Result<DbContentChanges, Error> {
+/// Returns the changes that raise the revision of `db` to `main` and mark it as compacted. There
+/// are none if the db has reached that revision.
+fn bump_changes(db: &Db<'_>, main: i64) -> Result<DbContentChanges, Error> {
     if main <= KeySpace::open(&Store::new(*db))?.current_revision() {
         return Ok(DbContentChanges::default());
     }
@@ -62,8 +69,9 @@ fn raise(db: &Db<'_>, main: i64) -> Result<DbContentChanges, Error> {
     })
 }
 
-/// Whether the alarms of the backup survived the restore: the log disarms one before it raises any. Otherwise they count
-/// as cleared, because an alarm that is kept by mistake would refuse acknowledged writes.
+/// Whether the alarms of the backup survived the restore: the log disarms one before it raises any.
+/// Otherwise they count as cleared, because an alarm that is kept by mistake would refuse
+/// acknowledged writes.
 pub(crate) fn keeps_alarms(log: &Log<'_>) -> bool {
     let requests = log.entries.iter().filter_map(LoggedEntry::request);
     let mut actions = requests.filter_map(|request| Some(request.alarm?.action));
