@@ -1,4 +1,6 @@
-//! Which requests in a log passed the checks of permissions and alarms. Only the settings after its last entry are known.
+//! Determines which requests in a log were *admitted*, which means that they passed the checks of
+//! permissions and alarms. Only the settings after the last entry are known, so the log is read
+//! backwards.
 
 use std::ops::Range;
 
@@ -9,15 +11,18 @@ use crate::{
     keyspace::schema::{Store, auth, small::alarms},
 };
 
-/// After a restore, a client may repeat its setup in vain. Then a few refused puts equal records of the backup.
-const REPEATED: usize = 8;
+/// How many stored puts prove admission in a log that starts at entry 1. After a restore, a client
+/// may repeat its setup in vain. Then a few refused puts equal records of the backup.
+const CONFIRMING_PUTS: usize = 8;
 
-/// Authentication or the alarms, while the log is read backwards.
+/// The state of authentication or of the alarms at the visited entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Switch {
     Off,
     MayBeOn,
-    /// The entry `index` has switched it on, unless it was on already. The db has `stored` of the puts before that entry.
+    /// The later entry `index` has switched it on, so it is assumed to be off here, although it may
+    /// have been on already. The db has `stored` of the puts before that entry, which confirm the
+    /// assumption.
     Before {
         index: u64,
         stored: usize,
@@ -25,25 +30,36 @@ enum Switch {
 }
 
 impl Switch {
-    /// Goes on as `next` at the entry `at`. Returns the entries that counted as admitted, unless `needed` puts confirm that.
-    fn turn(&mut self, next: Self, at: u64, needed: usize) -> Option<Range<u64>> {
+    /// Changes to `next` at the entry `entry_index`. If that ends an assumption which fewer than
+    /// `needed` puts have confirmed, returns the entries that counted as admitted because of it.
+    fn change_to(&mut self, next: Self, entry_index: u64, needed: usize) -> Option<Range<u64>> {
         match std::mem::replace(self, next) {
-            Self::Before { index, stored } if stored < needed => Some(at..index),
+            Self::Before { index, stored } if stored < needed => Some(entry_index..index),
             _ => None,
         }
     }
 
-    fn pass(&mut self, at: u64, switches_on: bool, switches_off: bool) -> Option<Range<u64>> {
+    /// Moves back over an entry that may switch this on or off. Returns the entries whose admission
+    /// is withdrawn.
+    fn step_back(
+        &mut self,
+        entry_index: u64,
+        switches_on: bool,
+        switches_off: bool,
+    ) -> Option<Range<u64>> {
         match *self {
-            _ if switches_off => self.turn(Self::MayBeOn, at, 1),
-            Self::MayBeOn | Self::Before { .. } if switches_on => {
-                self.turn(Self::Before { index: at, stored: 0 }, at, usize::MAX)
-            }
+            _ if switches_off => self.change_to(Self::MayBeOn, entry_index, 1),
+            Self::MayBeOn | Self::Before { .. } if switches_on => self.change_to(
+                Self::Before { index: entry_index, stored: 0 },
+                entry_index,
+                usize::MAX,
+            ),
             _ => None,
         }
     }
 }
 
+/// Tracks authentication and alarms while a log is read backwards.
 pub(super) struct Admission {
     auth: Switch,
     alarms: Switch,
@@ -57,6 +73,7 @@ pub(super) struct Admission {
 }
 
 impl Admission {
+    /// Starts after the last entry, with the settings in `store`.
     pub fn new(store: &Store<'_>) -> Result<Self, Error> {
         let switch = |is_on| if is_on { Switch::MayBeOn } else { Switch::Off };
         Ok(Self {
@@ -69,7 +86,7 @@ impl Admission {
         })
     }
 
-    /// Whether it must see every entry.
+    /// Whether admission rests on an assumption. While it does, no entry may be skipped.
     pub fn is_undecided(&self) -> bool {
         [self.auth, self.alarms].iter().any(|it| matches!(it, Switch::Before { .. }))
     }
@@ -82,25 +99,28 @@ impl Admission {
     ) -> Result<bool, Error> {
         self.index = index;
         let Some(request) = request else { return Ok(false) };
-        let is = |action: AlarmAction| {
+
+        let has_action = |action: AlarmAction| {
             request.alarm.as_ref().is_some_and(|it| it.action == action as i32)
         };
-        self.withdrawn.extend(self.alarms.pass(
+        self.withdrawn.extend(self.alarms.step_back(
             index,
-            is(AlarmAction::Activate),
-            is(AlarmAction::Deactivate),
+            has_action(AlarmAction::Activate),
+            has_action(AlarmAction::Deactivate),
         ));
-        self.withdrawn.extend(self.auth.pass(
+        self.withdrawn.extend(self.auth.step_back(
             index,
             request.auth_enable.is_some(),
             request.auth_disable.is_some(),
         ));
+
         // A server only names the user while authentication is on.
         if self.auth != Switch::Off
             && request.header.as_ref().is_some_and(|it| !it.username.is_empty())
         {
-            self.withdrawn.extend(self.auth.turn(Switch::MayBeOn, index, usize::MAX));
+            self.withdrawn.extend(self.auth.change_to(Switch::MayBeOn, index, usize::MAX));
         }
+
         Ok(match (self.alarms, self.auth, &self.users) {
             (Switch::MayBeOn, ..) | (_, Switch::MayBeOn, None) => false,
             (_, Switch::MayBeOn, Some(users)) => users.has_permitted(request, &self.no_keys)?,
@@ -117,14 +137,19 @@ impl Admission {
         }
     }
 
-    /// Once all entries are visited: whether one that counted as admitted still does.
-    pub fn upholds(&self) -> impl Fn(u64) -> bool {
-        let needed = if self.index <= 1 { REPEATED } else { 1 };
-        let open = [self.auth, self.alarms].map(|mut it| it.turn(Switch::Off, 0, needed));
-        let all = || self.withdrawn.iter().chain(open.iter().flatten());
-        let (mut starts, mut ends): (Vec<_>, Vec<_>) = all().map(|it| (it.start, it.end)).unzip();
+    /// Returns a function that tells whether an entry that counted as admitted still does. Call
+    /// this after all entries have been visited.
+    pub fn still_admitted(&self) -> impl Fn(u64) -> bool {
+        let needed = if self.index <= 1 { CONFIRMING_PUTS } else { 1 };
+        let unconfirmed =
+            [self.auth, self.alarms].map(|mut it| it.change_to(Switch::Off, 0, needed));
+        let ranges = || self.withdrawn.iter().chain(unconfirmed.iter().flatten());
+        let (mut starts, mut ends): (Vec<_>, Vec<_>) =
+            ranges().map(|it| (it.start, it.end)).unzip();
         starts.sort_unstable();
         ends.sort_unstable();
+
+        // An entry is in no withdrawn range if every range that starts by then has also ended.
         move |index| {
             starts.partition_point(|it| *it <= index) == ends.partition_point(|it| *it <= index)
         }

@@ -15,46 +15,55 @@ use crate::formats::{
 };
 
 /// Number of entries that are decoded in parallel.
-const BATCH: usize = 4096;
+const BATCH_SIZE: usize = 4096;
 
-/// What an entry asks of the key space.
+/// A summary of the writes that an entry requests.
 #[derive(Default)]
-pub(super) struct Asked {
-    /// Whether the server may have refused everything before it.
+pub(super) struct EntrySummary {
+    /// Whether it changes an alarm or turns authentication on or off, so that the server may have
+    /// refused all writes before it.
     pub may_end_refusals: bool,
     /// Whether it can create a revision.
     pub may_write: bool,
-    /// Whether it creates one unless the server refuses everything.
+    /// Whether it creates a revision unless an alarm or a missing permission prevents that.
     pub is_certain: bool,
-    /// See [`read_revision`]; 0 without a transaction.
+    /// The result of [`read_revision`], or 0 if the request is not a transaction.
     pub read: Option<i64>,
-    pub puts: Vec<Put>,
+    pub puts: Vec<PutDigests>,
+    /// Whether it has writes, and all of them are puts that depend neither on a lease nor on the
+    /// old record.
     pub has_only_plain_puts: bool,
 }
 
 /// The digests of a put.
-pub(super) struct Put {
+pub(super) struct PutDigests {
     pub key: u64,
     pub prefix: u64,
-    /// `None` if it keeps the old value or lease.
+    /// The digest of its key, lease and value, or `None` if it keeps the old value or lease.
     pub content: Option<u64>,
 }
 
-impl Asked {
-    /// One for each entry, in order.
+impl EntrySummary {
+    /// Summarises each of the `entries`, in order.
     pub fn all(entries: &[LoggedEntry<'_>]) -> impl Iterator<Item = Self> {
-        entries.chunks(BATCH).flat_map(|batch| parallel::map(batch, Self::of))
+        entries.chunks(BATCH_SIZE).flat_map(|batch| parallel::map(batch, Self::of))
     }
 
     fn of(LoggedEntry { entry, .. }: &LoggedEntry<'_>) -> Self {
         let Decoded::Request(request) = Decoded::from_entry(entry) else { return Self::default() };
+
         let mut puts = Vec::new();
         for write in request.writes() {
             let KeyWrite::Put(put) = write else { continue };
             let content =
                 (!keeps_old_value_or_lease(put)).then(|| digest(&put.key, put.lease, &put.value));
-            puts.push(Put { key: key_digest(&put.key), prefix: prefix_digest(&put.key), content });
+            puts.push(PutDigests {
+                key: key_digest(&put.key),
+                prefix: prefix_digest(&put.key),
+                content,
+            });
         }
+
         Self {
             may_end_refusals: request.alarm.is_some()
                 || request.auth_enable.is_some()
@@ -71,14 +80,15 @@ impl Asked {
     }
 }
 
-/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None` for all others.
+/// Returns the revision that an update has read, 0 for a transaction without conditions, and `None`
+/// for all others.
 fn read_revision(txn: &TxnRequest) -> Option<i64> {
-    let read = |compare: &Compare| match compare.target_union {
+    let mod_revision = |compare: &Compare| match compare.target_union {
         Some(TargetUnion::ModRevision(revision)) if revision > 0 => Some(revision),
         _ => None,
     };
     match txn.outermost().compare.as_slice() {
         [] if txn.count() == 1 => Some(0),
-        conditions => conditions.iter().filter_map(read).max(),
+        conditions => conditions.iter().filter_map(mod_revision).max(),
     }
 }

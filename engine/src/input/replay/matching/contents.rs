@@ -11,6 +11,7 @@ use hashbrown::HashMap;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct ContentId(usize);
 
+/// The distinct contents of the puts in a WAL, each with the entries that put it.
 #[derive(Default)]
 pub(super) struct LoggedContents {
     ids: HashMap<u64, ContentId>,
@@ -22,6 +23,8 @@ impl LoggedContents {
         Self { ids: HashMap::with_capacity(puts), writers: Vec::with_capacity(puts) }
     }
 
+    /// Records that the entry `entry_number` puts the content with this `digest`. Entries must be
+    /// added in ascending order.
     pub fn insert(&mut self, digest: u64, entry_number: i64) -> ContentId {
         let id = *self.ids.entry(digest).or_insert(ContentId(self.writers.len()));
         match self.writers.get_mut(id.0) {
@@ -40,6 +43,7 @@ impl LoggedContents {
         self.writers[id.0].as_slice()
     }
 
+    /// Creates a table that maps every content so far to `initial`.
     pub fn table<T: Clone>(&self, initial: T) -> ContentTable<T> {
         ContentTable(vec![initial; self.writers.len()])
     }

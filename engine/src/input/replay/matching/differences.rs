@@ -1,11 +1,15 @@
 //! Compares the newest records of a db with a log that lacks its beginning.
 //!
-//! Such a log does not produce the whole state, but it shows what was written since its first entry. Entries are applied in
-//! order, and each creates at most one revision. So if two records come from two known entries, every record between them
-//! comes from an entry between these two.
+//! Such a log does not produce the whole state, but it shows what was written since its first
+//! entry. Entries are applied in order, and each creates at most one revision. So if two records
+//! come from two known entries, every record between them comes from an entry between these two.
 //!
-//! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
-//! difference is only damage after a write that the server certainly or almost certainly accepted.
+//! A record from before the log can equal a write that the server refused, for example if a client
+//! repeats its setup. So a difference is only damage after a write that the server certainly or
+//! almost certainly accepted.
+//!
+//! The entries that can create a revision are numbered from 1, and a [`Pin`] ties such a number to
+//! a revision. The *sure* pins are those from the first such write on.
 
 use std::{cell::LazyCell, ops::Range};
 
@@ -13,9 +17,9 @@ use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
 
 use super::{
-    asked::Asked,
+    asked::EntrySummary,
     contents::{ContentId, ContentTable, EntryNumbers, LoggedContents},
-    outcomes::{LostWriteFinder, PlainPut, Refused},
+    outcomes::{LostWriteFinder, PlainPut, RefusedPut},
     writes::{digest, keeps_old_value_or_lease, key_digest, may_refuse},
     zeroed::{has_zeros, is_zeroed},
 };
@@ -43,9 +47,10 @@ use crate::{
 };
 
 /// Maximum number of records to name in the finding.
-const NAMED: usize = 20;
-/// After a crash, clients may repeat a few writes that the db already has, but not this many in their old order.
-const REPEATED: usize = 8;
+const MAX_NAMED: usize = 20;
+/// After a crash, clients may repeat a few writes that the db already has, but not this many in
+/// their old order.
+const TOO_MANY_REPEATS: usize = 8;
 
 /// The result of comparing a db with the writes in a log.
 pub struct ComparedWrites {
@@ -54,39 +59,44 @@ pub struct ComparedWrites {
     pub first_entry_with_stored_value: Option<u64>,
 }
 
-/// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the db contains, and
-/// `knows_leases` whether it has no lease of a later one.
+/// Finds what `store` lacks of the newest writes in `log`. `applied_to` is the last entry that the
+/// db contains, and `knows_leases` is whether the db has no lease of a later entry.
 pub fn find_wal_writes_missing_from_db(
     store: &Store<'_>,
     log: &Log<'_>,
     (applied_to, knows_leases): (u64, bool),
 ) -> Result<ComparedWrites, mvcc::Error> {
-    let matched = Matched::new(store, log, applied_to)?;
+    let matched = MatchedRecords::new(store, log, applied_to)?;
     let first_entry_with_stored_value = matched.first_entry_with_stored_value();
 
-    let Matched { entries, writes, records, deletions, pins } = matched;
-    let sure = writes.sure(&pins);
-    let differing = writes.damaged(&records, &pins, &entries);
-    let changed = writes.named(&differing, &entries).map(|(count, named)| {
+    let MatchedRecords { entries, writes, records, deletions, pins } = matched;
+    let sure = writes.sure_pins(&pins);
+    let differing = writes.damaged_records(&records, &pins, &entries);
+    let changed = writes.name_records(&differing, &entries).map(|(count, named)| {
         format!(
             "{} from the WAL: {named}",
             counted(count, "record in the db differs", "records in the db differ")
         )
     });
-    let found = [writes.missing(sure, &entries), changed].into_iter().flatten();
+    let messages =
+        [writes.describe_missing_revisions(sure, &entries), changed].into_iter().flatten();
     let mut findings: Vec<_> =
-        found.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
+        messages.map(|message| Finding::damage(Code::WriteNotInDb, Place::File, message)).collect();
+
+    // Records that differ outside of the sure pins only get a note.
     let suspects =
         parallel::filter_map(&records, |it| writes.has_only_other_values(it).then_some(it));
     // A client that creates its missing keys at each start fails on every restored one.
     let written_keys = LazyCell::new(|| keys_meant_to_be_overwritten(&entries));
     let suspects = || {
-        let all = suspects.iter().copied();
-        all.filter(|it| log.restored().is_none() || written_keys.contains(it.kv.key))
+        let records_to_check = suspects.iter().copied();
+        records_to_check.filter(|it| log.restored().is_none() || written_keys.contains(it.kv.key))
     };
-    let early = || writes.named(&writes.early(suspects(), &pins, &entries), &entries);
+    let early =
+        || writes.name_records(&writes.early_records(suspects(), &pins, &entries), &entries);
     if findings.is_empty()
-        && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
+        && let Some((count, named)) =
+            writes.name_differing_records(suspects(), &pins, &entries).or_else(early)
     {
         let message = format!(
             "compared with the db, the WAL has a different value for {}: {named}. This is normal if etcd rejected those writes, but the files do not show whether it did",
@@ -94,20 +104,23 @@ pub fn find_wal_writes_missing_from_db(
         );
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
     }
+
+    // If there is no damage yet, look for whole writes that are lost.
     if findings.iter().all(|it| it.severity != Severity::Damage) {
         let current = LazyCell::new(|| writes.current_revisions(&records, &deletions));
-        let outcomes = LostWriteFinder::new(store, knows_leases)?;
-        let outcomes = writes.outcomes(outcomes, &pins, &entries, |id| current.get(id))?;
+        let finder = LostWriteFinder::new(store, knows_leases)?;
+        let finder = writes.find_lost_writes(finder, &pins, &entries, |id| current.get(id))?;
         let lost =
-            outcomes.finding().or_else(|| writes.vanished(sure, &outcomes.refused, &entries));
+            finder.finding().or_else(|| writes.find_vanished_keys(sure, &finder.refused, &entries));
         let space = KeySpace::open(store)?;
-        let lost = lost.or_else(|| writes.unrepeated(&space, &records, &pins, &entries));
+        let lost =
+            lost.or_else(|| writes.find_missing_repetition(&space, &records, &pins, &entries));
         findings = lost.map_or(findings, |lost| vec![lost]);
     }
     Ok(ComparedWrites { findings, first_entry_with_stored_value })
 }
 
-/// The keys that `entries` put without a condition, or in place of a certain revision.
+/// Returns the keys that `entries` put without a condition, or in place of a certain revision.
 fn keys_meant_to_be_overwritten(entries: &[LoggedEntry<'_>]) -> HashSet<Vec<u8>> {
     let mut keys = HashSet::new();
     for request in entries.iter().filter_map(LoggedEntry::request) {
@@ -122,27 +135,31 @@ fn keys_meant_to_be_overwritten(entries: &[LoggedEntry<'_>]) -> HashSet<Vec<u8>>
 }
 
 /// The newest records of a db, and the entries that may have written them.
-struct Matched<'a, 'l> {
+struct MatchedRecords<'a, 'l> {
     entries: Vec<LoggedEntry<'l>>,
-    writes: Writes,
+    writes: WritingEntries,
     records: Vec<StoredRecord<'a>>,
     deletions: Vec<StoredRecord<'a>>,
     pins: Vec<Pin>,
 }
 
-impl<'a, 'l> Matched<'a, 'l> {
+impl<'a, 'l> MatchedRecords<'a, 'l> {
+    /// Reads the entries up to `applied_to`, and as many of the db's newest revisions as these
+    /// entries can have created.
     fn new(store: &Store<'a>, log: &Log<'l>, applied_to: u64) -> Result<Self, mvcc::Error> {
         let entries = log.unbroken_to(applied_to);
-        let mut writes = Writes::of(&entries);
+        let mut writes = WritingEntries::of(&entries);
         if may_refuse(store)? {
             writes.certain.clear();
         }
+
         let space = KeySpace::open(store)?;
         let newest = space.current_revision();
-        let mut records = records(&space, newest.saturating_sub(writes.last()), &writes.contents)?;
+        let mut records =
+            records_after(&space, newest.saturating_sub(writes.last_number()), &writes.contents)?;
         let deletions = records.extract_if(.., |record| record.at.tombstone).collect();
         writes.find_unmatched_keys(&records);
-        let pins = writes.pins(&records, newest);
+        let pins = writes.find_pins(&records, newest);
         Ok(Self { entries, writes, records, deletions, pins })
     }
 
@@ -150,12 +167,12 @@ impl<'a, 'l> Matched<'a, 'l> {
         let stored_contents = self.records.iter().filter_map(|record| record.content);
         let first_write_number =
             stored_contents.filter_map(|id| self.writes.contents.writers(id).first()).min()?;
-        Some(self.entries.get(self.writes.place(*first_write_number)?)?.entry.index)
+        Some(self.entries.get(self.writes.position(*first_write_number)?)?.entry.index)
     }
 }
 
-/// What a record must be according to the log.
-pub struct Right {
+/// The content that a damaged record must have according to the log.
+pub struct CorrectRecord {
     pub at: RecordKey,
     pub key: Vec<u8>,
     /// Raft index of the entry that wrote it.
@@ -164,59 +181,74 @@ pub struct Right {
     pub record: Vec<u8>,
 }
 
-/// Finds the right contents of the records that differ from `log`, where only one put can have made that revision.
+/// Finds the correct content of the records that differ from `log`. A record is left out unless the
+/// log shows exactly which put created it.
 pub fn right_values(
     store: &Store<'_>,
     log: &Log<'_>,
     applied_to: u64,
-) -> Result<Vec<Right>, mvcc::Error> {
-    let Matched { entries, writes, records, pins, .. } = Matched::new(store, log, applied_to)?;
-    let mut right = Vec::new();
-    for (record, numbers) in writes.damaged(&records, &pins, &entries) {
-        let before = records
+) -> Result<Vec<CorrectRecord>, mvcc::Error> {
+    let MatchedRecords { entries, writes, records, pins, .. } =
+        MatchedRecords::new(store, log, applied_to)?;
+    let mut corrected = Vec::new();
+    for (record, numbers) in writes.damaged_records(&records, &pins, &entries) {
+        let previous = records
             .iter()
             .rev()
-            .find(|one| one.kv.key == record.kv.key && one.revision() < record.revision());
-        let before = match before.map(|one| one.kv) {
+            .find(|other| other.kv.key == record.kv.key && other.revision() < record.revision());
+        let previous = match previous.map(|other| other.kv) {
             _ if record.kv.version == 1 => Some(0),
             Some(kv) if kv.version.saturating_add(1) == record.kv.version => Some(kv.mod_revision),
             _ => None,
         };
-        let logged =
-            numbers.feasible(&writes).filter_map(|number| entries.get(writes.place(number)?));
+
+        let logged = numbers
+            .feasible_numbers(&writes)
+            .filter_map(|number| entries.get(writes.position(number)?));
         let puts = logged.flat_map(|logged| {
-            let puts = logged.request().map(|request| puts(&request, record.kv.key, before));
+            let puts =
+                logged.request().map(|request| possible_puts(&request, record.kv.key, previous));
             puts.into_iter().flatten().map(|put| (logged.entry.index, put))
         });
         let mut puts = Vec::from_iter(puts);
         if puts.iter().any(|(_, put)| is_zeroed(record.kv.value, &put.value)) {
             puts.retain(|(_, put)| is_zeroed(record.kv.value, &put.value));
         }
+
         let mut puts = puts.into_iter();
         let Some((entry, put)) = puts.next() else { continue };
         if keeps_old_value_or_lease(&put) || puts.any(|(_, other)| other != put) {
             continue;
         }
+
         let KeyValueRef { create_revision, mod_revision, version, .. } = record.kv;
         let PutRequest { key, value, lease, .. } = put;
         let kv =
             KeyValue { key: key.clone(), create_revision, mod_revision, version, value, lease };
-        right.push(Right { at: record.at, key, entry, record: kv.encode_to_vec() });
+        corrected.push(CorrectRecord { at: record.at, key, entry, record: kv.encode_to_vec() });
     }
-    Ok(right)
+    Ok(corrected)
 }
 
-/// The puts of `key` that `request` may have executed. `before` is the key's revision at that time, if it is known.
-fn puts(request: &InternalRaftRequest, key: &[u8], before: Option<i64>) -> Vec<PutRequest> {
+/// Returns the puts of `key` that `request` may have executed. `mod_revision` is the key's revision
+/// at that time, if it is known. It selects the branch of a transaction that compares nothing else.
+fn possible_puts(
+    request: &InternalRaftRequest,
+    key: &[u8],
+    mod_revision: Option<i64>,
+) -> Vec<PutRequest> {
     let holds = |compare: &Compare| {
-        let names_one = matches!(compare.target_union, Some(TargetUnion::ModRevision(_)));
-        Some(demanded(compare).filter(|_| names_one && compare.key == key)? == before?)
+        let compares_revision = matches!(compare.target_union, Some(TargetUnion::ModRevision(_)));
+        Some(
+            demanded(compare).filter(|_| compares_revision && compare.key == key)? == mod_revision?,
+        )
     };
     let flat = request.txn.as_ref().filter(|txn| txn.count() == 1).map(TxnRequest::outermost);
     let branch = flat.and_then(|txn| match txn.compare.as_slice() {
         [only] => Some(txn.branch(holds(only)?)),
         _ => None,
     });
+
     let of_branch = branch.into_iter().flatten().filter_map(|op| match &op.request {
         Some(Request::Put(put)) => Some(put),
         _ => None,
@@ -228,33 +260,39 @@ fn puts(request: &InternalRaftRequest, key: &[u8], before: Option<i64>) -> Vec<P
     of_branch.chain(of_request).filter(|put| put.key == key).cloned().collect()
 }
 
-/// The entries that can have written a revision, by the pins around it.
-struct Between {
+/// The entries that can have created `revision`, as limited by the pins around it.
+struct PossibleEntries {
     before: Pin,
     revision: i64,
     after: Pin,
 }
 
-impl Between {
-    fn from(&self) -> i64 {
+impl PossibleEntries {
+    /// The lowest possible number, because each revision since `before` needs an entry of its own.
+    fn first(&self) -> i64 {
         self.before.number.saturating_add(self.revision.saturating_sub(self.before.revision))
     }
 
-    fn to(&self) -> i64 {
+    /// The highest possible number, because each revision up to `after` needs an entry of its own.
+    fn last(&self) -> i64 {
         self.after.number.saturating_sub(self.after.revision.saturating_sub(self.revision))
     }
 
-    /// Their numbers, without those that leave too few revisions for the entries that certainly created one.
-    fn feasible<'w>(&'w self, writes: &'w Writes) -> impl Iterator<Item = i64> + 'w {
-        let fit = |from: Pin, to: Pin| {
+    /// Iterates over the possible numbers, without those that leave too few revisions for the
+    /// entries that certainly created one.
+    fn feasible_numbers<'w>(
+        &'w self,
+        writes: &'w WritingEntries,
+    ) -> impl Iterator<Item = i64> + 'w {
+        let fits = |from: Pin, to: Pin| {
             let first = writes.certain_before(from.number.saturating_add(1));
             writes.certain_before(to.number).saturating_sub(first)
                 < to.revision.saturating_sub(from.revision).max(1)
         };
-        (self.from()..=self.to()).filter(move |number| {
-            let own = Pin { revision: self.revision, number: *number };
+        (self.first()..=self.last()).filter(move |number| {
+            let candidate = Pin { revision: self.revision, number: *number };
             // Without a pin before it, more revisions may come from the log than are certain.
-            (self.before.number == 0 || fit(self.before, own)) && fit(own, self.after)
+            (self.before.number == 0 || fits(self.before, candidate)) && fits(candidate, self.after)
         })
     }
 }
@@ -273,8 +311,8 @@ impl StoredRecord<'_> {
     }
 }
 
-/// The records after revision `after`, in order.
-fn records<'a>(
+/// Reads the records after revision `after` in order, and looks up their contents.
+fn records_after<'a>(
     space: &KeySpace<'a>,
     after: i64,
     contents: &LoggedContents,
@@ -311,79 +349,84 @@ fn records<'a>(
 #[derive(Clone, Copy)]
 struct Pin {
     revision: i64,
-    /// The number of the entry in [`Writes`].
+    /// The number of the entry in [`WritingEntries`].
     number: i64,
 }
 
 impl Pin {
-    /// How many entries up to this one did not create a revision, plus a constant. It never decreases.
-    fn refused(&self) -> i64 {
+    /// How many entries up to this one did not create a revision, plus a constant. It never
+    /// decreases.
+    fn without_revision(&self) -> i64 {
         self.number.saturating_sub(self.revision)
     }
 }
 
 /// The entries that can create a revision, numbered from 1.
 #[derive(Default)]
-struct Writes {
+struct WritingEntries {
     /// Their positions among the entries.
-    places: Vec<usize>,
+    positions: Vec<usize>,
     contents: LoggedContents,
-    /// The numbers of the entries that put a key and kept its old value or lease.
-    by_key: HashMap<u64, EntryNumbers>,
-    /// The keys of all puts.
+    /// For each key digest, the numbers of the entries that put the key and kept its old value or
+    /// lease.
+    keeping_puts: HashMap<u64, EntryNumbers>,
+    /// The digests of the keys of all puts.
     keys: Vec<u64>,
     /// Those of `keys` that have a record which matches no put.
     unmatched_keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
     certain: Vec<i64>,
-    /// Maps the number of each put or update to the revision that it has read, or to 0. A server rarely refuses these. It often
-    /// refuses a request that creates a key only if it is absent, so those are left out.
+    /// Maps the number of each put or update to the revision that it has read, or to 0. A server
+    /// rarely refuses these. It often refuses a request that creates a key only if it is absent, so
+    /// those are left out.
     likely: HashMap<i64, i64>,
     plain_puts: Vec<PlainPut>,
     /// For every entry, its part of `plain_puts`. That is empty if the entry has any other write.
     plain_puts_of_entry: Vec<Range<usize>>,
 }
 
-impl Writes {
+impl WritingEntries {
     fn of(entries: &[LoggedEntry<'_>]) -> Self {
         let contents = LoggedContents::with_capacity(entries.len());
         let mut writes = Self { contents, ..Self::default() };
         writes.likely.reserve(entries.len());
 
-        for (place, asked) in Asked::all(entries).enumerate() {
+        for (position, summary) in EntrySummary::all(entries).enumerate() {
             let first_put = writes.plain_puts.len();
-            writes.add(place, &asked);
+            writes.add(position, &summary);
             writes.plain_puts_of_entry.push(first_put..writes.plain_puts.len());
         }
         writes
     }
 
-    fn add(&mut self, place: usize, asked: &Asked) {
-        if asked.may_end_refusals {
+    /// Adds the entry at `position`, and gives it the next number if it can create a revision.
+    fn add(&mut self, position: usize, summary: &EntrySummary) {
+        if summary.may_end_refusals {
             self.certain.clear();
         }
-        if !asked.may_write {
+        if !summary.may_write {
             return;
         }
 
-        self.places.push(place);
-        let number = self.last();
-        self.certain.extend(asked.is_certain.then_some(number));
-        self.likely.extend(asked.read.map(|revision| (number, revision)));
+        self.positions.push(position);
+        let number = self.last_number();
+        self.certain.extend(summary.is_certain.then_some(number));
+        self.likely.extend(summary.read.map(|revision| (number, revision)));
 
-        for put in &asked.puts {
+        for put in &summary.puts {
             self.keys.push(put.key);
             let Some(digest) = put.content else {
-                self.by_key.entry(put.key).or_insert(EntryNumbers::One(number)).add(number);
+                self.keeping_puts.entry(put.key).or_insert(EntryNumbers::One(number)).add(number);
                 continue;
             };
             let content = self.contents.insert(digest, number);
-            if asked.has_only_plain_puts {
+            if summary.has_only_plain_puts {
                 self.plain_puts.push(PlainPut { key: put.key, prefix: put.prefix, content });
             }
         }
     }
 
+    /// Fills `unmatched_keys`, and empties `keys`.
     fn find_unmatched_keys(&mut self, records: &[StoredRecord<'_>]) {
         let unmatched = records.iter().filter(|record| record.content.is_none());
         let stored_keys: HashSet<u64> = unmatched.map(|record| key_digest(record.kv.key)).collect();
@@ -391,7 +434,7 @@ impl Writes {
         self.unmatched_keys = logged_keys.filter(|key| stored_keys.contains(key)).collect();
     }
 
-    /// For each content that a key still has, the mod revision of that key. All others get −1.
+    /// Maps each content that a key still has to the mod revision of that key. All others get −1.
     fn current_revisions(
         &self,
         puts: &[StoredRecord<'_>],
@@ -420,47 +463,51 @@ impl Writes {
     }
 
     /// The number of the last entry.
-    fn last(&self) -> i64 {
-        self.places.len() as i64
+    fn last_number(&self) -> i64 {
+        self.positions.len() as i64
     }
 
-    /// The records that only one entry can have written, and the end of the log.
-    fn pins(&self, records: &[StoredRecord<'_>], newest: i64) -> Vec<Pin> {
+    /// Returns a pin for each record that only one entry can have written, in ascending order. A
+    /// last pin marks the end of the log, after the revision `newest`.
+    fn find_pins(&self, records: &[StoredRecord<'_>], newest: i64) -> Vec<Pin> {
         let mut record_counts = self.contents.table(0_u8);
         for content in records.iter().filter_map(|record| record.content) {
             record_counts.set(content, record_counts.get(content).saturating_add(1));
         }
-        let single = |record: &StoredRecord<'_>| {
+
+        let pin_of = |record: &StoredRecord<'_>| {
             let content = record.content?;
             let [number] = *self.contents.writers(content) else { return None };
             // A put that keeps the old value or lease can repeat the content of another entry.
-            let is_single = record_counts.get(content) == 1
-                && (self.by_key.is_empty()
-                    || !self.by_key.contains_key(&key_digest(record.kv.key)));
-            is_single.then_some(Pin { revision: record.revision(), number })
+            let is_unique = record_counts.get(content) == 1
+                && (self.keeping_puts.is_empty()
+                    || !self.keeping_puts.contains_key(&key_digest(record.kv.key)));
+            is_unique.then_some(Pin { revision: record.revision(), number })
         };
-        let mut pins: Vec<Pin> = parallel::filter_map(records, single);
+        let mut pins: Vec<Pin> = parallel::filter_map(records, pin_of);
         pins.dedup_by_key(|pin| pin.revision);
-        let (revision, number) = (newest.saturating_add(1), self.last().saturating_add(1));
+        let (revision, number) = (newest.saturating_add(1), self.last_number().saturating_add(1));
         pins.push(Pin { revision, number });
-        // Only a record from before the log gives a wrong pin. So if two pins contradict each other, the older one is wrong.
-        let mut least = i64::MAX;
+
+        // Only a record from before the log gives a wrong pin. So if two pins contradict each
+        // other, the older one is wrong.
+        let mut min_without_revision = i64::MAX;
         pins.reverse();
         pins.retain(|pin| {
-            least = least.min(pin.refused());
-            pin.refused() == least
+            min_without_revision = min_without_revision.min(pin.without_revision());
+            pin.without_revision() == min_without_revision
         });
         pins.reverse();
         pins
     }
 
     /// Skips the leading `pins` whose records may be older than the log. Always keeps the last pin.
-    fn sure<'p>(&self, pins: &'p [Pin]) -> &'p [Pin] {
+    fn sure_pins<'p>(&self, pins: &'p [Pin]) -> &'p [Pin] {
         let mut likely = 0;
         let first = pins.iter().position(|pin| {
             let read = self.likely.get(&pin.number);
             likely += usize::from(read.is_some_and(|read| *read < pin.revision));
-            likely == REPEATED || self.certain.binary_search(&pin.number).is_ok()
+            likely == TOO_MANY_REPEATS || self.certain.binary_search(&pin.number).is_ok()
         });
         pins.get(first.unwrap_or(pins.len().saturating_sub(1))..).unwrap_or_default()
     }
@@ -470,105 +517,121 @@ impl Writes {
         record.content.is_none() && self.unmatched_keys.contains(&key_digest(record.kv.key))
     }
 
-    /// Describes the revisions that the db lacks: a put without a condition always creates one.
-    fn missing(&self, pins: &[Pin], entries: &[LoggedEntry<'_>]) -> Option<String> {
-        let lacks = |pair: &[Pin]| {
+    /// Describes the revisions that the db lacks, if any. A put without a condition always creates
+    /// one, so two pins must be at least as many revisions apart as there are such puts between
+    /// them.
+    fn describe_missing_revisions(
+        &self,
+        pins: &[Pin],
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<String> {
+        let missing_between = |pair: &[Pin]| {
             let [from, to] = pair else { return None };
-            let refused = to.refused().saturating_sub(from.refused());
+            let refused = to.without_revision().saturating_sub(from.without_revision());
             let between = to.number.saturating_sub(from.number).saturating_sub(1);
             let (first, last) = (from.number.saturating_add(1), to.number.saturating_sub(1));
             let certain = self.certain_before(to.number).saturating_sub(self.certain_before(first));
             let missing = refused.saturating_sub(between.saturating_sub(certain));
-            let index = |number| Some(entries.get(self.place(number)?)?.entry.index);
+            let index = |number| Some(entries.get(self.position(number)?)?.entry.index);
             let range = (index(first)?, index(last)?);
             (missing > 0).then_some((missing as u64, range))
         };
-        let found: Vec<_> = pins.windows(2).filter_map(lacks).collect();
-        let (_, (from, _)) = found.first()?;
-        let (_, (_, to)) = found.last()?;
-        let count = found.iter().map(|(missing, _)| missing).sum();
+
+        let gaps: Vec<_> = pins.windows(2).filter_map(missing_between).collect();
+        let (_, (from, _)) = gaps.first()?;
+        let (_, (_, to)) = gaps.last()?;
+        let count = gaps.iter().map(|(missing, _)| missing).sum();
         Some(format!(
             "the db is missing {} recorded in WAL entries {from} to {to}",
             counted(count, "revision", "revisions")
         ))
     }
 
-    /// Leads `outcomes` through all entries.
-    fn outcomes<'s, 'a>(
+    /// Passes all entries to `finder`, starting with the newest. Plain puts are not decoded if
+    /// `finder` can skip them.
+    fn find_lost_writes<'s, 'a>(
         &self,
-        mut outcomes: LostWriteFinder<'s, 'a>,
+        mut finder: LostWriteFinder<'s, 'a>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
         current_revision: impl Fn(ContentId) -> i64,
     ) -> Result<LostWriteFinder<'s, 'a>, mvcc::Error> {
         let mut pinned = Vec::from_iter(
-            pins.iter().filter_map(|pin| Some((self.place(pin.number)?, pin.revision))),
+            pins.iter().filter_map(|pin| Some((self.position(pin.number)?, pin.revision))),
         );
         // For a few single puts, decoding them is cheaper than finding all current revisions.
         let has_transactions = self.plain_puts_of_entry.iter().any(|puts| puts.len() > 1);
-        for (place, (logged, puts)) in
+
+        for (position, (logged, puts)) in
             entries.iter().zip(&self.plain_puts_of_entry).enumerate().rev()
         {
             // A wrong pin has a revision from before the log, so it is a lower bound too.
-            let least = pinned.last().map_or(0, |(_, revision)| *revision);
-            let is_pinned = pinned.pop_if(|(at, _)| *at == place).is_some();
+            let min_revision = pinned.last().map_or(0, |(_, revision)| *revision);
+            let is_pinned =
+                pinned.pop_if(|(pinned_position, _)| *pinned_position == position).is_some();
             let is_skipped = match &self.plain_puts[puts.clone()] {
                 [] => false,
-                [put] if outcomes.skips(put.key, is_pinned) => true,
+                [put] if finder.skip_put(put.key, is_pinned) => true,
                 [_] if !has_transactions => false,
-                puts => outcomes.skips_transaction(puts, |id| current_revision(id) >= least),
+                puts => finder.skip_transaction(puts, |id| current_revision(id) >= min_revision),
             };
             if !is_skipped {
-                outcomes.visit(&logged.entry, least)?;
+                finder.visit(&logged.entry, min_revision)?;
             }
         }
-        Ok(outcomes)
+        Ok(finder)
     }
 
-    /// Names the absent keys whose puts cannot all have been `refused`: too few entries would be left for the revisions between two pins,
-    /// or the next client has read one of these revisions.
-    fn vanished(
+    /// Reports the absent keys whose puts cannot all have been `refused`: either too few entries
+    /// would be left for the revisions between two pins, or the next client has read one of these
+    /// revisions.
+    fn find_vanished_keys(
         &self,
         pins: &[Pin],
-        refused: &[Refused],
+        refused: &[RefusedPut],
         entries: &[LoggedEntry<'_>],
     ) -> Option<Finding> {
         let index = |pin: &Pin| {
-            self.place(pin.number)
-                .and_then(|at| entries.get(at))
+            self.position(pin.number)
+                .and_then(|position| entries.get(position))
                 .map_or(u64::MAX, |it| it.entry.index)
         };
+        // For each put, find the revision that the next put of the same key has read.
         let mut later = HashMap::new();
         let read_next: HashMap<u64, i64> = refused
             .iter()
             .filter_map(|it| Some((it.index, later.insert(&it.key, it.read)??)))
             .collect();
-        let needed = pins.windows(2).filter_map(|pair| {
+
+        let accepted_puts = pins.windows(2).filter_map(|pair| {
             let [from, to] = pair else { return None };
             // The newest come first.
             let between = refused.get(
                 refused.partition_point(|it| it.index >= index(to))
                     ..refused.partition_point(|it| it.index > index(from)),
             )?;
-            let is_read = |it: &Refused| {
-                read_next.get(&it.index).is_some_and(|read| {
-                    it.read < Some(*read) && from.revision < *read && *read < to.revision
+            let is_read = |put: &RefusedPut| {
+                read_next.get(&put.index).is_some_and(|read| {
+                    put.read < Some(*read) && from.revision < *read && *read < to.revision
                 })
             };
-            let are_too_many = between.len() as i64 > to.refused().saturating_sub(from.refused());
+            let are_too_many = between.len() as i64
+                > to.without_revision().saturating_sub(from.without_revision());
             Some(Vec::from_iter(between.iter().filter(|it| are_too_many || is_read(it))))
         });
-        let keys = set_of(needed.flatten().map(|it| &it.key));
+
+        let keys = set_of(accepted_puts.flatten().map(|it| &it.key));
         let message = format!(
             "the db is missing keys that the WAL records as written and never deleted: {}",
-            comma_list_up_to(keys.iter().map(|key| key.escape_ascii()), NAMED)
+            comma_list_up_to(keys.iter().map(|key| key.escape_ascii()), MAX_NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
 
-    /// Finds a plain put that the log repeats more often than the db has its record. Only the time after a pin counts whose
-    /// later revisions no compaction has thinned.
-    fn unrepeated(
+    /// Reports a plain put that the log repeats more often than the db has its record. A compaction
+    /// removes such records, so the count starts at the first pin that is not older than the last
+    /// compaction.
+    fn find_missing_repetition(
         &self,
         space: &KeySpace<'_>,
         records: &[StoredRecord<'_>],
@@ -576,7 +639,7 @@ impl Writes {
         entries: &[LoggedEntry<'_>],
     ) -> Option<Finding> {
         let start = Pin {
-            revision: space.current_revision().saturating_sub(self.last()).max(0),
+            revision: space.current_revision().saturating_sub(self.last_number()).max(0),
             number: 0,
         };
         let from =
@@ -584,85 +647,94 @@ impl Writes {
         let from = from.filter(|_| {
             !self.certain.is_empty() && space.value_encoding() == ValueEncoding::Bytes
         })?;
-        let mut stored = HashMap::<ContentId, usize>::new();
+
+        let mut record_counts = HashMap::<ContentId, usize>::new();
         for record in records.iter().filter(|it| it.revision() > from.revision) {
             if let Some(content) = record.content.filter(|id| self.contents.writers(*id).len() > 1)
             {
-                *stored.entry(content).or_default() += 1;
+                *record_counts.entry(content).or_default() += 1;
             }
         }
+
         let is_certain = |it: &&i64| **it > from.number && self.certain.binary_search(it).is_ok();
-        let surplus = stored.iter().filter_map(|(content, count)| {
+        let surplus = record_counts.iter().filter_map(|(content, count)| {
             self.contents.writers(*content).iter().filter(is_certain).nth(*count)
         });
-        let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
+        let index = entries.get(self.position(*surplus.min()?)?)?.entry.index;
         let message = format!(
             "the db is missing a revision recorded in the WAL: the same put request occurs more times in the WAL than in the db (see entry {index})"
         );
         Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
 
-    /// The `records` that certainly differ from what the log wrote. Before the sure pins, only a run of zeros shows that.
-    fn damaged<'r>(
+    /// Returns the `records` that certainly differ from what the log wrote. Before the sure pins,
+    /// only a run of zeros shows that.
+    fn damaged_records<'r>(
         &self,
         records: &'r [StoredRecord<'r>],
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
-    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
-        let sure = self.sure(pins);
-        let later = self.differing(records.iter(), sure);
+    ) -> Vec<(&'r StoredRecord<'r>, PossibleEntries)> {
+        let sure = self.sure_pins(pins);
+        let later = self.differing_records(records.iter(), sure);
         let end = later.first().map_or(i64::MAX, |(record, _)| record.revision());
         let end = sure.first().map_or(end, |pin| pin.revision.min(end));
+
         let earlier = records.iter().filter(|it| {
             it.revision() < end && has_zeros(it.kv.value) && self.has_only_other_values(it)
         });
-        let mut found = self.early(earlier, sure, entries);
+        let mut found = self.early_records(earlier, sure, entries);
         found.retain(|(record, numbers)| {
-            let requests = (numbers.from()..=numbers.to())
-                .filter_map(|it| entries.get(self.place(it)?)?.request());
+            let requests = (numbers.first()..=numbers.last())
+                .filter_map(|it| entries.get(self.position(it)?)?.request());
             requests
-                .flat_map(|it| puts(&it, record.kv.key, None))
+                .flat_map(|request| possible_puts(&request, record.kv.key, None))
                 .any(|put| is_zeroed(record.kv.value, &put.value))
         });
         found.into_iter().rev().chain(later).collect()
     }
 
     /// Counts and names the `records` that the log wrote with another content.
-    fn changed<'r>(
+    fn name_differing_records<'r>(
         &self,
         records: impl Iterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
     ) -> Option<(u64, String)> {
-        self.named(&self.differing(records, pins), entries)
+        self.name_records(&self.differing_records(records, pins), entries)
     }
 
-    /// The `records` before the first pin whose key an entry there puts. They come from the log unless that entry was refused.
-    fn early<'r>(
+    /// Returns the last few `records` before the first pin whose key is put by an entry before that
+    /// pin. They come from the log unless that entry was refused.
+    fn early_records<'r>(
         &self,
         records: impl DoubleEndedIterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
-    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
+    ) -> Vec<(&'r StoredRecord<'r>, PossibleEntries)> {
         let Some(first) = pins.first() else { return Vec::new() };
-        let between = |record: &'r StoredRecord<'r>| {
+        let with_entries = |record: &'r StoredRecord<'r>| {
             let before = Pin { revision: record.revision().saturating_sub(1), number: 0 };
-            let numbers = Between { before, revision: record.revision(), after: *first };
-            self.entry_of(record.kv.key, numbers.from(), numbers.to(), entries)
+            let numbers = PossibleEntries { before, revision: record.revision(), after: *first };
+            self.last_put_index(record.kv.key, numbers.first(), numbers.last(), entries)
                 .map(|_| (record, numbers))
         };
-        // Each of them may search all entries.
-        let nearest = records.filter(|record| record.revision() < first.revision).rev().take(NAMED);
-        nearest.filter_map(between).collect()
+        // The number of records is limited, because each may need a search of all entries.
+        let nearest =
+            records.filter(|record| record.revision() < first.revision).rev().take(MAX_NAMED);
+        nearest.filter_map(with_entries).collect()
     }
 
-    fn named(
+    /// Counts the `differing` records, and lists the first ones for a message. Returns `None` if
+    /// there are none.
+    fn name_records(
         &self,
-        differing: &[(&StoredRecord<'_>, Between)],
+        differing: &[(&StoredRecord<'_>, PossibleEntries)],
         entries: &[LoggedEntry<'_>],
     ) -> Option<(u64, String)> {
-        let named = differing.iter().take(NAMED).map(|(record, numbers)| {
-            let entry = self.entry_of(record.kv.key, numbers.from(), numbers.to(), entries);
+        let named = differing.iter().take(MAX_NAMED).map(|(record, numbers)| {
+            let entry =
+                self.last_put_index(record.kv.key, numbers.first(), numbers.last(), entries);
             let entry = entry.map(|index| format!(" (entry {index})")).unwrap_or_default();
             format!("{} at revision {}{entry}", record.kv.key.escape_ascii(), record.revision())
         });
@@ -670,23 +742,30 @@ impl Writes {
         (count > 0).then(|| (count, join_first_of_total(count, &named.collect::<Vec<_>>())))
     }
 
-    /// The `records` that the log wrote with another content, each with the entries that can have written it.
-    fn differing<'r>(
+    /// Returns the `records` that the log wrote with another content, each with the entries that
+    /// can have written it.
+    fn differing_records<'r>(
         &self,
         records: impl Iterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
-    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
+    ) -> Vec<(&'r StoredRecord<'r>, PossibleEntries)> {
         let Some(first) = pins.first() else { return Vec::new() };
-        // At least as many revisions before this one come from the log.
+        // At least this many revisions before the first pin come from the log.
         let certain = self.certain_before(first.number);
         let start =
             Pin { revision: first.revision.saturating_sub(certain).saturating_sub(1), number: 0 };
         let differs = |record: &'r StoredRecord<'r>, next: usize| {
-            let before = next.checked_sub(1).and_then(|place| pins.get(place)).unwrap_or(&start);
-            let numbers =
-                Between { before: *before, revision: record.revision(), after: *pins.get(next)? };
-            (!self.has(record, numbers.from(), numbers.to())).then_some((record, numbers))
+            let before =
+                next.checked_sub(1).and_then(|position| pins.get(position)).unwrap_or(&start);
+            let numbers = PossibleEntries {
+                before: *before,
+                revision: record.revision(),
+                after: *pins.get(next)?,
+            };
+            (!self.may_have_written(record, numbers.first(), numbers.last()))
+                .then_some((record, numbers))
         };
+
         let records = Vec::from_iter(records.filter(|record| record.revision() > start.revision));
         let revisions = Vec::from_iter(records.chunk_by(|a, b| a.revision() == b.revision()));
         let differing = parallel::filter_map(&revisions, |records| {
@@ -703,28 +782,37 @@ impl Writes {
         self.certain.partition_point(|number| *number < end) as i64
     }
 
-    /// The position of an entry among all entries.
-    fn place(&self, number: i64) -> Option<usize> {
-        self.places.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
+    /// Converts the number of an entry to its position among all entries.
+    fn position(&self, number: i64) -> Option<usize> {
+        self.positions.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
     }
 
     /// Whether one of the entries `from` to `to` can have written the record.
-    fn has(&self, record: &StoredRecord<'_>, from: i64, to: i64) -> bool {
+    fn may_have_written(&self, record: &StoredRecord<'_>, from: i64, to: i64) -> bool {
         let is_in = |numbers: &[i64]| {
             let next = numbers.get(numbers.partition_point(|number| *number < from));
             next.is_some_and(|number| *number <= to)
         };
         record.content.is_some_and(|content| is_in(self.contents.writers(content)))
-            || self.by_key.get(&key_digest(record.kv.key)).is_some_and(|it| is_in(it.as_slice()))
+            || self
+                .keeping_puts
+                .get(&key_digest(record.kv.key))
+                .is_some_and(|it| is_in(it.as_slice()))
     }
 
     /// The raft index of the last one of the entries `from` to `to` that wrote `key`.
-    fn entry_of(&self, key: &[u8], from: i64, to: i64, entries: &[LoggedEntry<'_>]) -> Option<u64> {
+    fn last_put_index(
+        &self,
+        key: &[u8],
+        from: i64,
+        to: i64,
+        entries: &[LoggedEntry<'_>],
+    ) -> Option<u64> {
         let numbers = (from..=to).rev();
-        let mut logged = numbers.filter_map(|number| entries.get(self.place(number)?));
+        let mut logged = numbers.filter_map(|number| entries.get(self.position(number)?));
         let wrote = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if put.key == key);
-        let found =
-            logged.find(|logged| logged.request().is_some_and(|own| own.writes().any(wrote)));
+        let found = logged
+            .find(|logged| logged.request().is_some_and(|request| request.writes().any(wrote)));
         found.map(|logged| logged.entry.index)
     }
 }
@@ -734,8 +822,9 @@ mod tests {
     use super::*;
 
     /// A log whose entries try to write one of `keys` each.
-    fn log(keys: &[&str]) -> Writes {
-        let mut writes = Writes { places: (0..keys.len()).collect(), ..Writes::default() };
+    fn log(keys: &[&str]) -> WritingEntries {
+        let mut writes =
+            WritingEntries { positions: (0..keys.len()).collect(), ..WritingEntries::default() };
         for (key, number) in keys.iter().zip(1..) {
             writes.contents.insert(digest(key.as_bytes(), 0, &[]), number);
         }
@@ -753,13 +842,20 @@ mod tests {
         StoredRecord { content: None, at: RecordKey { revision, tombstone: false }, kv }
     }
 
-    fn looked_up<'a>(writes: &Writes, records: &[StoredRecord<'a>]) -> Vec<StoredRecord<'a>> {
+    fn looked_up<'a>(
+        writes: &WritingEntries,
+        records: &[StoredRecord<'a>],
+    ) -> Vec<StoredRecord<'a>> {
         let content = |key| writes.contents.find(digest(key, 0, &[]));
         records.iter().map(|it| StoredRecord { content: content(it.kv.key), ..*it }).collect()
     }
 
-    fn pinned(writes: &Writes, records: &[StoredRecord<'_>], newest: i64) -> Vec<(i64, i64)> {
-        let pins = writes.pins(&looked_up(writes, records), newest);
+    fn pinned(
+        writes: &WritingEntries,
+        records: &[StoredRecord<'_>],
+        newest: i64,
+    ) -> Vec<(i64, i64)> {
+        let pins = writes.find_pins(&looked_up(writes, records), newest);
         pins.iter().map(|pin| (pin.revision, pin.number)).collect()
     }
 
@@ -789,20 +885,20 @@ mod tests {
     #[test]
     fn pins_are_sure_from_a_certain_write_on_or_after_many_updates() {
         let pins: Vec<_> = (1..=12).map(|number| Pin { revision: 100 + number, number }).collect();
-        let first = |writes: Writes| writes.sure(&pins)[0].number;
+        let first = |writes: WritingEntries| writes.sure_pins(&pins)[0].number;
         let updates = |read| (1..12).map(|number| (number, read)).collect();
-        assert_eq!(first(Writes::default()), 12);
-        assert_eq!(first(Writes { certain: vec![3], ..Writes::default() }), 3);
-        assert_eq!(first(Writes { likely: updates(100), ..Writes::default() }), 8);
-        assert_eq!(first(Writes { likely: updates(111), ..Writes::default() }), 12);
+        assert_eq!(first(WritingEntries::default()), 12);
+        assert_eq!(first(WritingEntries { certain: vec![3], ..WritingEntries::default() }), 3);
+        assert_eq!(first(WritingEntries { likely: updates(100), ..WritingEntries::default() }), 8);
+        assert_eq!(first(WritingEntries { likely: updates(111), ..WritingEntries::default() }), 12);
     }
 
     /// Entry 4 kept the value of entry 1, whose own record was compacted.
     #[test]
     fn a_put_that_keeps_the_value_is_not_taken_for_the_entry_that_wrote_it() {
         let mut writes = log(&["kept", "a", "b"]);
-        writes.places.push(3);
-        writes.by_key.insert(key_digest(b"kept"), EntryNumbers::One(4));
+        writes.positions.push(3);
+        writes.keeping_puts.insert(key_digest(b"kept"), EntryNumbers::One(4));
         let records = [found(12, "a"), found(13, "b"), found(14, "kept")];
         assert_eq!(pinned(&writes, &records, 14), [(12, 2), (13, 3), (15, 5)]);
     }

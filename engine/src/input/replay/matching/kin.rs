@@ -1,8 +1,8 @@
 //! Checks whether a log and a db of another member have the same history.
 //!
-//! Ids and indexes do not show this: a cluster that was restored with the old token has the old ids and numbers its
-//! entries from 1 again. Instead, the values that the log wrote last, up to the last entry in the db, must be in the
-//! db.
+//! Ids and indexes do not show this: a cluster that was restored with the old token has the old ids
+//! and numbers its entries from 1 again. Instead, the values that the log wrote last, up to the
+//! last entry in the db, must be in the db.
 
 use std::collections::BTreeMap;
 
@@ -22,68 +22,78 @@ use crate::{
     keyspace::schema::{MetaRecords, Store, bucket},
 };
 
-/// How many entries are examined.
-const WINDOW: usize = 1000;
+/// How many entries are examined, counting back from the last one in the db.
+const EXAMINED_ENTRIES: usize = 1000;
 
-/// Minimum number of keys to compare before a db can be refused. With fewer, the server may have refused all of the
-/// writes, or the keys may have been deleted since.
-const ENOUGH: usize = 4;
+/// Minimum number of keys to compare before a db can be refused. With fewer, the server may have
+/// refused all of the writes, or the keys may have been deleted since.
+const MIN_KEYS: usize = 4;
 
 /// Refuses a db that does not contain the values that `log` wrote up to the last entry in the db.
 ///
-/// The server may have refused some of these writes, so it is enough if a quarter of the keys match. If the log has no
-/// such entries, the db is accepted.
+/// The server may have refused some of these writes, so it is enough if a quarter of the keys
+/// match. If the log has no such entries, the db is accepted.
 ///
 /// # Errors
-/// [`BootError::OtherTerm`] and [`BootError::NotKin`]. Also if the db is damaged or the work was interrupted.
+/// [`BootError::OtherTerm`] and [`BootError::NotKin`]. Also if the db is damaged or the work was
+/// interrupted.
 pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Result<(), Error> {
-    let (store, form) = (Store::new(*db), ValueEncoding::of(db));
+    let (store, encoding) = (Store::new(*db), ValueEncoding::of(db));
     let (meta, _) = MetaRecords::read(&store)?;
     let index = meta.consistent_index.unwrap_or_default();
     let entries = log.effective();
-    let contained = entries.partition_point(|logged| logged.entry.index <= index);
-    // Terms never decrease, so the next entry can be compared too. The db may contain an older term, because 3.5
-    // sometimes wrote only the index.
-    let next = entries.get(contained.saturating_sub(1)).or(entries.first());
+    let applied_count = entries.partition_point(|logged| logged.entry.index <= index);
+
+    // Terms never decrease, so the next entry can be compared too. The db may contain an older
+    // term, because 3.5 sometimes wrote only the index.
+    let next = entries.get(applied_count.saturating_sub(1)).or(entries.first());
     if let (Some(next), Some(term)) = (next, meta.term)
         && next.entry.index >= index
         && next.entry.term < term
     {
         return Err(BootError::OtherTerm { index, db: term, log: next.entry.term }.into());
     }
-    let window = entries.get(contained.saturating_sub(WINDOW)..contained).unwrap_or_default();
+
+    let window = entries
+        .get(applied_count.saturating_sub(EXAMINED_ENTRIES)..applied_count)
+        .unwrap_or_default();
     let requests: Vec<InternalRaftRequest> =
         window.iter().filter_map(LoggedEntry::request).collect();
-    let mut written = Written::default();
+    let mut written = WrittenValues::default();
     requests.iter().flat_map(InternalRaftRequest::writes).for_each(|write| written.note(write));
-    let Written(written) = written;
+    let WrittenValues(written) = written;
     let restored = log.restored();
-    if written.len() < ENOUGH && restored.is_none() {
+    if written.len() < MIN_KEYS && restored.is_none() {
         return Ok(());
     }
+
     let view = View::latest(&KeySpace::open(&store)?, progress)?;
     if let Some(restored) = restored {
-        // A restore numbers its entries from 1 again, so the index of an older db says nothing about this log. A job
-        // may put old values again, but only a db from after the restore ends with what these entries wrote last.
-        let newest = store.bucket(bucket::KEY)?.map(|it| it.last_items(WINDOW)).transpose()?;
+        // A restore numbers its entries from 1 again, so the index of an older db says nothing
+        // about this log. A job may put old values again, but only a db from after the restore ends
+        // with what these entries wrote last.
+        let newest =
+            store.bucket(bucket::KEY)?.map(|it| it.last_items(EXAMINED_ENTRIES)).transpose()?;
         let mut newest = newest.iter().flatten().filter_map(|item| Record::decode(item).ok());
-        let known =
+        let is_newest_from_log =
             newest.find(|record| !record.key.tombstone).is_some_and(|Record { kv, .. }| {
                 let mut writes = requests.iter().flat_map(InternalRaftRequest::writes);
-                writes
-                    .any(|it| matches!(it, KeyWrite::Put(put) if may_have_written(put, &kv, form)))
+                writes.any(
+                    |it| matches!(it, KeyWrite::Put(put) if may_have_written(put, &kv, encoding)),
+                )
             });
-        if !known {
+        if !is_newest_from_log {
             return Err(BootError::RestoredLog { index: restored }.into());
         }
     }
-    if written.len() < ENOUGH {
+    if written.len() < MIN_KEYS {
         return Ok(());
     }
+
     let mut found = 0;
     for (key, values) in &written {
-        let sum = view.get(key)?.and_then(|record| form.decode(record.kv.value).crc32c());
-        found += usize::from(sum.is_some_and(|sum| values.contains(&sum)));
+        let checksum = view.get(key)?.and_then(|record| encoding.decode(record.kv.value).crc32c());
+        found += usize::from(checksum.is_some_and(|checksum| values.contains(&checksum)));
     }
     if found.saturating_mul(4) < written.len() {
         let (found, keys) = (found as u64, written.len() as u64);
@@ -92,8 +102,9 @@ pub fn require_kin(db: &Db<'_>, log: &Log<'_>, progress: &dyn Progress) -> Resul
     Ok(())
 }
 
-fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueEncoding) -> bool {
-    put.key == kv.key && (put.ignore_value || form.decode(kv.value).matches_bytes(&put.value))
+/// Whether `put` has the key of `kv`, and either has its value or keeps the old one.
+fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, encoding: ValueEncoding) -> bool {
+    put.key == kv.key && (put.ignore_value || encoding.decode(kv.value).matches_bytes(&put.value))
 }
 
 /// Whether the oldest value in `db` is one that no entry of `log` has written.
@@ -101,10 +112,10 @@ pub(crate) fn has_record_predating_wal(db: &Db<'_>, log: &Log<'_>) -> bool {
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
     let mut records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
     let Some(oldest) = records.find(|record| !record.key.tombstone) else { return false };
-    let form = ValueEncoding::of(db);
+    let encoding = ValueEncoding::of(db);
     let wrote_oldest = |request: InternalRaftRequest| {
         request.writes().any(
-            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &oldest.kv, form)),
+            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &oldest.kv, encoding)),
         )
     };
     !log.entries.iter().filter_map(LoggedEntry::request).any(wrote_oldest)
@@ -115,38 +126,41 @@ pub(crate) fn db_contains_put_from_entry(db: &Db<'_>, entry: &LoggedEntry<'_>) -
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
     let Some(request) = entry.request() else { return false };
 
-    let form = ValueEncoding::of(db);
+    let encoding = ValueEncoding::of(db);
     bucket.items().map_while(|item| Record::decode(&item.ok()?).ok()).any(|record| {
         request.writes().any(
-            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &record.kv, form)),
+            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &record.kv, encoding)),
         )
     })
 }
 
 /// How many of the newest records in a db are looked for in its log.
-const NEWEST: usize = 16;
+const NEWEST_RECORDS: usize = 16;
 
 /// Minimum number of keys written by transactions with conditions, each of which may have failed.
-const LIKELY: usize = 32;
+const MIN_CONDITIONAL_KEYS: usize = 32;
 
-/// Counts the newest values in a db that its log did not write, if they show that both have different histories.
+/// Counts the newest values in a db that its log did not write, if they show that both have
+/// different histories.
 ///
-/// A single other value is damage. But a log with all entries since the first wrote every value in its db, and any log
-/// that wrote keys up to the last entry in the db wrote the newest ones.
-pub fn unwritten(
+/// A single other value is damage. But a log with all entries since the first wrote every value in
+/// its db, and any log that wrote keys up to the last entry in the db wrote the newest ones.
+pub fn count_foreign_values(
     store: &Store<'_>,
     log: &Log<'_>,
     consistent_index: u64,
 ) -> Result<Option<u64>, bolt::Error> {
     let Some(bucket) = store.bucket(bucket::KEY)? else { return Ok(None) };
-    let (mut newest, form) = (Vec::new(), ValueEncoding::of(store.db()));
-    for item in bucket.last_items(NEWEST)? {
+    // Each record has a flag that stays set until an entry is found that may have written it.
+    let (mut newest, encoding) = (Vec::new(), ValueEncoding::of(store.db()));
+    for item in bucket.last_items(NEWEST_RECORDS)? {
         // Other checks report records that cannot be decoded.
         let Ok(record) = Record::decode(&item) else { return Ok(None) };
         if !record.key.tombstone {
             newest.push((record.kv, true));
         }
     }
+
     for logged in log.entries.iter().rev() {
         if newest.iter().all(|(_, unwritten)| !unwritten) {
             return Ok(None);
@@ -154,18 +168,19 @@ pub fn unwritten(
         for write in logged.request().iter().flat_map(InternalRaftRequest::writes) {
             let KeyWrite::Put(put) = write else { continue };
             for (kv, unwritten) in &mut newest {
-                *unwritten &= !may_have_written(put, kv, form);
+                *unwritten &= !may_have_written(put, kv, encoding);
             }
         }
     }
+
     let count = newest.iter().filter(|(_, unwritten)| *unwritten).count();
-    let last = newest.iter().take_while(|(_, unwritten)| *unwritten).count();
+    let trailing = newest.iter().take_while(|(_, unwritten)| *unwritten).count();
     let is_complete = log.begins_at_first() && log.restored().is_none();
-    let other = match is_complete {
-        true => count > 1 && (last > 1 || count.saturating_mul(4) >= newest.len()),
-        false => last > 1 && must_have_written(store, log, consistent_index)?,
+    let has_diverged = match is_complete {
+        true => count > 1 && (trailing > 1 || count.saturating_mul(4) >= newest.len()),
+        false => trailing > 1 && must_have_written(store, log, consistent_index)?,
     };
-    Ok(other.then_some(count as u64))
+    Ok(has_diverged.then_some(count as u64))
 }
 
 /// Whether a db with the entries of `log` up to `index` must contain keys that these entries wrote.
@@ -173,8 +188,10 @@ fn must_have_written(store: &Store<'_>, log: &Log<'_>, index: u64) -> Result<boo
     if may_refuse(store)? {
         return Ok(false);
     }
-    // If a leader sent a snapshot, entries from before the gap are older than the db by an unknown number of writes.
-    let (mut certain, mut likely) = (Written::default(), Written::default());
+
+    // If a leader sent a snapshot, entries from before the gap are older than the db by an unknown
+    // number of writes.
+    let (mut certain, mut likely) = (WrittenValues::default(), WrittenValues::default());
     for logged in &log.unbroken_to(index) {
         let Some(request) = logged.request() else { continue };
         let has_conditions = request.txn.iter().flat_map(TxnRequest::iter);
@@ -186,14 +203,14 @@ fn must_have_written(store: &Store<'_>, log: &Log<'_>, index: u64) -> Result<boo
             }
         }
     }
-    Ok(certain.0.len() >= ENOUGH || likely.0.len() >= LIKELY)
+    Ok(certain.0.len() >= MIN_KEYS || likely.0.len() >= MIN_CONDITIONAL_KEYS)
 }
 
 /// Checksums of the values that the entries may have given to each key.
 #[derive(Default)]
-struct Written(BTreeMap<Vec<u8>, Vec<u32>>);
+struct WrittenValues(BTreeMap<Vec<u8>, Vec<u32>>);
 
-impl Written {
+impl WrittenValues {
     /// Adds a key that is written, or removes keys that may be deleted.
     fn note(&mut self, write: KeyWrite<'_>) {
         match write {
@@ -202,6 +219,7 @@ impl Written {
         }
     }
 
+    /// Adds the value of a plain put. Any other put makes the key unfit for a comparison.
     fn put(&mut self, put: &PutRequest) {
         // When a lease ends, its keys are deleted, but that entry does not name them.
         if !needs_no_lease_or_old_record(put) {
@@ -211,6 +229,7 @@ impl Written {
         }
     }
 
+    /// Forgets the keys that `delete` covers.
     fn delete(&mut self, delete: &DeleteRangeRequest) {
         let deleted = Interval::new(&delete.key, &delete.range_end);
         let from = self.0.range(delete.key.clone()..).map(|(key, _)| key);

@@ -1,9 +1,10 @@
 //! Matches the writes in a log with the records of a db.
 //!
-//! A log does not say which requests succeeded, so each question has its own threshold. All take the writes from
-//! `InternalRaftRequest::operations`, and compare them by `writes`.
+//! A log does not say which requests succeeded, so each module has its own threshold for evidence.
+//! All of them take the writes from `InternalRaftRequest::operations`, and compare them with the
+//! functions in [`writes`].
 //!
-//! | file | question | in doubt |
+//! | file | question | answer if in doubt |
 //! | --- | --- | --- |
 //! | `kin` | do log and db have one history? | yes |
 //! | `differences` | does a record differ from what the log wrote? | a note, not damage |

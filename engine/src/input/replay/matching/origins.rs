@@ -1,9 +1,10 @@
 //! Finds the log entry that created a revision.
 //!
-//! Neither the log nor the db contains this information. But entries are applied in order, each creates at most one revision,
-//! and the records of that revision contain what the entry wrote. So entries and revisions are matched from the newest to the
-//! oldest, and then again in the other direction. An entry is certain if both results agree, or if the condition of its request
-//! shows that it succeeded.
+//! Neither the log nor the db contains this information. But entries are applied in order, each
+//! creates at most one revision, and the records of that revision contain what the entry wrote. So
+//! entries and revisions are matched from the newest to the oldest, and then again in the other
+//! direction. An entry is certain if both results agree, or if the condition of its request shows
+//! that it succeeded.
 //!
 //! Equal content proves nothing about a revision that may be older than the log, because a failed
 //! request can repeat an old write. [`first_applied`] finds the entry from which that is excluded.
@@ -16,14 +17,14 @@ use crate::{
 
 /// The first and the last record of a revision.
 #[derive(Clone, Copy, Debug)]
-pub struct Revision<'a> {
-    pub first: Wrote<'a>,
-    pub last: Wrote<'a>,
+pub struct RevisionRecords<'a> {
+    pub first: RecordContent<'a>,
+    pub last: RecordContent<'a>,
 }
 
 /// The content of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wrote<'a> {
+pub struct RecordContent<'a> {
     pub key: &'a [u8],
     /// A digest of the key, the lease and the value, or `None` for a deletion.
     pub put: Option<u64>,
@@ -34,7 +35,7 @@ pub struct Wrote<'a> {
 /// A write that an entry can make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    what: What,
+    kind: WriteKind,
     /// The request only succeeds if this is the revision of the key. Kubernetes always sets this.
     demands: Option<i64>,
     /// Whether its request has a comparison or a failure branch.
@@ -44,7 +45,7 @@ pub struct Write {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum What {
+enum WriteKind {
     /// A put, with the digest of its record.
     Put(u64),
     /// A put that keeps the old value or lease of this key.
@@ -57,11 +58,11 @@ enum What {
 
 impl Write {
     /// Returns all writes that an entry can make.
-    pub fn all(entry: &Decoded) -> Vec<Self> {
+    pub fn of_entry(entry: &Decoded) -> Vec<Self> {
         let Decoded::Request(request) = entry else { return Vec::new() };
         let is_conditional = request.has_branches();
         let user = request.header.as_ref().map_or(0, |it| digest(it.username.as_ref(), 0, &[]));
-        let revocation = Self { what: What::Revoke, demands: None, is_conditional, user };
+        let revocation = Self { kind: WriteKind::Revoke, demands: None, is_conditional, user };
         let revoked = request.lease_revoke.is_some().then_some(revocation);
 
         // Most entries have one write, and `collect` would reserve room for four.
@@ -76,59 +77,65 @@ impl Write {
 
     /// Whether it revokes a lease.
     pub fn revokes(&self) -> bool {
-        self.what == What::Revoke
+        self.kind == WriteKind::Revoke
     }
 
     fn of(operation: Operation<'_>, is_conditional: bool, user: u64) -> Self {
-        let what = match operation.change {
+        let kind = match operation.change {
             KeyWrite::Put(put) if keeps_old_value_or_lease(put) => {
-                What::Keep(put.key.as_slice().into())
+                WriteKind::Keep(put.key.as_slice().into())
             }
-            KeyWrite::Put(put) => What::Put(digest(&put.key, put.lease, &put.value)),
-            KeyWrite::Delete(delete) => What::Delete {
+            KeyWrite::Put(put) => WriteKind::Put(digest(&put.key, put.lease, &put.value)),
+            KeyWrite::Delete(delete) => WriteKind::Delete {
                 key: delete.key.as_slice().into(),
                 end: delete.range_end.as_slice().into(),
             },
         };
-        Self { what, demands: operation.demands(), is_conditional, user }
+        Self { kind, demands: operation.demands(), is_conditional, user }
     }
 
-    fn explains(&self, wrote: &Wrote<'_>) -> bool {
-        if let (Some(demanded), Some(before)) = (self.demands, wrote.before)
+    /// Whether this write can have produced `record`.
+    fn explains(&self, record: &RecordContent<'_>) -> bool {
+        if let (Some(demanded), Some(before)) = (self.demands, record.before)
             && demanded != before
         {
             return false;
         }
-        match (&self.what, wrote.put) {
-            (What::Put(put), Some(found)) => *put == found,
-            (What::Keep(key), Some(_)) => **key == *wrote.key,
-            (What::Delete { key, end }, None) => Interval::new(key, end).contains(wrote.key),
-            (What::Revoke, None) => true,
+        match (&self.kind, record.put) {
+            (WriteKind::Put(put), Some(found)) => *put == found,
+            (WriteKind::Keep(key), Some(_)) => **key == *record.key,
+            (WriteKind::Delete { key, end }, None) => Interval::new(key, end).contains(record.key),
+            (WriteKind::Revoke, None) => true,
             _ => false,
         }
     }
 }
 
-/// Checks whether an entry can have created a revision.
-fn may_make(writes: &[Write], revision: &Revision<'_>) -> bool {
-    let explained = |wrote: &Wrote<'_>| writes.iter().any(|write| write.explains(wrote));
+/// Checks whether an entry with these `writes` can have created a revision.
+fn may_have_created(writes: &[Write], revision: &RevisionRecords<'_>) -> bool {
+    let explained = |record: &RecordContent<'_>| writes.iter().any(|write| write.explains(record));
     explained(&revision.first) && explained(&revision.last)
 }
 
-/// Checks whether an entry must have created a revision, because its condition on the key was true. If several entries have the
-/// same condition, it is only true for the first one. But a key can be absent many times, so a creation only counts if the entry
-/// of the revision before it is known.
-fn must_make(writes: &[Write], revision: &Revision<'_>, follows_known: bool) -> bool {
+/// Checks whether an entry must have created a revision, because its condition on the key was true.
+/// If several entries have the same condition, it is only true for the first one. But a key can be
+/// absent many times, so a creation only counts if the entry of the revision before it is known.
+fn must_have_created(
+    writes: &[Write],
+    revision: &RevisionRecords<'_>,
+    follows_known: bool,
+) -> bool {
     let first = &revision.first;
     if first.before == Some(0) && !follows_known {
         return false;
     }
-    let met = |write: &Write| {
+
+    let is_condition_met = |write: &Write| {
         // etcd refuses such a put if its lease has ended, and it fits any later record of its key.
-        let may_be_refused = matches!(write.what, What::Keep(_));
+        let may_be_refused = matches!(write.kind, WriteKind::Keep(_));
         write.demands.is_some() && write.demands == first.before && !may_be_refused
     };
-    writes.iter().any(|write| met(write) && write.explains(first))
+    writes.iter().any(|write| is_condition_met(write) && write.explains(first))
 }
 
 /// Finds the first of `entries` by which the log has created a revision: a put without a
@@ -147,65 +154,71 @@ pub fn first_applied<W: AsRef<[Write]>>(entries: &[W]) -> Option<usize> {
         rises == RISING_COMPARISONS
             || writes
                 .iter()
-                .any(|write| !write.is_conditional && matches!(write.what, What::Put(_)))
+                .any(|write| !write.is_conditional && matches!(write.kind, WriteKind::Put(_)))
     })
 }
 
-/// Finds the entry that created each of the newest `revisions`, which must be consecutive. The result starts with the newest
-/// revision and ends at the position `first_applied`. It has the position in `entries`, or `None` if several entries are possible.
-pub fn made<W: AsRef<[Write]>>(
+/// Finds the entry that created each of the newest `revisions`, which must be consecutive. The
+/// result starts with the newest revision and ends at the position `first_applied`. Each element is
+/// a position in `entries`, or `None` if several entries are possible.
+pub fn find_origins<W: AsRef<[Write]>>(
     entries: &[W],
-    revisions: &[Revision<'_>],
+    revisions: &[RevisionRecords<'_>],
     first_applied: usize,
 ) -> Vec<Option<usize>> {
+    // Going backwards, find the latest entry that can have created each revision.
     let mut latest = Vec::new();
     let mut rest = entries;
     for revision in revisions.iter().rev() {
-        let found = rest.iter().rposition(|writes| may_make(writes.as_ref(), revision));
-        let Some(at) = found.filter(|at| *at >= first_applied) else {
+        let found = rest.iter().rposition(|writes| may_have_created(writes.as_ref(), revision));
+        let Some(position) = found.filter(|position| *position >= first_applied) else {
             break;
         };
-        latest.push(at);
-        rest = rest.get(..at).unwrap_or_default();
+        latest.push(position);
+        rest = rest.get(..position).unwrap_or_default();
     }
     latest.reverse();
-    let known = revisions.len() - latest.len();
+
+    // Going forwards, find the earliest one, and decide whether it is certain.
+    let unmatched = revisions.len() - latest.len();
     let mut next = 0;
-    let mut made = Vec::with_capacity(latest.len());
-    for (revision, latest) in revisions.iter().skip(known).zip(latest) {
+    let mut origins = Vec::with_capacity(latest.len());
+    for (revision, latest) in revisions.iter().skip(unmatched).zip(latest) {
         let between = entries.get(next..=latest).unwrap_or_default();
-        let earliest = between.iter().position(|writes| may_make(writes.as_ref(), revision));
+        let earliest =
+            between.iter().position(|writes| may_have_created(writes.as_ref(), revision));
         let earliest = next + earliest.unwrap_or_default();
-        let follows_known = made.last().is_some_and(Option::is_some);
-        let must = entries
+
+        let follows_known = origins.last().is_some_and(Option::is_some);
+        let is_proven = entries
             .get(earliest)
-            .is_some_and(|own| must_make(own.as_ref(), revision, follows_known));
+            .is_some_and(|writes| must_have_created(writes.as_ref(), revision, follows_known));
         // etcd may have refused the first request for lack of permission.
-        let user = |at: usize| Some(entries.get(at)?.as_ref().first()?.user);
-        let must = must && user(earliest) == user(latest);
-        made.push((earliest == latest || must).then_some(earliest));
+        let user = |position: usize| Some(entries.get(position)?.as_ref().first()?.user);
+        let is_proven = is_proven && user(earliest) == user(latest);
+        origins.push((earliest == latest || is_proven).then_some(earliest));
         next = earliest + 1;
     }
-    made.reverse();
-    made
+    origins.reverse();
+    origins
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn write(what: What) -> Vec<Write> {
-        vec![Write { what, demands: None, is_conditional: false, user: 0 }]
+    fn write(kind: WriteKind) -> Vec<Write> {
+        vec![Write { kind, demands: None, is_conditional: false, user: 0 }]
     }
 
     fn put(key: &str, value: &str) -> Vec<Write> {
-        write(What::Put(digest(key.as_bytes(), 0, value.as_bytes())))
+        write(WriteKind::Put(digest(key.as_bytes(), 0, value.as_bytes())))
     }
 
-    fn revision<'a>(key: &'a str, value: Option<&str>) -> Revision<'a> {
+    fn revision<'a>(key: &'a str, value: Option<&str>) -> RevisionRecords<'a> {
         let put = value.map(|value| digest(key.as_bytes(), 0, value.as_bytes()));
-        let wrote = Wrote { key: key.as_bytes(), put, before: None };
-        Revision { first: wrote, last: wrote }
+        let record = RecordContent { key: key.as_bytes(), put, before: None };
+        RevisionRecords { first: record, last: record }
     }
 
     #[test]
@@ -213,7 +226,7 @@ mod tests {
         let entries = [put("a", "1"), vec![], put("a", "1"), put("b", "1"), put("a", "1")];
         let a = revision("a", Some("1"));
         let revisions = [a, a, revision("b", Some("1")), a];
-        assert_eq!(made(&entries, &revisions, 0), [Some(4), Some(3), Some(2), Some(0)]);
+        assert_eq!(find_origins(&entries, &revisions, 0), [Some(4), Some(3), Some(2), Some(0)]);
     }
 
     #[test]
@@ -221,22 +234,22 @@ mod tests {
         let entries = [put("z", "1"), put("lock", "x"), put("lock", "x"), put("b", "1")];
         let revisions =
             [revision("z", Some("1")), revision("lock", Some("x")), revision("b", Some("1"))];
-        assert_eq!(made(&entries, &revisions, 0), [Some(3), None, Some(0)]);
+        assert_eq!(find_origins(&entries, &revisions, 0), [Some(3), None, Some(0)]);
     }
 
     /// Kubernetes does this if it deletes an object that was just changed: the second attempt succeeds.
     #[test]
     fn a_request_for_another_revision_of_the_key_was_refused() {
         let delete = |demanded| {
-            let what = What::Delete { key: Box::new(*b"a"), end: Box::default() };
-            vec![Write { what, demands: Some(demanded), is_conditional: true, user: 0 }]
+            let kind = WriteKind::Delete { key: Box::new(*b"a"), end: Box::default() };
+            vec![Write { kind, demands: Some(demanded), is_conditional: true, user: 0 }]
         };
         let mut deleted = revision("a", None);
-        assert_eq!(made(&[delete(7), delete(8)], &[deleted], 0), [None]);
+        assert_eq!(find_origins(&[delete(7), delete(8)], &[deleted], 0), [None]);
         deleted.first.before = Some(8);
-        assert_eq!(made(&[delete(7), delete(8)], &[deleted], 0), [Some(1)]);
+        assert_eq!(find_origins(&[delete(7), delete(8)], &[deleted], 0), [Some(1)]);
         deleted.first.before = Some(7);
-        assert_eq!(made(&[delete(7), delete(7), delete(8)], &[deleted], 0), [Some(0)]);
+        assert_eq!(find_origins(&[delete(7), delete(7), delete(8)], &[deleted], 0), [Some(0)]);
     }
 
     #[test]
@@ -245,10 +258,10 @@ mod tests {
         swap[0].demands = Some(7);
         let mut changed = revision("a", Some("1"));
         changed.first.before = Some(7);
-        assert_eq!(made(&[swap.clone(), put("a", "1")], &[changed], 0), [Some(0)]);
+        assert_eq!(find_origins(&[swap.clone(), put("a", "1")], &[changed], 0), [Some(0)]);
 
         swap[0].user = 1;
-        assert_eq!(made(&[swap, put("a", "1")], &[changed], 0), [None]);
+        assert_eq!(find_origins(&[swap, put("a", "1")], &[changed], 0), [None]);
     }
 
     /// The first creation and the deletion after it are compacted.
@@ -256,7 +269,7 @@ mod tests {
     fn of_equal_creations_before_the_first_known_revision_none_is_chosen() {
         let create = || {
             vec![Write {
-                what: What::Put(digest(b"a", 0, b"1")),
+                kind: WriteKind::Put(digest(b"a", 0, b"1")),
                 demands: Some(0),
                 is_conditional: true,
                 user: 0,
@@ -264,9 +277,12 @@ mod tests {
         };
         let mut created = revision("a", Some("1"));
         created.first.before = Some(0);
-        assert_eq!(made(&[create(), create()], &[created], 0), [None]);
+        assert_eq!(find_origins(&[create(), create()], &[created], 0), [None]);
         let revisions = [revision("z", Some("1")), created];
-        assert_eq!(made(&[put("z", "1"), create(), create()], &revisions, 0), [Some(1), Some(0)]);
+        assert_eq!(
+            find_origins(&[put("z", "1"), create(), create()], &revisions, 0),
+            [Some(1), Some(0)]
+        );
     }
 
     #[test]
@@ -277,15 +293,15 @@ mod tests {
         let revisions = [revision("a", Some("1")), revision("b", Some("1"))];
 
         assert_eq!(first_applied(&entries[..1]), None);
-        assert_eq!(made(&entries, &revisions, first_applied(&entries).unwrap()), [Some(1)]);
+        assert_eq!(find_origins(&entries, &revisions, first_applied(&entries).unwrap()), [Some(1)]);
     }
 
     #[test]
     fn revisions_from_before_the_log_have_no_entry() {
-        let range = What::Delete { key: Box::new(*b"a"), end: Box::new(*b"c") };
-        let entries = [write(What::Revoke), write(range)];
+        let range = WriteKind::Delete { key: Box::new(*b"a"), end: Box::new(*b"c") };
+        let entries = [write(WriteKind::Revoke), write(range)];
         let revisions = [revision("y", Some("1")), revision("k", None), revision("b", None)];
-        assert_eq!(made(&entries, &revisions, 0), [Some(1), Some(0)]);
-        assert_eq!(made::<Vec<Write>>(&[], &revisions, 0), []);
+        assert_eq!(find_origins(&entries, &revisions, 0), [Some(1), Some(0)]);
+        assert_eq!(find_origins::<Vec<Write>>(&[], &revisions, 0), []);
     }
 }

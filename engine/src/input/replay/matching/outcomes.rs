@@ -1,7 +1,8 @@
-//! Finds requests that must have changed a db, and did not.
+//! Finds requests that must have changed a db, but whose change the db lacks.
 //!
-//! The log is read backwards. Until an entry can have given a key its last record, the key already had that record. So the db's own
-//! records decide the compares of all later transactions, and none of these may write the key.
+//! The log is read backwards. Until an entry can have given a key its last record, the key already
+//! had that record. So the db's own records decide the compares of all later transactions, and none
+//! of these may write the key.
 
 use std::{
     collections::BTreeSet,
@@ -34,46 +35,52 @@ use crate::{
 };
 
 /// Maximum number of writes to name.
-const NAMED: usize = 20;
-/// A creation fails if the key still has a lease from before the log. That does not happen to this many keys that are otherwise
-/// written without one.
-const MANY: usize = 3;
+const MAX_NAMED: usize = 20;
+/// A creation fails if the key still has a lease from before the log. That does not happen to this
+/// many keys that are otherwise written without one.
+const ENOUGH_LOST_KEYS: usize = 3;
 /// bcrypt refuses longer passwords.
-const PASSWORD_BYTES: usize = 72;
+const MAX_PASSWORD_BYTES: usize = 72;
 
-/// The walk through a log, from the last entry that the db has.
+/// Walks backwards through a log, from the last entry that the db contains, and collects the writes
+/// that the db lacks.
 pub struct LostWriteFinder<'s, 'a> {
     store: &'s Store<'a>,
     space: KeySpace<'a>,
-    /// Built on demand: a log of plain puts needs none of them.
+    /// This and the next two fields are built on demand, because a log of plain puts needs none of
+    /// them.
     index: Option<KeyIndex<'a>>,
-    sorted: Option<BTreeSet<&'a [u8]>>,
-    attached: Option<HashMap<i64, Vec<&'a [u8]>>>,
+    sorted_keys: Option<BTreeSet<&'a [u8]>>,
+    keys_by_lease: Option<HashMap<i64, Vec<&'a [u8]>>>,
     admission: Admission,
     /// Whether permissions or an alarm may have refused the visited entry.
     may_refuse: bool,
-    /// Whether the db has the leases of exactly these entries. etcd 3.4 stores a lease without the index of its entry.
+    /// Whether the db has the leases of exactly these entries. etcd 3.4 stores a lease without the
+    /// index of its entry.
     knows_leases: bool,
     /// Digests of the keys that a visited entry can have given their last record.
     written: HashSet<u64>,
     /// The ranges that visited entries can have deleted.
     deleted: Ranges,
     /// The leases, users and roles that visited entries create or remove.
-    subjects: HashSet<(&'static str, Vec<u8>)>,
-    /// The last entry that revokes each lease, and the leases that are not granted before that in this log.
+    changed_objects: HashSet<(&'static str, Vec<u8>)>,
+    /// The index of the last entry that revokes each lease.
     revoked: HashMap<i64, u64>,
+    /// The revoked leases that no visited entry has granted before their revocation.
     old_leases: HashSet<i64>,
     /// Digests of the keys that are put with a lease.
     leased: HashSet<u64>,
-    /// Digests of the prefixes, up to the last slash, that have puts with a lease, and of those that have puts without one.
+    /// Digests of the prefixes, up to the last slash, that have puts with a lease, and of those
+    /// that have puts without one.
     prefixes: (HashSet<u64>, HashSet<u64>),
-    lost: Vec<Lost>,
-    /// The entries that put a key which the db lacks, and nothing deletes later. A sound db has made no revision for them.
-    pub refused: Vec<Refused>,
+    lost: Vec<LostWrite>,
+    /// The entries that put a key which the db lacks although nothing deletes it later, starting
+    /// with the newest. A sound db has made no revision for them.
+    pub refused: Vec<RefusedPut>,
 }
 
-/// A put that has left no trace.
-pub struct Refused {
+/// A put that has left no trace in the db, so etcd should have refused it.
+pub struct RefusedPut {
     pub index: u64,
     pub key: Vec<u8>,
     /// The revision of the key that its client had read.
@@ -81,10 +88,12 @@ pub struct Refused {
 }
 
 /// A write that the db lacks.
-struct Lost {
+struct LostWrite {
     index: u64,
+    /// The key, lease, user or role, as it is named in the finding.
     name: String,
-    /// Digests of the absent keys that its compares read. They may have existed then, until their lease ended.
+    /// Digests of the absent keys that its compares read. They may have existed then, until their
+    /// lease ended.
     absent: Vec<u64>,
 }
 
@@ -101,14 +110,14 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
             store,
             space: KeySpace::open(store)?,
             index: None,
-            sorted: None,
-            attached: None,
+            sorted_keys: None,
+            keys_by_lease: None,
             admission: Admission::new(store)?,
             may_refuse: true,
             knows_leases,
             written: HashSet::new(),
             deleted: Ranges::default(),
-            subjects: HashSet::new(),
+            changed_objects: HashSet::new(),
             revoked: HashMap::new(),
             old_leases: HashSet::new(),
             leased: HashSet::new(),
@@ -118,8 +127,9 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         })
     }
 
-    /// Visits an entry with a single plain put without decoding it, if that is enough. `is_stored` is whether the db has its record.
-    pub(super) fn skips(&mut self, key: u64, is_stored: bool) -> bool {
+    /// Visits an entry with a single plain put without decoding it, and returns false if that is
+    /// not enough. `is_stored` is whether the db has its record.
+    pub(super) fn skip_put(&mut self, key: u64, is_stored: bool) -> bool {
         if self.admission.is_undecided() {
             return false;
         }
@@ -129,7 +139,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
 
     /// Visits a transaction of plain `puts` without decoding it. That is enough if each put has
     /// written the current record of its key, or a later entry has.
-    pub(super) fn skips_transaction(
+    pub(super) fn skip_transaction(
         &mut self,
         puts: &[PlainPut],
         is_current: impl Fn(ContentId) -> bool,
@@ -145,29 +155,34 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         true
     }
 
-    /// Visits the entry before the one that was visited last. It cannot have made a revision below `least`.
-    pub fn visit(&mut self, entry: &EntryRef<'_>, least: i64) -> Result<(), Error> {
+    /// Visits the entry before the one that was visited last. The entry cannot have created a
+    /// revision below `min_revision`.
+    pub fn visit(&mut self, entry: &EntryRef<'_>, min_revision: i64) -> Result<(), Error> {
         let Decoded::Request(request) = Decoded::from_entry(entry) else {
             return self.admission.visit(entry.index, None).map(drop);
         };
         self.may_refuse = !self.admission.visit(entry.index, Some(&request))?;
-        self.subject(entry.index, &request)?;
-        request.writes().try_for_each(|write| self.note(write, least))?;
+        self.check_existence(entry.index, &request)?;
+        request.writes().try_for_each(|write| self.note_write(write, min_revision))?;
+
         let mut writes = request.writes();
         if let (Some(KeyWrite::Put(put)), None) = (writes.next(), writes.next())
-            && self.before(&put.key)? == Some(None)
+            && self.record_before(&put.key)? == Some(None)
         {
             let read = request.operations().find_map(|it| it.demands());
-            self.refused.push(Refused { index: entry.index, key: put.key.clone(), read });
+            self.refused.push(RefusedPut { index: entry.index, key: put.key.clone(), read });
         }
+
         let mut absent = Vec::new();
-        for write in self.executed(&request, &mut absent)? {
+        for write in self.executed_writes(&request, &mut absent)? {
             let key = match write {
-                KeyWrite::Put(put) => self.before(&put.key)?.map(|_| put.key.as_slice()),
-                KeyWrite::Delete(it) => self.survivor(Interval::new(&it.key, &it.range_end))?,
+                KeyWrite::Put(put) => self.record_before(&put.key)?.map(|_| put.key.as_slice()),
+                KeyWrite::Delete(delete) => {
+                    self.surviving_key(Interval::new(&delete.key, &delete.range_end))?
+                }
             };
             if let Some(key) = key {
-                self.lost.push(Lost {
+                self.lost.push(LostWrite {
                     index: entry.index,
                     name: key.escape_ascii().to_string(),
                     absent,
@@ -178,66 +193,76 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         Ok(())
     }
 
-    /// Names the lost writes, once all entries are visited.
+    /// Returns a finding that names the lost writes, unless the end of a lease may explain all of
+    /// them. Call this after all entries have been visited.
     pub fn finding(&self) -> Option<Finding> {
         let last_revoke = self.revoked.values().max();
-        let last_old = self.old_leases.iter().filter_map(|id| self.revoked.get(id)).max();
-        let may_have_expired = |it: &&Lost| {
-            last_revoke > Some(&it.index) && it.absent.iter().any(|key| self.leased.contains(key))
+        let last_old_revoke = self.old_leases.iter().filter_map(|id| self.revoked.get(id)).max();
+        let may_have_expired = |write: &&LostWrite| {
+            last_revoke > Some(&write.index)
+                && write.absent.iter().any(|key| self.leased.contains(key))
         };
-        let is_admitted = self.admission.upholds();
+        let is_admitted = self.admission.still_admitted();
         let lost = Vec::from_iter(
             self.lost.iter().filter(|it| is_admitted(it.index) && !may_have_expired(it)),
         );
-        // Kubernetes gives a lease to all keys of a kind or to none, so these keys had no old one either.
+
+        // Kubernetes gives a lease to all keys of a kind or to none, so these keys had no old one
+        // either.
         let (leased, plain) = &self.prefixes;
-        let are_apart = !leased.is_empty() && leased.is_disjoint(plain);
-        let is_certain =
-            lost.iter().any(|it| are_apart || it.absent.is_empty() || last_old < Some(&it.index))
-                || set_of(lost.iter().map(|it| &it.name)).len() >= MANY;
+        let are_prefixes_apart = !leased.is_empty() && leased.is_disjoint(plain);
+        let is_certain = lost.iter().any(|it| {
+            are_prefixes_apart || it.absent.is_empty() || last_old_revoke < Some(&it.index)
+        }) || set_of(lost.iter().map(|it| &it.name)).len() >= ENOUGH_LOST_KEYS;
+
         let sorted = set_of(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
             "according to the WAL, the db is missing at least {} that etcd must have accepted: {}",
             counted(sorted.len() as u64, "write", "writes"),
             comma_list_up_to(
                 sorted.iter().map(|(index, name)| format!("{name} (entry {index})")),
-                NAMED
+                MAX_NAMED
             )
         );
         is_certain.then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
 
-    fn index(&mut self) -> Result<&KeyIndex<'a>, Error> {
+    /// Returns the index of the db's live keys, and builds it on the first call.
+    fn key_index(&mut self) -> Result<&KeyIndex<'a>, Error> {
         let built = self.index.take().map_or_else(|| KeyIndex::latest(&self.space, &Silent), Ok)?;
         Ok(self.index.insert(built))
     }
 
-    /// The record of `key` before the visited entries, or `None` if that is unknown.
-    fn before(&mut self, key: &[u8]) -> Result<Option<Option<KeyValueRef<'a>>>, Error> {
+    /// Returns the record that `key` had before the visited entries, `Some(None)` if it did not
+    /// exist, or `None` if that is unknown.
+    fn record_before(&mut self, key: &[u8]) -> Result<Option<Option<KeyValueRef<'a>>>, Error> {
         if self.written.contains(&key_digest(key)) || !is_readable_by_clients(key) {
             return Ok(None);
         }
-        let live = self.index()?.get(key)?.map(|record| record.kv);
+        let live = self.key_index()?.get(key)?.map(|record| record.kv);
         Ok((live.is_some() || !self.deleted.contains(key)).then_some(live))
     }
 
-    /// A live key in `keys` that is older than the visited entries.
-    fn survivor(&mut self, keys: Interval<'_>) -> Result<Option<&'a [u8]>, Error> {
+    /// Finds a live key in `keys` that is older than the visited entries, and so should not have
+    /// survived their deletion. Each key of a range is returned at most once.
+    fn surviving_key(&mut self, keys: Interval<'_>) -> Result<Option<&'a [u8]>, Error> {
         if let Some(key) = keys.single() {
-            return Ok(self.before(key)?.flatten().map(|kv| kv.key));
+            return Ok(self.record_before(key)?.flatten().map(|kv| kv.key));
         }
-        let sorted = self.sorted.take().map_or_else(
-            || Ok::<_, Error>(self.index()?.sorted_keys()?.into_iter().collect_set()),
+
+        let sorted_keys = self.sorted_keys.take().map_or_else(
+            || Ok::<_, Error>(self.key_index()?.sorted_keys()?.into_iter().collect_set()),
             Ok,
         )?;
-        let sorted = self.sorted.insert(sorted);
-        while let Some(key) = sorted
+        let sorted_keys = self.sorted_keys.insert(sorted_keys);
+
+        while let Some(key) = sorted_keys
             .range::<[u8], _>((Included(keys.from()), Unbounded))
             .next()
             .copied()
             .filter(|key| keys.contains(key))
         {
-            sorted.remove(key);
+            sorted_keys.remove(key);
             if is_readable_by_clients(key) && !self.written.contains(&key_digest(key)) {
                 return Ok(Some(key));
             }
@@ -245,17 +270,20 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         Ok(None)
     }
 
-    /// Notes the live keys that the entry `index` must have deleted with their lease.
-    fn revoke(&mut self, index: u64, lease: i64) -> Result<(), Error> {
-        if self.attached.is_none() {
-            let mut attached = HashMap::<_, Vec<_>>::new();
-            self.index()?
-                .for_each_leased(|it| attached.entry(it.kv.lease).or_default().push(it.kv.key))?;
-            self.attached = Some(attached);
+    /// Records as lost the live keys that the entry `index` must have deleted with their lease.
+    fn check_revoked_keys(&mut self, index: u64, lease: i64) -> Result<(), Error> {
+        if self.keys_by_lease.is_none() {
+            let mut keys_by_lease = HashMap::<_, Vec<_>>::new();
+            self.key_index()?.for_each_leased(|it| {
+                keys_by_lease.entry(it.kv.lease).or_default().push(it.kv.key)
+            })?;
+            self.keys_by_lease = Some(keys_by_lease);
         }
-        for key in self.attached.as_mut().and_then(|it| it.remove(&lease)).unwrap_or_default() {
+
+        for key in self.keys_by_lease.as_mut().and_then(|it| it.remove(&lease)).unwrap_or_default()
+        {
             if !self.may_refuse && !self.written.contains(&key_digest(key)) {
-                self.lost.push(Lost {
+                self.lost.push(LostWrite {
                     index,
                     name: key.escape_ascii().to_string(),
                     absent: Vec::new(),
@@ -265,38 +293,42 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         Ok(())
     }
 
-    /// Notes whether `write` can have left its keys as the db has them.
-    fn note(&mut self, write: KeyWrite<'_>, least: i64) -> Result<(), Error> {
+    /// Records whether `write` can have left its keys as the db has them. If so, their earlier
+    /// state is unknown.
+    fn note_write(&mut self, write: KeyWrite<'_>, min_revision: i64) -> Result<(), Error> {
         let put = match write {
             KeyWrite::Put(put) => put,
-            KeyWrite::Delete(it) => {
-                self.deleted.add(Interval::new(&it.key, &it.range_end));
+            KeyWrite::Delete(delete) => {
+                self.deleted.add(Interval::new(&delete.key, &delete.range_end));
                 return Ok(());
             }
         };
+
         self.leased.extend((put.lease != 0 || put.ignore_lease).then(|| key_digest(&put.key)));
         let prefixes = if put.lease == 0 { &mut self.prefixes.1 } else { &mut self.prefixes.0 };
         prefixes.insert(prefix_digest(&put.key));
-        let is_last = match self.before(&put.key)? {
+
+        let may_be_last = match self.record_before(&put.key)? {
             None => false,
             Some(None) => put.ignore_lease || self.revoked.contains_key(&put.lease),
             Some(Some(kv)) => {
-                let is_its = kv.mod_revision >= least
+                let matches_record = kv.mod_revision >= min_revision
                     && (put.ignore_lease || put.lease == kv.lease)
                     && (put.ignore_value
                         || self.space.value_encoding().decode(kv.value).matches_bytes(&put.value));
-                if is_its {
+                if matches_record {
                     self.admission.confirm();
                 }
-                is_its
+                matches_record
             }
         };
-        self.written.extend(is_last.then(|| key_digest(&put.key)));
+        self.written.extend(may_be_last.then(|| key_digest(&put.key)));
         Ok(())
     }
 
-    /// The writes that the server certainly executed, if the keys in `absent` did not exist.
-    fn executed<'r>(
+    /// Returns the writes that the server certainly executed, or none if that is unknown. The
+    /// answer assumes that the keys which this adds to `absent` did not exist.
+    fn executed_writes<'r>(
         &mut self,
         request: &'r InternalRaftRequest,
         absent: &mut Vec<u64>,
@@ -312,7 +344,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
                     let can_tell = compare.range_end.is_empty()
                         && (self.space.value_encoding() == ValueEncoding::Bytes
                             || !condition.compares_values());
-                    let Some(kv) = self.before(&compare.key)?.filter(|_| can_tell) else {
+                    let Some(kv) = self.record_before(&compare.key)?.filter(|_| can_tell) else {
                         return Ok(Vec::new());
                     };
                     absent.extend(kv.is_none().then(|| key_digest(&compare.key)));
@@ -321,6 +353,7 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
                         |kv| condition.holds_for(&kv),
                     );
                 }
+
                 for op in txn.branch(succeeds) {
                     match &op.request {
                         Some(Request::Put(put)) => writes.push(KeyWrite::Put(put)),
@@ -331,29 +364,31 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
                 }
             }
         }
+
         for write in &writes {
-            if matches!(write, KeyWrite::Put(put) if !self.admits(put)?) {
+            if matches!(write, KeyWrite::Put(put) if !self.must_accept(put)?) {
                 return Ok(Vec::new());
             }
         }
         Ok(writes)
     }
 
-    /// Whether `put` needs nothing that may have been missing.
-    fn admits(&self, put: &PutRequest) -> Result<bool, Error> {
+    /// Whether `put` needs neither an old record nor a lease that may have been missing.
+    fn must_accept(&self, put: &PutRequest) -> Result<bool, Error> {
         let id = put.lease.to_be_bytes();
         let is_unchanged =
-            || self.knows_leases && !self.subjects.contains(&(bucket::LEASE, id.to_vec()));
+            || self.knows_leases && !self.changed_objects.contains(&(bucket::LEASE, id.to_vec()));
         Ok(!keeps_old_value_or_lease(put)
-            && (put.lease == 0 || (is_unchanged() && self.has(bucket::LEASE, &id)?)))
+            && (put.lease == 0 || (is_unchanged() && self.db_contains(bucket::LEASE, &id)?)))
     }
 
-    fn has(&self, name: &'static str, key: &[u8]) -> Result<bool, Error> {
-        Ok(self.store.bucket(name)?.map(|it| it.get(key)).transpose()?.flatten().is_some())
+    fn db_contains(&self, bucket_name: &'static str, key: &[u8]) -> Result<bool, Error> {
+        Ok(self.store.bucket(bucket_name)?.map(|it| it.get(key)).transpose()?.flatten().is_some())
     }
 
-    /// Checks the last creation or removal of a lease, a user or a role.
-    fn subject(&mut self, index: u64, request: &InternalRaftRequest) -> Result<(), Error> {
+    /// If `request` is the last one that creates or removes a lease, a user or a role, checks that
+    /// the db agrees with it.
+    fn check_existence(&mut self, index: u64, request: &InternalRaftRequest) -> Result<(), Error> {
         let lease = |id: i64| (bucket::LEASE, id.to_be_bytes().to_vec(), format!("lease {id:x}"));
         let user = |name: &[u8]| {
             (bucket::AUTH_USERS, name.to_vec(), format!("user {}", name.escape_ascii()))
@@ -361,29 +396,34 @@ impl<'s, 'a> LostWriteFinder<'s, 'a> {
         let role = |name: &[u8]| {
             (bucket::AUTH_ROLES, name.to_vec(), format!("role {}", name.escape_ascii()))
         };
-        let ((bucket, key, name), exists, is_valid) = if let Some(grant) = &request.lease_grant {
-            self.old_leases.remove(&grant.id);
-            (lease(grant.id), true, self.knows_leases && Leases::default().grant(grant).is_ok())
-        } else if let Some(revoke) = request.lease_revoke.as_ref().filter(|it| it.id != 0) {
-            self.revoked.entry(revoke.id).or_insert(index);
-            self.revoke(index, revoke.id)?;
-            self.old_leases.insert(revoke.id);
-            (lease(revoke.id), false, self.knows_leases)
-        } else if let Some(add) = &request.auth_user_add {
-            (user(&add.name), true, add.password.len() <= PASSWORD_BYTES)
-        } else if let Some(delete) = &request.auth_user_delete {
-            (user(&delete.name), false, true)
-        } else if let Some(add) = &request.auth_role_add {
-            (role(&add.name), true, true)
-        } else if let Some(delete) = &request.auth_role_delete {
-            (role(&delete.role), false, true)
-        } else {
-            return Ok(());
-        };
-        let differs =
-            is_valid && !key.is_empty() && !self.may_refuse && self.has(bucket, &key)? != exists;
-        if self.subjects.insert((bucket, key)) && differs {
-            self.lost.push(Lost { index, name, absent: Vec::new() });
+
+        let ((bucket, key, name), should_exist, is_valid) =
+            if let Some(grant) = &request.lease_grant {
+                self.old_leases.remove(&grant.id);
+                (lease(grant.id), true, self.knows_leases && Leases::default().grant(grant).is_ok())
+            } else if let Some(revoke) = request.lease_revoke.as_ref().filter(|it| it.id != 0) {
+                self.revoked.entry(revoke.id).or_insert(index);
+                self.check_revoked_keys(index, revoke.id)?;
+                self.old_leases.insert(revoke.id);
+                (lease(revoke.id), false, self.knows_leases)
+            } else if let Some(add) = &request.auth_user_add {
+                (user(&add.name), true, add.password.len() <= MAX_PASSWORD_BYTES)
+            } else if let Some(delete) = &request.auth_user_delete {
+                (user(&delete.name), false, true)
+            } else if let Some(add) = &request.auth_role_add {
+                (role(&add.name), true, true)
+            } else if let Some(delete) = &request.auth_role_delete {
+                (role(&delete.role), false, true)
+            } else {
+                return Ok(());
+            };
+
+        let differs = is_valid
+            && !key.is_empty()
+            && !self.may_refuse
+            && self.db_contains(bucket, &key)? != should_exist;
+        if self.changed_objects.insert((bucket, key)) && differs {
+            self.lost.push(LostWrite { index, name, absent: Vec::new() });
         }
         Ok(())
     }
@@ -406,10 +446,10 @@ mod tests {
         });
         let is_first_put = |content| content == puts[0].content;
 
-        assert!(!outcomes.skips_transaction(&puts, is_first_put));
+        assert!(!outcomes.skip_transaction(&puts, is_first_put));
 
         outcomes.visit(&entries(6, "b=2")[0], 0).unwrap();
-        assert!(outcomes.skips_transaction(&puts, is_first_put));
+        assert!(outcomes.skip_transaction(&puts, is_first_put));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! When a write equals a record, and when a server must have accepted it.
+//! Decides whether a write matches a record, and whether a server must have accepted it.
 
 use twox_hash::XxHash3_64;
 
@@ -14,7 +14,8 @@ use crate::{
     keyspace::schema::{Store, auth, small::alarms},
 };
 
-/// A digest of a record's content. A caller that compares the key or the lease itself passes none.
+/// Returns a digest of a record's content. A caller that compares the key or the lease itself
+/// passes an empty key or lease 0.
 pub fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
     let part = |bytes| XxHash3_64::oneshot(bytes).to_le_bytes();
     XxHash3_64::oneshot([part(key), lease.to_le_bytes(), part(value)].as_flattened())
@@ -70,7 +71,8 @@ pub(crate) fn has_matching_write(
     })
 }
 
-/// Whether the server of `store` may have refused even plain puts.
+/// Whether the server of `store` may have refused even plain puts, because authentication or an
+/// alarm is on.
 pub(super) fn may_refuse(store: &Store<'_>) -> Result<bool, bolt::Error> {
     Ok(auth::enabled(store)? || !alarms(store)?.records.is_empty())
 }

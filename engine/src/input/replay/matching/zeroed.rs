@@ -1,22 +1,26 @@
-//! Recognises a logged value of which a disk has lost a part.
+//! Recognises a value in which a disk failure has replaced a part with zeros.
 
-/// A client that repeats an update changes a counter or a time, but not this many bytes to zero and nothing else.
-const LEAST_BYTES: usize = 16;
+/// A client that repeats an update changes a counter or a time, but not this many bytes to zero and
+/// nothing else.
+const MIN_ZEROED_BYTES: usize = 16;
 
-/// Whether `stored` is worth a search for its logged value.
+/// Whether `stored` has a run of zeros that is long enough for [`is_zeroed`]. This avoids most
+/// searches for a logged value.
 pub(super) fn has_zeros(stored: &[u8]) -> bool {
-    memchr::memmem::find(stored, &[0; LEAST_BYTES]).is_some()
+    memchr::memmem::find(stored, &[0; MIN_ZEROED_BYTES]).is_some()
 }
 
-/// Whether `stored` is `logged` with one run of zeros in place of a part.
+/// Whether `stored` equals `logged`, except that one part of it is replaced by zeros. A value that
+/// has only zeros does not count.
 pub(super) fn is_zeroed(stored: &[u8], logged: &[u8]) -> bool {
     let pairs = || stored.iter().zip(logged);
-    let differs = |(one, other): (&u8, &u8)| one != other;
+    let differs = |(stored_byte, logged_byte): (&u8, &u8)| stored_byte != logged_byte;
     let part = pairs().position(differs).zip(pairs().rposition(differs));
     let part = part.and_then(|(first, last)| stored.get(first..=last)).unwrap_or_default();
+
     stored.len() == logged.len()
         && part.iter().all(|byte| *byte == 0)
-        && pairs().filter(|pair| differs(*pair)).count() >= LEAST_BYTES
+        && pairs().filter(|pair| differs(*pair)).count() >= MIN_ZEROED_BYTES
         && stored.iter().any(|byte| *byte != 0)
 }
 
