@@ -19,22 +19,23 @@ use crate::{
 pub struct Alarms {
     line: Line,
     /// Active alarms: the kind and the member that raised it.
-    on: BTreeSet<(i32, u64)>,
+    active: BTreeSet<(i32, u64)>,
     /// How many members have raised each kind of alarm.
     counts: BTreeMap<i32, usize>,
-    gate: Gate,
+    restrictions: Restrictions,
     changed: bool,
 }
 
 /// Which requests are refused, and whether permissions are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gate {
+pub struct Restrictions {
     /// Puts and lease grants are refused.
     pub no_space: bool,
     /// All requests for keys and leases are refused.
     pub corrupt: bool,
-    /// Permissions are checked. Up to 3.5, an alarm that is raised while the server runs replaces the permission check
-    /// with its own restriction, until an alarm is disarmed or the server restarts.
+    /// Permissions are checked. Up to 3.5, an alarm that is raised while the server runs replaces
+    /// the permission check with its own restriction, until an alarm is disarmed or the server
+    /// restarts.
     pub auth: bool,
 }
 
@@ -44,38 +45,43 @@ impl Alarms {
     /// # Errors
     /// If a page or record is damaged.
     pub fn load(store: &Store<'_>, line: Line) -> Result<Self, Error> {
-        let on = super::error::all(small::alarms(store)?)?;
-        Ok(Self::new(line, on))
+        let active = super::error::require_intact(small::alarms(store)?)?;
+        Ok(Self::new(line, active))
     }
 
-    pub(super) fn new(line: Line, on: Vec<AlarmMember>) -> Self {
-        let gate = Gate { no_space: false, corrupt: false, auth: true };
-        let on = on.into_iter().map(|on| (on.alarm, on.member_id)).collect_set();
-        let mut alarms = Self { line, on, counts: BTreeMap::new(), gate, changed: false };
-        for (alarm, _) in &alarms.on {
+    pub(super) fn new(line: Line, active: Vec<AlarmMember>) -> Self {
+        let restrictions = Restrictions { no_space: false, corrupt: false, auth: true };
+        let active =
+            active.into_iter().map(|raised| (raised.alarm, raised.member_id)).collect_set();
+        let mut alarms =
+            Self { line, active, counts: BTreeMap::new(), restrictions, changed: false };
+        for (alarm, _) in &alarms.active {
             *alarms.counts.entry(*alarm).or_default() += 1;
         }
-        alarms.gate = alarms.gate_at_boot();
+        alarms.restrictions = alarms.restrictions_at_boot();
         alarms
     }
 
+    /// Resets the restrictions as if the member restarted with a server of `line`.
     pub(super) fn restart_as(&mut self, line: Line) {
-        (self.line, self.gate) = (line, self.gate_at_boot());
+        (self.line, self.restrictions) = (line, self.restrictions_at_boot());
     }
 
     /// The current restrictions.
-    pub fn gate(&self) -> Gate {
-        self.gate
+    pub fn restrictions(&self) -> Restrictions {
+        self.restrictions
     }
 
-    pub(super) fn gate_at_boot(&self) -> Gate {
-        Gate {
+    /// The restrictions of a server that starts with the active alarms.
+    pub(super) fn restrictions_at_boot(&self) -> Restrictions {
+        Restrictions {
             no_space: self.count(AlarmType::Nospace as i32) > 0,
             corrupt: self.count(AlarmType::Corrupt as i32) > 0,
             auth: true,
         }
     }
 
+    /// The number of members that have raised this kind of alarm.
     fn count(&self, alarm: i32) -> usize {
         self.counts.get(&alarm).copied().unwrap_or_default()
     }
@@ -86,13 +92,13 @@ impl Alarms {
         let before = self.count(alarm);
         match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Activate) if alarm != AlarmType::None as i32 => {
-                if self.on.insert((alarm, member)) {
+                if self.active.insert((alarm, member)) {
                     self.counts.insert(alarm, before.saturating_add(1));
                     self.changed = true;
                 }
             }
             Ok(AlarmAction::Deactivate) => {
-                if !self.on.remove(&(alarm, member)) {
+                if !self.active.remove(&(alarm, member)) {
                     return;
                 }
                 self.counts.insert(alarm, before.saturating_sub(1));
@@ -100,19 +106,25 @@ impl Alarms {
             }
             _ => return,
         }
+
         if self.line >= Line::V3_6 {
-            self.gate = self.gate_at_boot();
+            self.restrictions = self.restrictions_at_boot();
             return;
         }
+
+        // Up to 3.5, the first alarm of a kind replaces all restrictions, and disarming the last
+        // one of a kind lifts all of them.
         match (before, self.count(alarm)) {
             (0, 1) => {
-                self.gate = Gate {
+                self.restrictions = Restrictions {
                     no_space: alarm == AlarmType::Nospace as i32,
                     corrupt: alarm == AlarmType::Corrupt as i32,
                     auth: false,
                 };
             }
-            (1.., 0) => self.gate = Gate { no_space: false, corrupt: false, auth: true },
+            (1.., 0) => {
+                self.restrictions = Restrictions { no_space: false, corrupt: false, auth: true }
+            }
             _ => {}
         }
     }
@@ -122,7 +134,7 @@ impl Alarms {
         let encode = |(alarm, member_id): &(i32, u64)| {
             AlarmMember { member_id: *member_id, alarm: *alarm }.encode_to_vec()
         };
-        self.changed.then(|| self.on.iter().map(encode).collect_set())
+        self.changed.then(|| self.active.iter().map(encode).collect_set())
     }
 }
 
@@ -134,8 +146,8 @@ mod tests {
         AlarmRequest { action: action.into(), member_id, alarm: alarm.into() }
     }
 
-    fn gate(no_space: bool, corrupt: bool, auth: bool) -> Gate {
-        Gate { no_space, corrupt, auth }
+    fn restrictions(no_space: bool, corrupt: bool, auth: bool) -> Restrictions {
+        Restrictions { no_space, corrupt, auth }
     }
 
     #[test]
@@ -143,31 +155,34 @@ mod tests {
         let mut alarms = Alarms::new(Line::V3_6, Vec::new());
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Corrupt));
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.gate(), gate(true, true, true));
+        assert_eq!(alarms.restrictions(), restrictions(true, true, true));
         alarms.apply(&request(AlarmAction::Deactivate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.gate(), gate(false, true, true));
+        assert_eq!(alarms.restrictions(), restrictions(false, true, true));
     }
 
     #[test]
     fn up_to_3_5_the_newest_alarm_replaces_every_gate_and_disarming_opens_all() {
         let mut alarms = Alarms::new(Line::V3_5, Vec::new());
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Corrupt));
-        assert_eq!(alarms.gate(), gate(false, true, false));
+        assert_eq!(alarms.restrictions(), restrictions(false, true, false));
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.gate(), gate(true, false, false));
+        assert_eq!(alarms.restrictions(), restrictions(true, false, false));
         // A second member with the same alarm changes nothing.
         alarms.apply(&request(AlarmAction::Activate, 2, AlarmType::Nospace));
         alarms.apply(&request(AlarmAction::Deactivate, 1, AlarmType::Nospace));
-        assert_eq!(alarms.gate(), gate(true, false, false));
+        assert_eq!(alarms.restrictions(), restrictions(true, false, false));
         alarms.apply(&request(AlarmAction::Deactivate, 2, AlarmType::Nospace));
-        assert_eq!(alarms.gate(), gate(false, false, true));
+        assert_eq!(alarms.restrictions(), restrictions(false, false, true));
         assert_eq!(alarms.records().unwrap().len(), 1);
     }
 
     #[test]
     fn at_boot_alarms_keep_the_check_of_permissions() {
-        let on = AlarmMember { member_id: 1, alarm: AlarmType::Nospace.into() };
-        assert_eq!(Alarms::new(Line::V3_5, vec![on]).gate(), gate(true, false, true));
+        let active = AlarmMember { member_id: 1, alarm: AlarmType::Nospace.into() };
+        assert_eq!(
+            Alarms::new(Line::V3_5, vec![active]).restrictions(),
+            restrictions(true, false, true)
+        );
     }
 
     #[test]
@@ -176,6 +191,9 @@ mod tests {
         alarms.apply(&request(AlarmAction::Activate, 1, AlarmType::None));
         alarms.apply(&request(AlarmAction::Deactivate, 1, AlarmType::Corrupt));
         alarms.apply(&request(AlarmAction::Get, 1, AlarmType::Corrupt));
-        assert_eq!((alarms.gate(), alarms.records()), (gate(false, false, true), None));
+        assert_eq!(
+            (alarms.restrictions(), alarms.records()),
+            (restrictions(false, false, true), None)
+        );
     }
 }

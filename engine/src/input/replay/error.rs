@@ -8,7 +8,7 @@ use crate::{
     keyspace::{mvcc, schema, schema::Listed},
 };
 
-/// Why the log could not be applied.
+/// The reason why a replay could not apply the log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -21,7 +21,7 @@ pub enum Error {
     /// A record of the key space is damaged.
     #[error(transparent)]
     KeySpace(#[from] mvcc::Error),
-    /// Another record is damaged.
+    /// A record outside the key space is damaged.
     #[error(transparent)]
     Schema(#[from] schema::Error),
     /// Records of a bucket are damaged.
@@ -30,7 +30,8 @@ pub enum Error {
         /// One finding for each damaged record.
         findings: Vec<Finding>,
     },
-    /// A server of this release line exits when it applies this entry, so it cannot have written later entries.
+    /// A server of this release line exits when it applies this entry, so it cannot have written
+    /// later entries.
     #[error("entry {index} is {what}: etcd {line} exits when applying this entry")]
     ServerEnds {
         /// Raft index of the entry.
@@ -59,7 +60,7 @@ pub enum Error {
 }
 
 /// Returns the records of a bucket, or an error if one of them could not be decoded.
-pub(super) fn all<T>(listed: Listed<T>) -> Result<Vec<T>, Error> {
+pub(super) fn require_intact<T>(listed: Listed<T>) -> Result<Vec<T>, Error> {
     if listed.findings.is_empty() {
         Ok(listed.records)
     } else {
@@ -67,7 +68,8 @@ pub(super) fn all<T>(listed: Listed<T>) -> Result<Vec<T>, Error> {
     }
 }
 
-/// Why an entry changes nothing. The client received this error from etcd, and the entry counts as applied.
+/// The reason why etcd refused an entry. The client received this error from etcd, and the entry
+/// counts as applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -77,19 +79,19 @@ pub enum Refusal {
     /// The lease does not exist.
     #[error("requested lease not found: {lease:x}")]
     LeaseNotFound {
-        /// Its id.
+        /// The id of the lease.
         lease: i64,
     },
     /// The lease already exists.
     #[error("lease already exists: {lease:x}")]
     LeaseExists {
-        /// Its id.
+        /// The id of the lease.
         lease: i64,
     },
     /// The time to live is too long.
     #[error("too large lease TTL: {ttl}")]
     LeaseTtl {
-        /// The requested seconds.
+        /// The requested time to live in seconds.
         ttl: i64,
     },
     /// The revision is compacted.
@@ -158,19 +160,19 @@ pub enum Refusal {
     /// The member does not exist.
     #[error("ID not found: {member}")]
     MemberNotFound {
-        /// Its id.
+        /// The id of the member.
         member: MemberId,
     },
     /// The member was removed, and its id cannot be used again.
     #[error("ID removed: {member}")]
     MemberRemoved {
-        /// Its id.
+        /// The id of the member.
         member: MemberId,
     },
     /// The member already exists.
     #[error("ID exists: {member}")]
     MemberExists {
-        /// Its id.
+        /// The id of the member.
         member: MemberId,
     },
     /// Another member already has this peer URL.
@@ -185,7 +187,7 @@ pub enum Refusal {
     /// The member cannot be promoted because it already votes.
     #[error("can only promote a learner member: {member}")]
     NotLearner {
-        /// Its id.
+        /// The id of the member.
         member: MemberId,
     },
     /// The data of the membership change cannot be decoded.

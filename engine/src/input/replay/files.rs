@@ -22,11 +22,13 @@ self_cell::self_cell!(
     impl {Debug}
 );
 
-/// The segments and snapfiles of a member, opened read-only. The log is read and verified once, on opening.
+/// The segments and snapfiles of a member, opened read-only. The log is read and verified once, on
+/// opening.
 #[derive(Debug)]
 pub struct RaftFiles {
     segments: Segments,
-    /// Read into memory instead of mapped, because they are small and there may be hundreds.
+    /// These are read into memory instead of mapped, because they are small and there may be
+    /// hundreds.
     snapfiles: Vec<(ReadSnapfile, Source)>,
 }
 
@@ -39,7 +41,7 @@ impl RaftFiles {
         Self::open_with(files, access, &|path, access| Source::open(path, access))
     }
 
-    /// Like [`RaftFiles::open`], with the caller's way to `open` a file.
+    /// Like [`RaftFiles::open`], but opens each file with `open`.
     pub(crate) fn open_with(
         files: &MemberFiles,
         access: Access,
@@ -49,40 +51,44 @@ impl RaftFiles {
         let segments = segments
             .map(|(name, path)| Ok((*name, open(path, access)?)))
             .collect::<Result<_, Error>>()?;
+
         let snapfiles = files.snapfiles.iter();
         let snapfiles = snapfiles
             .map(|(name, path)| {
                 let source = open(path, Access::Read)?;
                 let content = snapfile::decode(source.bytes());
                 // A server ignores the name once it has read the file.
-                let found = content.as_ref().ok().and_then(|content| content.metadata.as_ref());
-                let name = found.map_or(*name, |found| SnapfileName {
-                    term: found.term(),
-                    index: found.index(),
+                let metadata = content.as_ref().ok().and_then(|content| content.metadata.as_ref());
+                let name = metadata.map_or(*name, |metadata| SnapfileName {
+                    term: metadata.term(),
+                    index: metadata.index(),
                 });
                 let is_received = files.received.iter().any(|(index, _)| *index == name.index);
                 Ok((ReadSnapfile { name, content, is_received }, source))
             })
             .collect::<Result<_, Error>>()?;
-        Ok(Self { segments: Segments::new(segments, |files| read(files)), snapfiles })
+
+        Ok(Self { segments: Segments::new(segments, |files| read_log(files)), snapfiles })
     }
 
-    /// A copy of the log. If damage has lost no entry, the log contains what comes after it too.
+    /// Returns a copy of the log. If damage has lost no entry, the log also contains the records
+    /// after the damage.
     pub fn log(&self) -> Log<'_> {
         self.as_log().clone()
     }
 
-    /// [`RaftFiles::log`] without the copy.
+    /// Like [`RaftFiles::log`], but borrows the log.
     pub(crate) fn as_log(&self) -> &Log<'_> {
         self.segments.borrow_dependent()
     }
 
-    /// The snapfiles, the newest first.
+    /// Returns the snapfiles, starting with the newest.
     pub fn snapfiles(&self) -> Vec<ReadSnapfile> {
         self.snapfiles.iter().map(|(snapfile, _)| snapfile.clone()).collect()
     }
 
-    /// Checks that all files could be read and did not change. Call this before you show any result.
+    /// Checks that all files could be read and did not change. Call this before you show any
+    /// result.
     ///
     /// # Errors
     /// Those of [`Source::check`].
@@ -93,15 +99,16 @@ impl RaftFiles {
     }
 }
 
-fn read(files: &[(SegmentName, Source)]) -> Log<'_> {
+/// Reads the log in the segment files, including the records after damage that has lost no entry.
+fn read_log(files: &[(SegmentName, Source)]) -> Log<'_> {
     let segments =
         files.iter().map(|(name, source)| Segment { name: *name, bytes: source.bytes() });
     Log::read(&Vec::from_iter(segments)).rejoined()
 }
 
-/// The transition between two segments: name and owner of a segment, the running checksum at the end of the previous
+/// The start of a segment: its name, its owner, the running checksum at the end of the previous
 /// segment, and the one at its own start.
-pub type Joint = (SegmentName, Option<Metadata>, Option<u32>, Option<u32>);
+pub type SegmentBoundary = (SegmentName, Option<Metadata>, Option<u32>, Option<u32>);
 
 impl RaftFiles {
     /// The files of the log, in order.
@@ -113,18 +120,18 @@ impl RaftFiles {
             .collect()
     }
 
-    /// The transitions between all segments, in order. Each segment is read up to its first damage.
-    pub(crate) fn joints(&self) -> Vec<Joint> {
-        let mut before = None;
-        let mut joints = Vec::new();
+    /// Describes the start of each segment, in order. Each segment is read up to its first damage.
+    pub(crate) fn joints(&self) -> Vec<SegmentBoundary> {
+        let mut previous_end_crc = None;
+        let mut boundaries = Vec::new();
         for (name, source) in self.segments.borrow_owner() {
             let mut reader = records(source.bytes());
-            let mut crc = None;
+            let mut start_crc = None;
             let mut metadata = None;
             for record in reader.by_ref() {
                 let Ok(record) = record else { break };
                 match record.kind {
-                    Kind::CRC if record.offset == 0 => crc = Some(record.crc),
+                    Kind::CRC if record.offset == 0 => start_crc = Some(record.crc),
                     Kind::METADATA if metadata.is_none() => {
                         if let Ok(Payload::Metadata(found)) = record.payload() {
                             metadata = Some(found);
@@ -133,19 +140,22 @@ impl RaftFiles {
                     _ => {}
                 }
             }
-            joints.push((*name, metadata, before, crc));
-            // Other records after the end mean that the segment is damaged, so this checksum proves nothing.
-            before = is_clean(source.bytes(), reader.end()).then_some(reader.crc());
+
+            boundaries.push((*name, metadata, previous_end_crc, start_crc));
+            // Other records after the end mean that the segment is damaged, so this checksum proves
+            // nothing.
+            previous_end_crc = ends_cleanly(source.bytes(), reader.end()).then_some(reader.crc());
         }
-        joints
+        boundaries
     }
 }
 
-/// Whether a segment that ends at `end` has only zeros after it, as far as a damaged part usually reaches.
-fn is_clean(segment: &[u8], end: Option<End>) -> bool {
-    const NEAR: usize = 1 << 20;
+/// Whether `end` is a clean end that is followed only by zeros. Only the first MiB after it is
+/// checked, because a damaged part rarely reaches further.
+fn ends_cleanly(segment: &[u8], end: Option<End>) -> bool {
+    const CHECKED_BYTES: usize = 1 << 20;
     let Some(End::Clean { offset }) = end else { return false };
     let rest = usize::try_from(offset).ok().and_then(|offset| segment.get(offset..));
     let rest = rest.unwrap_or_default();
-    is_zeroed(rest.get(..NEAR).unwrap_or(rest))
+    is_zeroed(rest.get(..CHECKED_BYTES).unwrap_or(rest))
 }

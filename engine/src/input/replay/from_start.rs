@@ -1,4 +1,5 @@
-//! Applies a log to an empty store entry by entry, and tells what each request did. It writes no pages.
+//! Applies a log to an empty store entry by entry, and reports what each request did. It writes no
+//! pages.
 
 use std::{iter::Peekable, vec};
 
@@ -10,7 +11,7 @@ use crate::{
     keyspace::schema::Store,
 };
 
-/// A member that begins with an empty store.
+/// A replay of a member's log that begins with an empty store.
 pub(crate) struct FromStart<'s> {
     state: State<'s>,
     /// The starts of the member that are still to come, each with its index and release line.
@@ -27,8 +28,9 @@ pub(crate) struct Executed {
 }
 
 impl<'s> FromStart<'s> {
-    /// `empty` must be an [`empty_db`](super::empty_db), and `line` the release line of the last server of `log`. Without
-    /// values, the memory depends only on the keys, and a request that reads a value is an error.
+    /// Prepares the replay. `empty` must be an [`empty_db`](super::empty_db), and `line` the
+    /// release line of the last server of `log`. Without values, the memory use depends only on the
+    /// keys, and a request that reads a value is an error.
     pub fn new(
         empty: &Store<'s>,
         log: &Log<'_>,
@@ -37,13 +39,14 @@ impl<'s> FromStart<'s> {
     ) -> Result<Self, Error> {
         let keys = KeyValues::empty()?;
         let keys = if with_values { keys } else { keys.without_values() };
-        let mut state = State::on(empty, line, keys)?;
-        let own = log.metadata.map(|metadata| MemberId(metadata.node_id()));
-        state.membership_mut().begin(own, &ConfState::default());
-        let mut starts = line.starts(log).into_iter().peekable();
+        let mut state = State::with_keys(empty, line, keys)?;
+        let owner = log.metadata.map(|metadata| MemberId(metadata.node_id()));
+        state.membership_mut().begin(owner, &ConfState::default());
+
+        let mut starts = line.server_starts(log).into_iter().peekable();
         // A member that joins applies the entries before its first start too.
         if let Some((_, first)) = starts.next() {
-            state.start(first, starts.peek().map(|(_, next)| *next));
+            state.start_server(first, starts.peek().map(|(_, next)| *next));
         }
         Ok(Self { state, starts })
     }
@@ -53,21 +56,25 @@ impl<'s> FromStart<'s> {
         self.state.keys()
     }
 
-    /// Whether a request so far has another result if a crash made the member apply it again. The replay follows the server
-    /// that was running.
+    /// Whether one of the requests so far has another result if a crash made the member apply it
+    /// again. The replay follows the server that was running.
     pub fn is_undecided(&self) -> bool {
-        self.state.undecided().is_some()
+        self.state.first_ambiguous().is_some()
     }
 
-    /// Applies the next entry. Returns `None` if members disagree on its result, which leaves all later results open too.
+    /// Applies the next entry. Returns `None` if members disagree on its result, which makes all
+    /// later results uncertain too.
     pub fn apply(
         &mut self,
         entry: &EntryRef<'_>,
         decoded: &Decoded,
     ) -> Result<Option<Executed>, Error> {
-        while let Some((_, line)) = self.starts.next_if(|(at, _)| *at <= entry.index) {
-            self.state.start(line, self.starts.peek().map(|(_, next)| *next));
+        while let Some((_, line)) =
+            self.starts.next_if(|(start_index, _)| *start_index <= entry.index)
+        {
+            self.state.start_server(line, self.starts.peek().map(|(_, next)| *next));
         }
+
         let (mut succeeded, mut writes) = (None, Vec::new());
         if let Decoded::Request(request) = decoded {
             if let Some(txn) = &request.txn {
@@ -78,6 +85,7 @@ impl<'s> FromStart<'s> {
                 writes.extend(request.writes().map(|_| true));
             }
         }
+
         let revision = self.state.keys().revision();
         let outcome = self.state.apply(entry.index, entry.term, decoded)?;
         if !self.state.divergent().is_empty() {
@@ -86,6 +94,7 @@ impl<'s> FromStart<'s> {
         if !matches!(outcome, Outcome::Refused(_)) {
             return Ok(Some(Executed { outcome, succeeded, writes }));
         }
+
         // Some releases keep the first writes of a transaction that fails halfway, and others exit.
         let is_unchanged = self.state.keys().revision() == revision;
         Ok(is_unchanged.then(|| Executed { outcome, succeeded: None, writes: Vec::new() }))

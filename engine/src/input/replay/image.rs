@@ -24,7 +24,8 @@ pub(crate) struct DbContentChanges {
     pub new_key_records: Vec<Written>,
 }
 
-/// Creates the pages that turn a copy of `db` into the db that the member would have after committing all of `state`.
+/// Creates the pages that turn a copy of `db` into the db that the member would have after
+/// committing all of `state`.
 ///
 /// # Errors
 /// If a page of the db is damaged.
@@ -34,7 +35,7 @@ pub fn patch(db: &Db<'_>, state: State<'_>) -> Result<Patched, Error> {
         meta.push((meta::STORAGE_VERSION, version.into_bytes()));
     }
     let buckets = state.changed_small_buckets();
-    patch_with(db, DbContentChanges { meta, buckets, new_key_records: state.into_written() })
+    patch_with(db, DbContentChanges { meta, buckets, new_key_records: state.into_new_records() })
 }
 
 /// Creates the pages that turn a copy of `db` into one with this content.
@@ -44,6 +45,7 @@ pub fn patch(db: &Db<'_>, state: State<'_>) -> Result<Patched, Error> {
 pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patched, Error> {
     let store = Store::new(*db);
     let mut patch = Patch::new(db)?;
+
     let mut meta_records: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
     if let Some(existing) = store.bucket(bucket::META)? {
         for item in existing.items() {
@@ -51,19 +53,22 @@ pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patch
             meta_records.insert(item.key.to_vec(), item.value.to_vec());
         }
     }
-    let new = content.meta.into_iter().map(|(key, value)| (key.as_bytes().to_vec(), value));
-    meta_records.extend(new);
+    let changed = content.meta.into_iter().map(|(key, value)| (key.as_bytes().to_vec(), value));
+    meta_records.extend(changed);
+
     for (name, records) in content.buckets {
         patch.replace_bucket(name.as_bytes(), BucketOptions::default(), records)?;
     }
     patch.replace_bucket(bucket::META.as_bytes(), BucketOptions::default(), meta_records)?;
+
     // If a member was killed while it created its db, the buckets do not exist yet.
     for name in bucket::ALL {
         if store.bucket(name)?.is_none() && !patch.has_bucket(name.as_bytes()) {
-            let none = std::iter::empty::<(Vec<u8>, Vec<u8>)>();
-            patch.replace_bucket(name.as_bytes(), BucketOptions::default(), none)?;
+            let no_records = std::iter::empty::<(Vec<u8>, Vec<u8>)>();
+            patch.replace_bucket(name.as_bytes(), BucketOptions::default(), no_records)?;
         }
     }
+
     for written in content.new_key_records {
         let record = ValueEncoding::of(db).stored(written.value);
         patch.append(bucket::KEY.as_bytes(), &written.key.encode(), &record)?;
@@ -71,18 +76,19 @@ pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patch
     Ok(patch.finish()?)
 }
 
-/// The storage version that a server writes into a new db without a log entry. Since 3.6, this is the cluster version.
-/// Source: etcd `server/etcdserver/version/monitor.go`, `UpdateStorageVersionIfNeeded`.
+/// Returns the storage version that a server writes into a new db without a log entry. Since 3.6,
+/// this is the cluster version. Source: etcd `server/etcdserver/version/monitor.go`,
+/// `UpdateStorageVersionIfNeeded`.
 fn first_storage_version(state: &State<'_>) -> Option<String> {
     let text = state.membership().cluster_version()?;
     let version = meta::Version::parse(text)?;
-    let made_now =
+    let is_new_db =
         state.meta().consistent_index.is_none() && state.meta().storage_version.is_none();
-    let kept = state.line() >= Line::V3_6 && (version.major, version.minor) >= (3, 6);
-    (made_now && kept).then(|| text.to_owned())
+    let is_stored = state.line() >= Line::V3_6 && (version.major, version.minor) >= (3, 6);
+    (is_new_db && is_stored).then(|| text.to_owned())
 }
 
-/// A compaction mark as stored in bucket `meta`.
+/// Returns the record in bucket `meta` that schedules a compaction to `revision`.
 pub(crate) fn compaction_meta_record(revision: i64) -> (&'static str, Vec<u8>) {
     (meta::SCHEDULED_COMPACT, Revision { main: revision, sub: 0 }.encode().to_vec())
 }

@@ -1,4 +1,5 @@
-//! Leases while entries are applied. Leases do not expire during a replay; only a revocation ends them.
+//! Leases while entries are applied. Leases do not expire during a replay; only a revocation ends
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::{
 
 /// The longest time to live that a server grants, in seconds.
 pub(crate) const MAX_TTL: i64 = 9_000_000_000;
-/// The shortest time to live, in seconds: one and a half election timeouts, which is 2 with the default settings.
+/// The shortest time to live, in seconds: one and a half election timeouts, which is 2 with the
+/// default settings.
 const MIN_TTL: i64 = 2;
 
 /// The leases of a member.
@@ -32,7 +34,7 @@ impl Leases {
     /// # Errors
     /// If a page or record is damaged.
     pub fn load(store: &Store<'_>) -> Result<Self, Error> {
-        let leases = super::error::all(small::leases(store)?)?;
+        let leases = super::error::require_intact(small::leases(store)?)?;
         let leases: BTreeMap<u64, Lease> =
             leases.into_iter().map(|lease| (lease.id.cast_unsigned(), lease)).collect_map();
         let checkpointed = leases.values().filter(|lease| lease.remaining_ttl != 0).count();
@@ -69,6 +71,7 @@ impl Leases {
         if self.contains(id) {
             return Err(Refusal::LeaseExists { lease: id });
         }
+
         let lease = Lease { id, ttl: ttl.max(MIN_TTL), remaining_ttl: 0 };
         self.leases.insert(id.cast_unsigned(), lease);
         self.changed = true;
@@ -80,25 +83,28 @@ impl Leases {
     /// # Errors
     /// If the lease does not exist.
     pub fn revoke(&mut self, id: i64) -> Result<(), Refusal> {
-        let gone = self.leases.remove(&id.cast_unsigned());
-        let gone = gone.ok_or(Refusal::LeaseNotFound { lease: id })?;
-        self.count(gone.remaining_ttl, 0);
+        let revoked = self.leases.remove(&id.cast_unsigned());
+        let revoked = revoked.ok_or(Refusal::LeaseNotFound { lease: id })?;
+        self.update_checkpoint_count(revoked.remaining_ttl, 0);
         self.changed = true;
         Ok(())
     }
 
-    /// Stores the remaining time of a lease, in seconds. Only call this if the server would store it.
+    /// Stores the remaining time of a lease, in seconds. Only call this if the server would store
+    /// it.
     pub fn checkpoint(&mut self, id: i64, remaining_ttl: i64) {
         if let Some(lease) = self.leases.get_mut(&id.cast_unsigned()) {
             let before = std::mem::replace(&mut lease.remaining_ttl, remaining_ttl);
-            self.count(before, remaining_ttl);
+            self.update_checkpoint_count(before, remaining_ttl);
             self.changed = true;
         }
     }
 
-    fn count(&mut self, before: i64, remaining_ttl: i64) {
-        let without = self.checkpointed.saturating_sub(usize::from(before != 0));
-        self.checkpointed = without.saturating_add(usize::from(remaining_ttl != 0));
+    /// Updates `checkpointed` after a lease's remaining time changed from `old_ttl` to
+    /// `remaining_ttl`.
+    fn update_checkpoint_count(&mut self, old_ttl: i64, remaining_ttl: i64) {
+        let others = self.checkpointed.saturating_sub(usize::from(old_ttl != 0));
+        self.checkpointed = others.saturating_add(usize::from(remaining_ttl != 0));
     }
 
     /// Whether any lease has a stored remaining time.

@@ -10,7 +10,8 @@ use crate::{
     keyspace::schema::{MetaRecords, meta::Version},
 };
 
-/// A release line. A db continues by the rules of the server that wrote the end of its log.
+/// A release line, which is a minor version of etcd with all its patch releases. A replay uses the
+/// rules of the server that wrote the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Line {
     /// etcd 3.4.
@@ -35,58 +36,68 @@ impl fmt::Display for Line {
 }
 
 impl Line {
-    /// Determines the release line of the server that wrote last. No file contains it, so this looks at differences in
-    /// what the servers write.
+    /// Determines the release line of the server that wrote last. No file contains it, so this
+    /// looks at differences in what the servers write.
     ///
-    /// If an older server starts on the data of a newer one, which is possible after a restore, most of the old records
-    /// stay. So only records of the member itself count. Tested with 3.4.23, 3.5.35, 3.6.16 and 3.7.3:
+    /// If an older server starts on the data of a newer one, which is possible after a restore,
+    /// most of the old records stay. So only records of the member itself count. Tested with
+    /// 3.4.23, 3.5.35, 3.6.16 and 3.7.3:
     ///
     /// - 3.7 omits fields with the value zero in its entries.
-    /// - Whenever a member starts, it publishes its name: up to 3.5 with a v2 request, since 3.6 with a v3 request.
-    /// - 3.5 updates the term of the consistent index in the db, while 3.4 leaves it unchanged. 3.5 includes raft's
-    ///   configuration in snapshot marks, 3.4 does not.
+    /// - Whenever a member starts, it publishes its name: up to 3.5 with a v2 request, since 3.6
+    ///   with a v3 request.
+    /// - 3.5 updates the term of the consistent index in the db, while 3.4 leaves it unchanged. 3.5
+    ///   includes raft's configuration in snapshot marks, 3.4 does not.
     ///
     /// If the log gives no answer, the versions in the db decide.
     pub fn detect(meta: &MetaRecords, log: &Log<'_>) -> Line {
-        let last = log.entries.iter().rev().find(|logged| logged.entry.is_normal());
-        if last.is_some_and(|logged| logged.entry.r#type.is_none()) {
+        let last_normal = log.entries.iter().rev().find(|logged| logged.entry.is_normal());
+        if last_normal.is_some_and(|logged| logged.entry.r#type.is_none()) {
             return Line::V3_7;
         }
+
         let hints = VersionHints::of(log);
-        let older = || {
+        let line_up_to_3_5 = || {
             // A member can be newer than the cluster version, but never older.
-            let given = hints.version.filter(|version| *version > Line::V3_4);
-            let known = given.or_else(|| term(meta, log)).or_else(|| marked(log));
-            let term = meta.term.map_or(Line::V3_4, |_| Line::V3_5);
-            known.or(hints.version).unwrap_or(term).min(Line::V3_5)
+            let cluster_line = hints.version.filter(|version| *version > Line::V3_4);
+            let known =
+                cluster_line.or_else(|| line_from_term(meta, log)).or_else(|| line_from_mark(log));
+            let fallback = meta.term.map_or(Line::V3_4, |_| Line::V3_5);
+            known.or(hints.version).unwrap_or(fallback).min(Line::V3_5)
         };
         match hints.published {
             Some(Published::V3) => Line::V3_6,
-            Some(Published::V2) => older(),
+            Some(Published::V2) => line_up_to_3_5(),
             None => {
-                // An older server on newer data overwrites the cluster version, but not the storage version.
+                // An older server on newer data overwrites the cluster version, but not the storage
+                // version.
                 let version = meta.cluster_version.as_ref().or(meta.storage_version.as_ref());
                 let version = version.and_then(|version| Line::of(version));
-                let newest = if last.is_some() { Line::V3_6 } else { Line::V3_7 };
+                let newest = if last_normal.is_some() { Line::V3_6 } else { Line::V3_7 };
                 let known = [version, hints.version].into_iter().flatten().max();
-                known.filter(|line| *line >= Line::V3_6).unwrap_or_else(older).min(newest)
+                known.filter(|line| *line >= Line::V3_6).unwrap_or_else(line_up_to_3_5).min(newest)
             }
         }
     }
 
-    /// Lists each start of the member: the index of the entry that publishes its name, and the release line of that server.
-    /// The last server has `self`. For an earlier server, the highest cluster version during its run gives the line.
-    pub(super) fn starts(self, log: &Log<'_>) -> Vec<(u64, Line)> {
+    /// Lists each start of the member: the index of the entry that publishes its name, and the
+    /// release line of that server. The last server has `self`. For an earlier server, the highest
+    /// cluster version during its run gives the line.
+    pub(super) fn server_starts(self, log: &Log<'_>) -> Vec<(u64, Line)> {
         let (mut starts, mut version) = (Vec::<(u64, Line, Published)>::new(), Line::V3_4);
         for (index, hint) in hints(log) {
             match hint {
                 Hint::Published(published) => starts.push((index, version, published)),
                 Hint::Version(line) => {
                     version = line;
-                    starts.last_mut().into_iter().for_each(|(_, own, _)| *own = line.max(*own));
+                    starts
+                        .last_mut()
+                        .into_iter()
+                        .for_each(|(_, highest, _)| *highest = line.max(*highest));
                 }
             }
         }
+
         let last = starts.pop().map(|(index, ..)| (index, self));
         let earlier = starts.into_iter().map(|(index, line, published)| match published {
             Published::V2 => (index, line.min(Line::V3_5)),
@@ -95,6 +106,7 @@ impl Line {
         earlier.chain(last).collect()
     }
 
+    /// Returns the release line of a version such as `3.5.0`. Releases before 3.4 count as 3.4.
     pub(crate) fn of(version: &str) -> Option<Line> {
         let version = Version::parse(version)?;
         Some(match (version.major, version.minor) {
@@ -125,6 +137,7 @@ struct VersionHints {
 }
 
 impl VersionHints {
+    /// Finds the last hint of each kind in `log`.
     fn of(log: &Log<'_>) -> Self {
         let mut last = Self::default();
         for (_, hint) in hints(log).rev() {
@@ -142,6 +155,7 @@ impl VersionHints {
 
 /// What an entry says about the release of the log's member.
 enum Hint {
+    /// The member published its name, as it does at every start.
     Published(Published),
     /// The cluster version.
     Version(Line),
@@ -149,10 +163,12 @@ enum Hint {
 
 /// The hints in `log`, each with the index of its entry.
 fn hints(log: &Log<'_>) -> impl DoubleEndedIterator<Item = (u64, Hint)> {
-    let own = log.metadata.map(|metadata| metadata.node_id());
-    let published = move |id, how| (Some(id) == own).then_some(Hint::Published(how));
-    let few = parallel::filter_map(&log.entries, |it| it.may_concern_cluster().then_some(it));
-    few.into_iter().filter_map(move |LoggedEntry { entry, .. }| {
+    let owner_id = log.metadata.map(|metadata| metadata.node_id());
+    let published = move |id, kind| (Some(id) == owner_id).then_some(Hint::Published(kind));
+
+    let cluster_entries =
+        parallel::filter_map(&log.entries, |it| it.may_concern_cluster().then_some(it));
+    cluster_entries.into_iter().filter_map(move |LoggedEntry { entry, .. }| {
         let hint = match Decoded::from_entry(entry) {
             Decoded::V2(request) => match v2::effect(&request)? {
                 v2::Effect::Version(version) => Hint::Version(Line::of(&version)?),
@@ -170,19 +186,22 @@ fn hints(log: &Log<'_>) -> impl DoubleEndedIterator<Item = (u64, Hint)> {
     })
 }
 
-/// Whether the term in the db belongs to its last entry. Returns `None` if the files do not show this, or if only a
-/// restore has written.
-fn term(meta: &MetaRecords, log: &Log<'_>) -> Option<Line> {
+/// Tells 3.5 from 3.4 by whether the term in the db is that of its last entry, because 3.4 never
+/// updates it. Returns `None` if the files do not show this, or if only a restore has written.
+fn line_from_term(meta: &MetaRecords, log: &Log<'_>) -> Option<Line> {
     let index =
         meta.consistent_index.filter(|index| *index > log.restored().unwrap_or_default())?;
-    let of_entry = log.entries.iter().rev().map(|logged| (logged.entry.index, logged.entry.term));
-    let of_mark = log.snapshots.iter().rev().map(|mark| (mark.index(), mark.term()));
-    let (_, term) = of_entry.chain(of_mark).find(|(own, _)| *own == index)?;
+    let entry_terms =
+        log.entries.iter().rev().map(|logged| (logged.entry.index, logged.entry.term));
+    let mark_terms = log.snapshots.iter().rev().map(|mark| (mark.index(), mark.term()));
+    let (_, term) =
+        entry_terms.chain(mark_terms).find(|(logged_index, _)| *logged_index == index)?;
     Some(if meta.term == Some(term) { Line::V3_5 } else { Line::V3_4 })
 }
 
-/// Whether the last snapshot mark of the member itself includes raft's configuration.
-fn marked(log: &Log<'_>) -> Option<Line> {
+/// Tells 3.5 from 3.4 by whether the last snapshot mark includes raft's configuration. The mark of
+/// a restore does not count, because the member did not write it.
+fn line_from_mark(log: &Log<'_>) -> Option<Line> {
     let restored = log.restored().unwrap_or_default();
     let last = log.snapshots.iter().rev().find(|mark| mark.index() > restored)?;
     Some(if last.conf_state.is_some() { Line::V3_5 } else { Line::V3_4 })

@@ -1,7 +1,9 @@
-//! The members that a db lists, as an obstacle to a start. Up to 3.5, a server takes the members from the snapfile and the log.
-//! Later releases take them from the db, which a restore by 3.4 leaves as it was in the old cluster.
+//! Checks whether the members that a db lists prevent a server from starting.
+//!
+//! Up to 3.5, a server takes the members from the snapfile and the log. Later releases take them
+//! from the db, in which a restore by 3.4 leaves the members of the old cluster.
 
-use super::{Line, ReadSnapfile, boot::Chosen, membership::proven};
+use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::proven};
 use crate::{
     base::collections::StableSort,
     base::ids::MemberId,
@@ -21,7 +23,7 @@ pub(crate) struct DbMembers {
 }
 
 impl DbMembers {
-    /// `None` if a page is damaged.
+    /// Reads the members and sorts them by id. Returns `None` if a page is damaged.
     pub fn read(store: &Store<'_>) -> Option<Self> {
         let (current, removed) = (members::members(store).ok()?, members::removed(store).ok()?);
         let (mut current, mut removed) = (current.records, removed.records);
@@ -34,39 +36,54 @@ impl DbMembers {
         self.current.iter().filter(|member| member.is_learner).count()
     }
 
-    /// The releases that do not start with these members. `contained` is the db's last entry.
+    /// Lists the releases that do not start because these members differ from those that the raft
+    /// log proves. `db_index` is the index of the last entry in the db.
     pub fn startup_obstacles(
         &self,
         log: &Log<'_>,
         snapfiles: &[ReadSnapfile],
-        contained: u64,
+        db_index: u64,
     ) -> Vec<(Server, Obstacle)> {
-        let Some(real) = proven(log, snapfiles, contained) else { return Vec::new() };
-        let is_unlisted = |one: &&Member| {
-            find(&self.current, one.id).is_none() && self.removed.binary_search(&one.id).is_err()
+        let Some(raft_members) = proven(log, snapfiles, db_index) else { return Vec::new() };
+
+        let is_unlisted = |member: &&Member| {
+            find(&self.current, member.id).is_none()
+                && self.removed.binary_search(&member.id).is_err()
         };
-        if let Some(one) = real.iter().find(is_unlisted) {
+        if let Some(member) = raft_members.iter().find(is_unlisted) {
             return [Server::V3_6, Server::V3_7]
-                .map(|server| (server, Obstacle::UnlistedMember(one.id.0)))
+                .map(|server| (server, Obstacle::UnlistedMember(member.id.0)))
                 .into();
         }
-        let mut found = Vec::new();
-        let start = |line| Chosen::of(log, line, snapfiles).index;
-        let promoted = || self.current.iter().filter(|one| one.is_learner && votes(&real, one.id));
+
+        let mut obstacles = Vec::new();
+        let snapshot_index = |line| StartSnapshot::choose(log, line, snapfiles).index;
+        let promoted = || {
+            self.current
+                .iter()
+                .filter(|member| member.is_learner && is_voter(&raft_members, member.id))
+        };
         if let Some(first) = promoted().next() {
-            found.push((Server::V3_7, Obstacle::LostPromotion(first.id.0)));
+            obstacles.push((Server::V3_7, Obstacle::LostPromotion(first.id.0)));
             // 3.6 repairs the promotions that its snapfile has.
-            let in_snapfile = proven(log, snapfiles, start(Line::V3_6)).unwrap_or_default();
-            let lost = promoted().find(|one| !votes(&in_snapfile, one.id));
-            found.extend(lost.map(|one| (Server::V3_6, Obstacle::LostPromotion(one.id.0))));
+            let in_snapfile =
+                proven(log, snapfiles, snapshot_index(Line::V3_6)).unwrap_or_default();
+            let lost = promoted().find(|member| !is_voter(&in_snapfile, member.id));
+            obstacles
+                .extend(lost.map(|member| (Server::V3_6, Obstacle::LostPromotion(member.id.0))));
         }
-        let voters = || self.current.iter().filter(|one| !one.is_learner);
-        let former = voters().filter(|one| find(&real, one.id).is_none()).count();
+
+        let voters = || self.current.iter().filter(|member| !member.is_learner);
+        let former_voters =
+            voters().filter(|member| find(&raft_members, member.id).is_none()).count();
         // Without a raft snapshot, 3.7 learns the voters from the log.
-        if former > 0 && former >= voters().count().div_ceil(2) && start(Line::V3_7) > 0 {
-            found.push((Server::V3_7, Obstacle::FormerVoters));
+        if former_voters > 0
+            && former_voters >= voters().count().div_ceil(2)
+            && snapshot_index(Line::V3_7) > 0
+        {
+            obstacles.push((Server::V3_7, Obstacle::FormerVoters));
         }
-        found
+        obstacles
     }
 }
 
@@ -74,6 +91,6 @@ fn find(sorted: &[Member], id: MemberId) -> Option<&Member> {
     sorted.get(sorted.binary_search_by_key(&id, |member| member.id).ok()?)
 }
 
-fn votes(sorted: &[Member], id: MemberId) -> bool {
+fn is_voter(sorted: &[Member], id: MemberId) -> bool {
     find(sorted, id).is_some_and(|member| !member.is_learner)
 }

@@ -1,10 +1,14 @@
-//! Computes what a member would serve after a restart: its db, plus the entries of its log that the db does not contain
-//! yet.
+//! Computes what a member would serve after a restart: its db, plus the entries of its log that the
+//! db does not contain yet.
 //!
-//! [`Boot`] determines where a server would start. [`replay`] then applies the entries one by one to a [`State`], by
-//! the rules of the release [`Line`] that wrote the log. The result is a patch of the db ([`Replayed`]). If the server
-//! refused an entry, it is refused here with the same error. Leases do not expire during a replay; only a request ends
-//! them. Only [`RaftFiles`] opens files; everything else works on bytes.
+//! [`Boot`] determines where a server would start. [`replay`] then applies the entries one by one
+//! to a [`State`], by the rules of the release [`Line`] that wrote the log. The result is a patch
+//! of the db ([`Replayed`]). If the server refused an entry, it is refused here with the same
+//! error. Leases do not expire during a replay; only a request ends them. Only [`RaftFiles`] opens
+//! files; everything else works on bytes.
+//!
+//! A *snapfile* is a raft snapshot (a `.snap` file). A *snapshot mark* is the record in the WAL
+//! that gives the term and index of a raft snapshot.
 
 pub mod alarm;
 pub mod auth;

@@ -1,4 +1,5 @@
-//! Applies entries that a newer db has already to an older one, so that the two can be compared. It writes no pages.
+//! Replays entries on an older db, so that the result can be compared with a newer db that already
+//! contains them. It writes no pages.
 
 use super::{Error, Line, State, kv::KeyValues, restored::keeps_alarms};
 use crate::{
@@ -13,13 +14,16 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(crate) struct InMemoryReplay<'r> {
     pub base: &'r Store<'r>,
-    /// If a restore of `base` began the log: the revision that it began with.
+    /// If the log was created by a restore of `base`, the revision at which the restored cluster
+    /// started.
     pub restored_start_revision: Option<i64>,
     pub entries: &'r [EntryRef<'r>],
-    /// The log that shows when the member was restarted, and the release line of its last server.
+    /// The log that shows when the member was restarted.
     pub log: &'r Log<'r>,
+    /// The release line of the member's last server.
     pub line: Line,
-    /// Without values, the memory depends only on the keys. A request that reads a value is then an error.
+    /// Whether new values are kept. If not, the memory use depends only on the keys, and a request
+    /// that reads a value is an error.
     pub keeps_values_in_memory: bool,
 }
 
@@ -27,7 +31,6 @@ pub(crate) struct InMemoryReplay<'r> {
 pub(crate) struct RequestWithAmbiguousOutcome<'r> {
     pub index: u64,
     pub request: &'r InternalRaftRequest,
-    /// The revision before it.
     pub revision_before_request: i64,
     /// Whether the member of the log accepts it while it runs.
     pub succeeds_when_first_applied: bool,
@@ -36,7 +39,8 @@ pub(crate) struct RequestWithAmbiguousOutcome<'r> {
 }
 
 impl<'r> InMemoryReplay<'r> {
-    /// Applies the requests. `accepts` decides each one on which servers disagree.
+    /// Applies the requests, each by the rules of the server that was running at the time. For a
+    /// request on which servers disagree, `accepts` decides whether it succeeds.
     pub fn run(
         &self,
         accepts: &mut dyn FnMut(&RequestWithAmbiguousOutcome<'_>) -> bool,
@@ -44,33 +48,40 @@ impl<'r> InMemoryReplay<'r> {
     ) -> Result<State<'r>, Error> {
         let mut keys = KeyValues::open(&KeySpace::open(self.base)?, progress)?;
         if let Some(start) = self.restored_start_revision.filter(|start| *start > keys.revision()) {
-            keys = keys.restarted(start, start);
+            keys = keys.reset(start, start);
         }
         let keys = if self.keeps_values_in_memory { keys } else { keys.without_values() };
-        let mut state = State::on(self.base, self.line, keys)?;
+        let mut state = State::with_keys(self.base, self.line, keys)?;
         if self.restored_start_revision.is_some() && !keeps_alarms(self.log) {
             state.clear_alarms();
         }
-        let mut starts = self.line.starts(self.log).into_iter().peekable();
+
+        let mut starts = self.line.server_starts(self.log).into_iter().peekable();
         if let Some((_, next)) = starts.peek() {
             let stored = state.meta().cluster_version.as_deref().and_then(Line::of);
-            state.start(stored.unwrap_or(*next), Some(*next));
+            state.start_server(stored.unwrap_or(*next), Some(*next));
         }
+
         for entry in self.entries {
             progress.go_on()?;
-            while let Some((_, line)) = starts.next_if(|(at, _)| *at <= entry.index) {
-                state.start(line, starts.peek().map(|(_, next)| *next));
+            while let Some((_, line)) =
+                starts.next_if(|(start_index, _)| *start_index <= entry.index)
+            {
+                state.start_server(line, starts.peek().map(|(_, next)| *next));
             }
             let Decoded::Request(request) = Decoded::from_entry(entry) else {
                 continue;
             };
+
             let (index, revision) = (entry.index, state.keys().revision());
-            state.apply_either_way(index, &request, |it| {
+            state.apply_either_way(index, &request, |acceptance| {
                 // The id of a request begins with the last 16 bits of the member that received it.
                 let receiver = request.header.as_ref().map(|header| header.id >> 48);
-                let is_own = receiver == self.log.metadata.map(|it| it.node_id() & 0xffff);
-                let while_running = if is_own { it.by_receiver } else { it.by_others };
-                let (request, after_crash) = (&request, it.after_crash);
+                let is_receiver =
+                    receiver == self.log.metadata.map(|owner| owner.node_id() & 0xffff);
+                let while_running =
+                    if is_receiver { acceptance.by_receiver } else { acceptance.by_others };
+                let (request, after_crash) = (&request, acceptance.after_crash);
                 accepts(&RequestWithAmbiguousOutcome {
                     index,
                     request,

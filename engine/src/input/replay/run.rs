@@ -8,7 +8,7 @@ use super::{
     image,
     matching::kin,
     password,
-    state::{DivergentTransaction, Undecided},
+    state::{AmbiguousRequest, DivergentTransaction},
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
@@ -19,24 +19,24 @@ use crate::{
     keyspace::schema::{MetaRecords, Store, members, meta::ConfState},
 };
 
-/// How many refused entries are listed. Others are only counted.
-const KEPT: usize = 1000;
+/// The maximum length of [`Report::refusals`] and of [`Report::notable`].
+const MAX_LISTED: usize = 1000;
 
 /// An entry that is not known to be committed and changes more than keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notable {
     /// Raft index of the entry.
     pub index: u64,
-    /// What it changes.
+    /// What the entry changes.
     pub what: NotableKind,
 }
 
 /// A change other than writing keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotableKind {
-    /// It compacts the history up to this revision.
+    /// The entry compacts the history up to this revision.
     Compaction(i64),
-    /// It changes the membership of the cluster.
+    /// The entry changes the membership of the cluster.
     Membership,
 }
 
@@ -52,7 +52,7 @@ impl std::fmt::Display for Notable {
     }
 }
 
-/// Describes what was applied.
+/// Describes what a replay applied, and what it left out.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The release line whose rules were used.
@@ -73,8 +73,8 @@ pub struct Report {
     pub refused: u64,
     /// The first refused entries, with their index and the reason.
     pub refusals: Vec<(u64, Refusal)>,
-    /// Users whose password was in clear text, as in logs up to 3.4. The password works, but its stored hash differs
-    /// from that of the member.
+    /// Users whose password was in clear text, as in logs up to 3.4. The password works, but its
+    /// stored hash differs from that of the member.
     pub resalted: BTreeSet<Vec<u8>>,
     /// The bcrypt cost for these passwords: 10 like a server's, or less if there are many.
     pub password_cost: u32,
@@ -82,15 +82,17 @@ pub struct Report {
     pub removed_self: Option<u64>,
     /// How the log ends.
     pub end: LogEnd,
-    /// Number of entries after a sector of zeros near the end of the log. They are left out. They probably belong to a
-    /// last write that was never synced, but nothing proves it.
+    /// Number of entries after a sector of zeros near the end of the log. They are left out. They
+    /// probably belong to a last write that was never synced, but nothing proves it.
     pub unsynced: u64,
-    /// The damage in the log. Unless it is bridged, the entries after it are lost.
+    /// The damage in the log. Unless it is [bridged](Broken::bridged), the entries after it are
+    /// lost.
     pub broken: Option<Broken>,
-    /// Index of the snapshot from which a server would start, if it would refuse the db because the db is missing or
-    /// older.
+    /// Index of the snapshot from which a server would start, if it would refuse the db because the
+    /// db is missing or older.
     pub refused_at: Option<u64>,
-    /// Index of the snapshot before the log, if its snapfile is missing. No server up to 3.6 starts on such a log.
+    /// Index of the snapshot before the log, if its snapfile is missing. No server up to 3.6 starts
+    /// on such a log.
     pub without_snapfile: Option<u64>,
     /// Revision of the store after the last entry that is known to be committed.
     pub revision_committed: i64,
@@ -99,13 +101,13 @@ pub struct Report {
     /// The first applied transactions that change keys on some members only.
     pub(crate) txns_writing_on_some_members_only: Vec<DivergentTransaction>,
     /// The first applied request on which two servers of this member disagree.
-    pub(crate) first_request_with_ambiguous_outcome: Option<Undecided>,
+    pub(crate) first_request_with_ambiguous_outcome: Option<AmbiguousRequest>,
 }
 
 /// The result of a replay.
 #[derive(Clone, Debug)]
 pub struct Replayed {
-    /// The changes of the db, or `None` if it already contains everything.
+    /// The changed pages of the db, or `None` if it already contains everything.
     pub patched: Option<Patched>,
     /// A description of what was applied.
     pub report: Report,
@@ -128,7 +130,8 @@ pub fn replay(
     replay_to(db, log, boot, target, progress)
 }
 
-/// Like [`replay`], for a caller that knows that `log` continues `db`, and up to which entry.
+/// Like [`replay`], but does not check that `log` continues `db`. The caller knows that it does,
+/// and passes the last entry to apply as `target`.
 pub(crate) fn replay_to(
     db: &Db<'_>,
     log: &Log<'_>,
@@ -140,6 +143,7 @@ pub(crate) fn replay_to(
     let (meta, _) = MetaRecords::read(&store)?;
     let consistent_index = meta.consistent_index.unwrap_or_default();
     let revision = KeySpace::open(&store)?.current_revision();
+
     let mut report = Report {
         line: boot.line,
         base: boot.base,
@@ -155,7 +159,7 @@ pub(crate) fn replay_to(
             Some(broken) => LogEnd::Damaged(broken.at, broken.damage.clone()),
             None => log.end.clone(),
         },
-        unsynced: if boot.broken.is_some() { 0 } else { unsynced(log) },
+        unsynced: if boot.broken.is_some() { 0 } else { unsynced_entries(log) },
         broken: boot.broken.clone(),
         refused_at: boot.is_refused().then_some(boot.snapshot),
         without_snapfile: boot.without_snapfile.then_some(boot.snapshot),
@@ -169,17 +173,20 @@ pub(crate) fn replay_to(
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
     }
+
     progress.begin("keys", db.bytes_in_file());
     let mut state = State::load(&store, boot.line, progress)?;
-    let own = log.metadata.map(|metadata| MemberId(metadata.node_id()));
-    state.membership_mut().begin(own, &conf_at_start(boot, &meta));
+    let owner = log.metadata.map(|metadata| MemberId(metadata.node_id()));
+    state.membership_mut().begin(owner, &conf_at_start(boot, &meta));
     if let Some(v2_store) = &boot.v2_store {
         state.membership_mut().begin_v2(v2_store);
     }
+
     let log_bytes = boot.entries.iter().map(|logged| logged.entry.data.len() as u64).sum();
     progress.begin("replay", log_bytes);
-    // With a db, the last server's rules apply. Without a db, each request gets the rules of the server that answered it.
-    let starts = if boot.base == Base::Empty { boot.line.starts(log) } else { Vec::new() };
+    // With a db, the last server's rules apply. Without a db, each request gets the rules of the
+    // server that answered it.
+    let starts = if boot.base == Base::Empty { boot.line.server_starts(log) } else { Vec::new() };
     let mut starts = starts.into_iter().peekable();
     for logged in &boot.entries {
         let entry = &logged.entry;
@@ -191,24 +198,28 @@ pub(crate) fn replay_to(
         if entry.index <= consistent_index && !logged.may_concern_cluster() {
             continue;
         }
+
         let decoded = Decoded::from_entry(entry);
         if entry.index <= consistent_index {
-            state.membership_mut().note(boot.line, &decoded);
+            state.membership_mut().note_applied_entry(boot.line, &decoded);
             continue;
         }
+
         // A member that joins applies the entries before its first start too.
-        if let Some((_, line)) = starts.next_if(|(at, _)| *at <= entry.index || report.applied == 0)
+        if let Some((_, line)) =
+            starts.next_if(|(start_index, _)| *start_index <= entry.index || report.applied == 0)
         {
-            state.start(line, starts.peek().map(|(_, next)| *next));
+            state.start_server(line, starts.peek().map(|(_, next)| *next));
         }
+
         report.applied += 1;
         let outcome = state.apply(entry.index, entry.term, &decoded)?;
-        report.note(entry.index, &decoded, &outcome, state.keys().revision());
+        report.record_entry(entry.index, &decoded, &outcome, state.keys().revision());
         match outcome {
             Outcome::Applied => {}
             Outcome::Refused(refusal) => {
                 report.refused += 1;
-                if report.refusals.len() < KEPT {
+                if report.refusals.len() < MAX_LISTED {
                     report.refusals.push((entry.index, refusal));
                 }
             }
@@ -218,16 +229,18 @@ pub(crate) fn replay_to(
             }
         }
     }
+
     report.keys = Some(state.keys().client_visible_key_count()?);
     report.resalted = state.auth().resalted();
     report.password_cost = password::cost(report.resalted.len());
     report.txns_writing_on_some_members_only = state.divergent().to_vec();
-    report.first_request_with_ambiguous_outcome = state.undecided();
+    report.first_request_with_ambiguous_outcome = state.first_ambiguous();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }
 
-/// Decides up to which entry to apply `log` to a db at `revision`. `store` may lack the keys of the db.
+/// Decides up to which entry to apply `log` to a db at `revision`. `store` may lack the keys of the
+/// db.
 ///
 /// # Errors
 /// If the log does not match the db, or the db is damaged.
@@ -238,33 +251,35 @@ pub fn target(
     boot: &Boot<'_>,
     until: Until,
 ) -> Result<Target, Error> {
-    if let Some(member) = foreign(store, log, boot)? {
+    if let Some(member) = foreign_owner(store, log, boot)? {
         return Err(BootError::Foreign { member }.into());
     }
     let (meta, _) = MetaRecords::read(store)?;
     let consistent_index = meta.consistent_index.unwrap_or_default();
     let target = boot.target(log, consistent_index, until)?;
-    if boot.base == Base::Db && contradicts(log, consistent_index, revision) {
+
+    if boot.base == Base::Db && has_too_many_revisions(log, consistent_index, revision) {
         return Err(BootError::OtherHistory { revision, consistent_index }.into());
     }
     if boot.base == Base::Db
         && boot.broken.is_none()
-        && let Some(values) = kin::unwritten(store, log, consistent_index)?
+        && let Some(values) = kin::count_foreign_values(store, log, consistent_index)?
     {
         return Err(BootError::OtherValues { values }.into());
     }
     Ok(target)
 }
 
-/// Number of entries after a sector of zeros, if the log ends with one.
-fn unsynced(log: &Log<'_>) -> u64 {
+/// Counts the entries after a sector of zeros, if the log ends with one.
+fn unsynced_entries(log: &Log<'_>) -> u64 {
     match (&log.end, &log.behind) {
         (LogEnd::Torn(_), Some(behind)) => behind.entries.len() as u64,
         _ => 0,
     }
 }
 
-/// Raft's configuration at the entry `boot.start`.
+/// Returns raft's configuration at the entry `boot.start`. If the replay starts before the
+/// snapshot, it is taken from the db.
 fn conf_at_start(boot: &Boot<'_>, db: &MetaRecords) -> raftpb::ConfState {
     if boot.start >= boot.snapshot {
         return boot.start_conf.clone();
@@ -273,35 +288,42 @@ fn conf_at_start(boot: &Boot<'_>, db: &MetaRecords) -> raftpb::ConfState {
     raftpb::ConfState { voters: conf.voters, learners: conf.learners, ..Default::default() }
 }
 
-/// Whether a db at `revision` that contains the entries up to `consistent_index` cannot result from `log`.
+/// Whether a db at `revision` that contains the entries up to `consistent_index` cannot result from
+/// `log`.
 ///
-/// An entry creates at most one revision, and an empty store is at revision 1. After a restore there can be more, but
-/// then the log contains a snapshot mark. A log without such a mark belongs to another history.
-fn contradicts(log: &Log<'_>, consistent_index: u64, revision: i64) -> bool {
-    let marked = log.snapshots.iter().any(|mark| (1..=consistent_index).contains(&mark.index()));
-    let most = i64::try_from(consistent_index).unwrap_or(i64::MAX).saturating_add(1);
-    log.entries.first().is_some_and(|first| first.entry.index == 1) && !marked && revision > most
+/// An entry creates at most one revision, and an empty store is at revision 1. After a restore
+/// there can be more, but then the log contains a snapshot mark. A log without such a mark belongs
+/// to another history.
+fn has_too_many_revisions(log: &Log<'_>, consistent_index: u64, revision: i64) -> bool {
+    let has_mark = log.snapshots.iter().any(|mark| (1..=consistent_index).contains(&mark.index()));
+    let max_revision = i64::try_from(consistent_index).unwrap_or(i64::MAX).saturating_add(1);
+    log.entries.first().is_some_and(|first| first.entry.index == 1)
+        && !has_mark
+        && revision > max_revision
 }
 
-/// The owner of the log, if the db lists members but not this one.
+/// Returns the owner of the log if the db lists members, but lists this one neither as current nor
+/// as removed.
 ///
-/// A restore by etcd 3.4 leaves the old cluster's members in the db until the new member has started. A snapshot of a
-/// later release still looks like one of that release then, but it contains exactly the entries of the restore.
-fn foreign(
+/// A restore by etcd 3.4 leaves the old cluster's members in the db until the new member has
+/// started. A snapshot of a later release still looks like one of that release then, but it
+/// contains exactly the entries of the restore.
+fn foreign_owner(
     store: &Store<'_>,
     log: &Log<'_>,
     boot: &Boot<'_>,
 ) -> Result<Option<MemberId>, BoltError> {
     let Some(metadata) = log.metadata else { return Ok(None) };
-    let own = MemberId(metadata.node_id());
+    let owner = MemberId(metadata.node_id());
     let listed = members::members(store)?.records;
-    let known = listed.iter().any(|member| member.id == own)
-        || members::removed(store)?.records.contains(&own);
+    let is_known = listed.iter().any(|member| member.id == owner)
+        || members::removed(store)?.records.contains(&owner);
+
     let (meta, _) = MetaRecords::read(store)?;
     let left_by_restore = log
         .restored()
         .is_some_and(|last| boot.line == Line::V3_4 || meta.consistent_index == Some(last));
-    Ok((!left_by_restore && !listed.is_empty() && !known).then_some(own))
+    Ok((!left_by_restore && !listed.is_empty() && !is_known).then_some(owner))
 }
 
 impl Report {
@@ -315,11 +337,13 @@ impl Report {
         self.target.to.is_none() && (is_broken || self.unsynced > 0)
     }
 
-    /// The bcrypt cost at which servers hash passwords. [`Report::password_cost`] may be lower.
+    /// Returns the bcrypt cost at which servers hash passwords. [`Report::password_cost`] may be
+    /// lower.
     pub fn server_password_cost(&self) -> u32 {
         password::COST
     }
-    /// Raft's configuration, as far as it is known to be committed.
+
+    /// Returns raft's configuration, as far as it is known to be committed.
     pub fn conf(&self) -> &ConfState {
         &self.target.conf
     }
@@ -329,18 +353,19 @@ impl Report {
         &self.target.applied_conf
     }
 
-    /// Raft index of the last entry in the resulting state.
+    /// Returns the raft index of the last entry in the resulting state.
     pub fn applied_to(&self) -> u64 {
         self.removed_self.unwrap_or(self.target.index).max(self.consistent_index)
     }
 
-    /// Number of entries in the resulting state that the member's own files do not prove to be committed. Always 0 for
-    /// a single voter, because it commits all entries that it has.
+    /// Counts the entries in the resulting state that the member's own files do not prove to be
+    /// committed. This is always 0 for a single voter, because it commits all entries that it has.
     pub fn entries_uncommitted(&self) -> u64 {
         if self.target.alone { 0 } else { self.applied_to().saturating_sub(self.target.known) }
     }
 
-    /// A sentence about [`Report::entries_uncommitted`], or `None` if there are no such entries.
+    /// Returns a message about [`Report::entries_uncommitted`], or `None` if there are no such
+    /// entries.
     pub fn uncommitted(&self) -> Option<String> {
         let (first, last) = (self.target.known.saturating_add(1), self.applied_to());
         match self.entries_uncommitted() {
@@ -354,7 +379,8 @@ impl Report {
         }
     }
 
-    /// Number of entries that were left out, because they are not known to be committed or are after the requested end.
+    /// Counts the entries that were left out, because they are not known to be committed or are
+    /// after the requested end.
     pub fn left_out(&self) -> u64 {
         self.target.last.saturating_sub(self.applied_to())
     }
@@ -364,12 +390,14 @@ impl Report {
         self.left_out() == 0 && self.broken.is_none() && self.unsynced == 0
     }
 
-    /// Records the effect of the entry at `index`. `revision` is the store's revision after it.
-    fn note(&mut self, index: u64, entry: &Decoded, outcome: &Outcome, revision: i64) {
+    /// Updates `revision_committed` if the entry at `index` is known to be committed, and otherwise
+    /// lists it if it is [`Notable`]. `revision` is the store's revision after the entry.
+    fn record_entry(&mut self, index: u64, entry: &Decoded, outcome: &Outcome, revision: i64) {
         if index <= self.target.known || self.target.alone {
             self.revision_committed = revision;
             return;
         }
+
         let what = match entry {
             _ if matches!(outcome, Outcome::Refused(_)) => return,
             Decoded::ConfChange(_) => NotableKind::Membership,
@@ -379,7 +407,7 @@ impl Report {
             },
             Decoded::Empty | Decoded::V2(_) | Decoded::Unknown => return,
         };
-        if self.notable.len() < KEPT {
+        if self.notable.len() < MAX_LISTED {
             self.notable.push(Notable { index, what });
         }
     }

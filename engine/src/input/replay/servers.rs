@@ -1,10 +1,11 @@
 //! Determines which etcd releases start on an existing data dir.
 //!
-//! This does not only depend on the db ([`Server`]), but also on the cluster version in the snapfile, and on the
-//! requests in the part of the log that the server applies again. A release cannot apply requests that only later
-//! releases know. 3.6 and later also refuse v2 requests, except that 3.7 ignores those without a path.
+//! This does not only depend on the db ([`Server`]), but also on the cluster version in the
+//! snapfile, and on the requests in the part of the log that the server applies again. A release
+//! cannot apply requests that only later releases know. 3.6 and later also refuse v2 requests,
+//! except that 3.7 ignores those without a path.
 
-use super::{Line, ReadSnapfile, boot::Chosen, membership::v2};
+use super::{Line, ReadSnapfile, boot::StartSnapshot, membership::v2};
 use crate::{
     formats::pb::entry::Decoded,
     formats::wal::Log,
@@ -26,20 +27,20 @@ impl From<Server> for Line {
     }
 }
 
-/// A request that not every server can apply.
+/// A kind of request that not every server can apply.
 #[derive(Clone, Debug)]
-enum Asks {
+enum RequestKind {
     /// A v2 request that sets the cluster version or a member's name.
     V2 { version: Option<String> },
     /// A v2 request that 3.7 ignores.
     V2WithoutPath,
     /// Any other v2 request.
     V2Other,
-    /// Sets the cluster version or a member's name. Since 3.5.
+    /// A v3 request that sets the cluster version or a member's name. It exists since 3.5.
     Cluster { version: Option<String> },
-    /// Starts or ends a downgrade. Since 3.5.
+    /// A request that starts or ends a downgrade. It exists since 3.5.
     Downgrade(Downgrade),
-    /// Has no effect. Since 3.6.
+    /// A `DowngradeVersionTest` request, which has no effect. It exists since 3.6.
     Test,
 }
 
@@ -47,7 +48,7 @@ enum Asks {
 #[derive(Clone, Debug, Default)]
 pub struct Requests {
     /// The requests with their raft indexes, ascending.
-    asks: Vec<(u64, Asks)>,
+    requests: Vec<(u64, RequestKind)>,
     /// Index of the snapfile from which servers up to 3.6 start, or 0 for none.
     snapfile: u64,
     /// The content of the v2 store in that snapfile.
@@ -57,27 +58,31 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Collects the requests in `log`, without overridden entries, and in `snapfiles`.
+    /// Collects the requests in `log` that a server may apply at its start, and reads the v2 store
+    /// in the snapfile that it would use.
     pub fn of(log: &Log<'_>, snapfiles: &[ReadSnapfile]) -> Self {
-        let snapfile = Chosen::of(log, Line::V3_6, snapfiles);
-        let mark = Chosen::of(log, Line::V3_7, snapfiles).index;
-        let mut asks: Vec<(u64, Asks)> = Vec::new();
+        let snapfile = StartSnapshot::choose(log, Line::V3_6, snapfiles);
+        let mark = StartSnapshot::choose(log, Line::V3_7, snapfiles).index;
+
+        let mut requests: Vec<(u64, RequestKind)> = Vec::new();
         for logged in &log.entries {
             let entry = &logged.entry;
-            while asks.last().is_some_and(|(index, _)| *index >= entry.index) {
-                asks.pop();
+            // An entry overrides all earlier ones with the same or a higher index.
+            while requests.last().is_some_and(|(index, _)| *index >= entry.index) {
+                requests.pop();
             }
             // No server applies the entries before its snapshot again.
             if entry.index > mark.min(snapfile.index)
                 && logged.may_concern_cluster()
-                && let Some(ask) = asks_for(&Decoded::from_entry(entry))
+                && let Some(kind) = request_kind(&Decoded::from_entry(entry))
             {
-                asks.push((entry.index, ask));
+                requests.push((entry.index, kind));
             }
         }
+
         let v2_store = snapfile.content.and_then(|content| content.data.as_deref());
         Self {
-            asks,
+            requests,
             snapfile: snapfile.index,
             summary: v2_store.map(v2::summary).unwrap_or_default(),
             mark,
@@ -89,12 +94,13 @@ impl Requests {
         if server >= Server::V3_7 { self.mark } else { self.snapfile }
     }
 
-    /// Whether `server` starts on this data dir if nothing is damaged. `meta` contains the settings of its db.
+    /// Checks whether `server` starts on this data dir if nothing is damaged. `meta` contains the
+    /// settings of its db.
     ///
     /// # Errors
     /// The reason why it does not start.
     pub fn starts(&self, server: Server, meta: &MetaRecords) -> Result<(), Obstacle> {
-        let contained = meta.consistent_index.unwrap_or_default();
+        let db_index = meta.consistent_index.unwrap_or_default();
         let start = self.startup_snapshot_index(server);
         let mut downgrade = meta.downgrade.clone();
         if server <= Server::V3_5 {
@@ -102,57 +108,60 @@ impl Requests {
         } else {
             server.starts_on_db(meta)?;
         }
-        if server == Server::V3_6 && self.summary.used {
+        if server == Server::V3_6 && self.summary.has_user_data {
             return Err(Obstacle::V2Content);
         }
-        for (index, ask) in self.asks.iter().filter(|(index, _)| *index > start) {
-            let unknown = match ask {
-                Asks::Cluster { .. } | Asks::Downgrade(_) => server < Server::V3_5,
-                Asks::Test => server < Server::V3_6,
-                Asks::V2 { .. } | Asks::V2WithoutPath | Asks::V2Other => false,
+
+        for (index, kind) in self.requests.iter().filter(|(index, _)| *index > start) {
+            let is_unknown = match kind {
+                RequestKind::Cluster { .. } | RequestKind::Downgrade(_) => server < Server::V3_5,
+                RequestKind::Test => server < Server::V3_6,
+                RequestKind::V2 { .. } | RequestKind::V2WithoutPath | RequestKind::V2Other => false,
             };
             // A server skips entries that the db already contains without decoding them.
-            if unknown && *index > contained {
+            if is_unknown && *index > db_index {
                 return Err(Obstacle::LaterRequest(*index));
             }
-            match ask {
-                _ if unknown => {}
-                Asks::V2WithoutPath | Asks::V2Other if server == Server::V3_6 => {
+            match kind {
+                _ if is_unknown => {}
+                RequestKind::V2WithoutPath | RequestKind::V2Other if server == Server::V3_6 => {
                     return Err(Obstacle::V2Request(*index));
                 }
-                Asks::V2 { .. } | Asks::V2Other if server >= Server::V3_7 => {
+                RequestKind::V2 { .. } | RequestKind::V2Other if server >= Server::V3_7 => {
                     return Err(Obstacle::V2Request(*index));
                 }
-                Asks::V2 { version: Some(version) } | Asks::Cluster { version: Some(version) } => {
+                RequestKind::V2 { version: Some(version) }
+                | RequestKind::Cluster { version: Some(version) } => {
                     server.accepts(Some(version), downgrade.as_ref())?;
                 }
-                Asks::Downgrade(new) => downgrade = Some(new.clone()),
-                Asks::V2 { .. } | Asks::V2WithoutPath | Asks::V2Other => {}
-                Asks::Cluster { .. } | Asks::Test => {}
+                RequestKind::Downgrade(new) => downgrade = Some(new.clone()),
+                RequestKind::V2 { .. } | RequestKind::V2WithoutPath | RequestKind::V2Other => {}
+                RequestKind::Cluster { .. } | RequestKind::Test => {}
             }
         }
         Ok(())
     }
 }
 
-fn asks_for(entry: &Decoded) -> Option<Asks> {
+/// Classifies an entry. Returns `None` if every server can apply it.
+fn request_kind(entry: &Decoded) -> Option<RequestKind> {
     match entry {
         Decoded::V2(request) => Some(match v2::effect(request) {
-            Some(v2::Effect::Version(version)) => Asks::V2 { version: Some(version) },
-            Some(v2::Effect::Attributes(..)) => Asks::V2 { version: None },
-            None if request.is_passed_over() => Asks::V2WithoutPath,
-            None => Asks::V2Other,
+            Some(v2::Effect::Version(version)) => RequestKind::V2 { version: Some(version) },
+            Some(v2::Effect::Attributes(..)) => RequestKind::V2 { version: None },
+            None if request.is_passed_over() => RequestKind::V2WithoutPath,
+            None => RequestKind::V2Other,
         }),
         Decoded::Request(request) => {
             if let Some(set) = &request.cluster_version_set {
-                Some(Asks::Cluster { version: Some(set.ver.clone()) })
+                Some(RequestKind::Cluster { version: Some(set.ver.clone()) })
             } else if request.cluster_member_attr_set.is_some() {
-                Some(Asks::Cluster { version: None })
+                Some(RequestKind::Cluster { version: None })
             } else if let Some(set) = &request.downgrade_info_set {
                 let target_version = if set.enabled { set.ver.clone() } else { String::new() };
-                Some(Asks::Downgrade(Downgrade { target_version, enabled: set.enabled }))
+                Some(RequestKind::Downgrade(Downgrade { target_version, enabled: set.enabled }))
             } else {
-                request.downgrade_version_test.as_ref().map(|_| Asks::Test)
+                request.downgrade_version_test.as_ref().map(|_| RequestKind::Test)
             }
         }
         Decoded::Empty | Decoded::ConfChange(_) | Decoded::Unknown => None,

@@ -2,7 +2,7 @@
 
 use super::{
     Error, Line, Refusal,
-    alarm::{Alarms, Gate},
+    alarm::{Alarms, Restrictions},
     auth::Auth,
     image,
     kv::{Interval, KeyValues, Written},
@@ -42,20 +42,23 @@ pub struct State<'a> {
     meta: MetaRecords,
     consistent_index: u64,
     term: u64,
+    /// Whether an entry has compacted the history.
     compacted: bool,
     divergent: Vec<DivergentTransaction>,
-    /// While the requests of an earlier server are applied: its line, and that of the next one.
-    earlier: Option<(Line, Line)>,
-    undecided: Option<Undecided>,
+    /// While the requests of a server other than the member's last one are applied, this is its
+    /// release line and that of its successor.
+    earlier_server: Option<(Line, Line)>,
+    first_ambiguous: Option<AmbiguousRequest>,
 }
 
-/// A request that one server of the member accepts and the next refuses, or the reverse. The next applies it again if a crash
-/// kept it from the db, and no file says whether that happened.
+/// A request that one server of the member accepts and the next one refuses, or the reverse. The
+/// next server applies it again if a crash kept it from the db, and no file says whether that
+/// happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Undecided {
+pub(crate) struct AmbiguousRequest {
     /// Raft index of its entry.
     pub index: u64,
-    /// The revision before it.
+    /// The revision before the entry.
     pub revision: i64,
 }
 
@@ -64,25 +67,25 @@ pub(crate) struct Undecided {
 pub(crate) struct DivergentTransaction {
     /// Raft index of its entry.
     pub index: u64,
-    /// The revision before it.
+    /// The revision before the entry.
     pub revision: i64,
     /// The first keys that it can change.
     pub keys: Vec<Vec<u8>>,
 }
 
-/// Which servers accept a request.
+/// Records which servers accept a request.
 #[derive(Clone, Copy)]
 pub(super) struct Acceptance {
-    /// The server that got it from the client.
+    /// Whether the server that received it from the client accepts it.
     pub by_receiver: bool,
-    /// The other running servers.
+    /// Whether the other running servers accept it.
     pub by_others: bool,
-    /// A server that applies it again after a crash.
+    /// Whether a server that applies it again after a crash accepts it.
     pub after_crash: bool,
 }
 
 /// Maximum number of transactions in [`State::divergent`].
-const KEPT: usize = 1000;
+const MAX_DIVERGENT: usize = 1000;
 
 /// The records of a bucket, in key order.
 pub type Records = Vec<(Vec<u8>, Vec<u8>)>;
@@ -93,11 +96,15 @@ impl<'a> State<'a> {
     /// # Errors
     /// If the db is damaged.
     pub fn load(store: &Store<'a>, line: Line, progress: &dyn Progress) -> Result<Self, Error> {
-        Self::on(store, line, KeyValues::open(&KeySpace::open(store)?, progress)?)
+        Self::with_keys(store, line, KeyValues::open(&KeySpace::open(store)?, progress)?)
     }
 
-    /// Like [`State::load`], with a key space of `store` that is open already.
-    pub(super) fn on(store: &Store<'a>, line: Line, keys: KeyValues<'a>) -> Result<Self, Error> {
+    /// Like [`State::load`], with a key space of `store` that is already open.
+    pub(super) fn with_keys(
+        store: &Store<'a>,
+        line: Line,
+        keys: KeyValues<'a>,
+    ) -> Result<Self, Error> {
         let (meta, _) = MetaRecords::read(store)?;
         Ok(Self {
             line,
@@ -111,12 +118,12 @@ impl<'a> State<'a> {
             meta,
             compacted: false,
             divergent: Vec::new(),
-            earlier: None,
-            undecided: None,
+            earlier_server: None,
+            first_ambiguous: None,
         })
     }
 
-    /// Gives the key space back.
+    /// Returns the key space, so that it can be used for another state.
     pub(super) fn into_keys(self) -> KeyValues<'a> {
         self.keys
     }
@@ -126,60 +133,65 @@ impl<'a> State<'a> {
         self.alarms = Alarms::new(self.line, Vec::new());
     }
 
-    /// Goes on by the rules of `line`, as after an upgrade.
+    /// Applies the following entries by the rules of `line`, as after an upgrade.
     pub(crate) fn use_rules_of_release(&mut self, line: Line) {
         if std::mem::replace(&mut self.line, line) != line {
             self.alarms.restart_as(line);
         }
     }
 
-    /// Applies the following requests by the rules of a freshly started server of `line`. `next` is the line of its successor.
-    pub(super) fn start(&mut self, line: Line, next: Option<Line>) {
-        self.earlier = next.map(|next| (line, next));
+    /// Applies the following requests by the rules of a freshly started server of `line`. `next` is
+    /// the line of its successor.
+    pub(super) fn start_server(&mut self, line: Line, next: Option<Line>) {
+        self.earlier_server = next.map(|next| (line, next));
         self.alarms.restart_as(line);
     }
 
     /// The line of the server that answered the current request.
-    fn answering(&self) -> Line {
-        self.earlier.map_or(self.line, |(line, _)| line)
+    fn answering_line(&self) -> Line {
+        self.earlier_server.map_or(self.line, |(line, _)| line)
     }
 
-    /// The rules of the server that applies the current request again if a crash keeps it from the db.
-    fn restarted(&self) -> (Line, Gate) {
-        (self.earlier.map_or(self.line, |(_, next)| next), self.alarms.gate_at_boot())
+    /// The release line and restrictions of the server that applies the current request again if a
+    /// crash keeps it from the db.
+    fn rules_after_crash(&self) -> (Line, Restrictions) {
+        (
+            self.earlier_server.map_or(self.line, |(_, next)| next),
+            self.alarms.restrictions_at_boot(),
+        )
     }
 
     /// The first request on which two servers of the member disagree.
-    pub(super) fn undecided(&self) -> Option<Undecided> {
-        self.undecided
+    pub(super) fn first_ambiguous(&self) -> Option<AmbiguousRequest> {
+        self.first_ambiguous
     }
 
-    /// The release line whose rules apply.
+    /// Returns the release line whose rules apply.
     pub fn line(&self) -> Line {
         self.line
     }
 
-    /// The key space.
+    /// Returns the key space.
     pub fn keys(&self) -> &KeyValues<'a> {
         &self.keys
     }
 
-    /// Users and roles.
+    /// Returns the users and roles.
     pub fn auth(&self) -> &Auth {
         &self.auth
     }
 
-    /// The members.
+    /// Returns the membership of the cluster.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The members, to set what only raft knows.
+    /// Returns the membership, so that the caller can add what only raft's files contain.
     pub(crate) fn membership_mut(&mut self) -> &mut Membership {
         &mut self.membership
     }
 
-    /// Index of the last applied entry.
+    /// Returns the index of the last applied entry.
     pub fn consistent_index(&self) -> u64 {
         self.consistent_index
     }
@@ -191,9 +203,9 @@ impl<'a> State<'a> {
     pub fn apply(&mut self, index: u64, term: u64, entry: &Decoded) -> Result<Outcome, Error> {
         let outcome = match entry {
             Decoded::Empty => Outcome::Applied,
-            // Decoding fails, and the server stops.
+            // Since 3.7, a server cannot decode such a deep transaction, and stops.
             Decoded::Request(request)
-                if self.answering() >= Line::V3_7
+                if self.answering_line() >= Line::V3_7
                     && request
                         .txn
                         .as_ref()
@@ -202,32 +214,35 @@ impl<'a> State<'a> {
                 let what = "a transaction that is nested too deeply";
                 return Err(Error::ServerEnds { index, line: self.line, what });
             }
-            Decoded::Request(request) => outcome(self.request(index, request)?),
+            Decoded::Request(request) => to_outcome(self.apply_request(index, request)?),
             Decoded::V2(request) if self.line >= Line::V3_7 && request.is_passed_over() => {
                 Outcome::Applied
             }
-            // A 3.7 server stops at any other v2 request. If its log has one, an older release applied it before the
-            // upgrade.
+            // A 3.7 server stops at any other v2 request. If its log has one, an older release
+            // applied it before the upgrade.
             Decoded::V2(request) => {
-                self.membership.v2_request(request);
+                self.membership.apply_v2_request(request);
                 Outcome::Applied
             }
-            Decoded::ConfChange(change) => match self.membership.conf_change(self.line, change) {
-                Ok(removed_self) if removed_self => Outcome::RemovedSelf,
-                Ok(_) => Outcome::Applied,
-                Err(refusal) => Outcome::Refused(refusal),
-            },
+            Decoded::ConfChange(change) => {
+                match self.membership.apply_conf_change(self.line, change) {
+                    Ok(removed_self) if removed_self => Outcome::RemovedSelf,
+                    Ok(_) => Outcome::Applied,
+                    Err(refusal) => Outcome::Refused(refusal),
+                }
+            }
             Decoded::Unknown => {
                 return Err(Error::ServerEnds { index, line: self.line, what: "not a request" });
             }
         };
+
         self.consistent_index = index;
         self.term = term;
         Ok(outcome)
     }
 
     /// Applies a request. If several fields are set, the first one in etcd's order is used.
-    fn request(
+    fn apply_request(
         &mut self,
         index: u64,
         request: &InternalRaftRequest,
@@ -235,24 +250,27 @@ impl<'a> State<'a> {
         if let Some(()) = self.membership.request(request) {
             return Ok(Ok(()));
         }
-        let gate = self.alarms.gate();
-        self.note_divergent(index, gate, request)?;
-        let line = self.answering();
-        let admitted = self.admits((line, gate), request)?;
-        if self.undecided.is_none()
-            && let next = self.restarted()
-            && next != (line, gate)
-            && self.admits(next, request)?.is_ok() != admitted.is_ok()
+
+        let restrictions = self.alarms.restrictions();
+        self.note_divergent(index, restrictions, request)?;
+        let line = self.answering_line();
+        let admitted = self.check_admission((line, restrictions), request)?;
+        if self.first_ambiguous.is_none()
+            && let next = self.rules_after_crash()
+            && next != (line, restrictions)
+            && self.check_admission(next, request)?.is_ok() != admitted.is_ok()
         {
-            self.undecided = Some(Undecided { index, revision: self.keys.revision() });
+            self.first_ambiguous = Some(AmbiguousRequest { index, revision: self.keys.revision() });
         }
+
         if admitted.is_err() {
             return Ok(admitted);
         }
         self.execute(index, Reads::of(line), request)
     }
 
-    /// Applies a request. If servers of the member can disagree on it, `accepts` decides.
+    /// Applies a request. If its outcome depends on which server applies it, `accepts` decides
+    /// whether it is executed.
     pub(super) fn apply_either_way(
         &mut self,
         index: u64,
@@ -264,29 +282,37 @@ impl<'a> State<'a> {
         if only_reads || self.membership.request(request).is_some() {
             return Ok(());
         }
-        let risky =
-            request.txn.as_ref().filter(|txn| txn::changed_despite_reads(txn, false).is_some());
-        let passes = |(line, gate): (Line, Gate), reads: Reads| -> Result<bool, Error> {
-            let checked = risky
-                .map(|txn| txn::check_all(&self.keys, &self.leases, txn, reads))
-                .transpose()?;
-            Ok(checked.is_none_or(|it| it.is_ok())
-                && refused_by_alarm(line, gate, request).is_ok()
-                && (!gate.auth || self.auth.permits(line, reads, request, &self.keys)?.is_ok()))
-        };
-        let own = (self.answering(), self.alarms.gate());
-        let usual = passes(own, Reads::of(own.0))?;
-        let under = |rules: (Line, Gate)| match rules == own {
-            true => Ok(usual),
+
+        // A read at a given revision can fail, but not every server checks it.
+        let txn_with_failing_reads =
+            request.txn.as_ref().filter(|txn| txn::keys_depending_on_reads(txn, false).is_some());
+        let passes =
+            |(line, restrictions): (Line, Restrictions), reads: Reads| -> Result<bool, Error> {
+                let txn_result = txn_with_failing_reads
+                    .map(|txn| txn::check_all(&self.keys, &self.leases, txn, reads))
+                    .transpose()?;
+                Ok(txn_result.is_none_or(|it| it.is_ok())
+                    && check_alarms(line, restrictions, request).is_ok()
+                    && (!restrictions.auth
+                        || self.auth.permits(line, reads, request, &self.keys)?.is_ok()))
+            };
+
+        let current = (self.answering_line(), self.alarms.restrictions());
+        let by_others = passes(current, Reads::of(current.0))?;
+        let passes_under = |rules: (Line, Restrictions)| match rules == current {
+            true => Ok(by_others),
             false => passes(rules, Reads::of(rules.0)),
         };
-        let (by_receiver, after_crash) = (passes(own, Reads::Checked)?, under(self.restarted())?);
-        // A db does not show whether its server was running when the alarm was raised. See `Gate::auth`.
-        let auth = own.1.auth && !(own.1.no_space && own.0 < Line::V3_6);
-        let unchecked = under((own.0, Gate { auth, ..own.1 }))?;
-        let is_accepted = match [by_receiver, after_crash, unchecked].contains(&!usual) {
-            true => accepts(Acceptance { by_receiver, by_others: usual, after_crash }),
-            false => usual,
+        let (by_receiver, after_crash) =
+            (passes(current, Reads::Checked)?, passes_under(self.rules_after_crash())?);
+        // A db does not show whether its server was running when the alarm was raised, which can
+        // turn off the permission check. See `Restrictions::auth`.
+        let auth = current.1.auth && !(current.1.no_space && current.0 < Line::V3_6);
+        let after_live_alarm = passes_under((current.0, Restrictions { auth, ..current.1 }))?;
+
+        let is_accepted = match [by_receiver, after_crash, after_live_alarm].contains(&!by_others) {
+            true => accepts(Acceptance { by_receiver, by_others, after_crash }),
+            false => by_others,
         };
         is_accepted.then(|| self.execute(index, Reads::Dropped, request)).transpose().map(drop)
     }
@@ -298,7 +324,7 @@ impl<'a> State<'a> {
         reads: Reads,
         request: &InternalRaftRequest,
     ) -> Result<Result<(), Refusal>, Error> {
-        let line = self.answering();
+        let line = self.answering_line();
         if request.range.is_some() {
             Ok(Ok(()))
         } else if let Some(put) = &request.put {
@@ -324,44 +350,47 @@ impl<'a> State<'a> {
         } else if let Some(alarm) = &request.alarm {
             self.alarms.apply(alarm);
             Ok(Ok(()))
-        } else if let Some(done) = self.auth.apply(line, request) {
-            Ok(done)
+        } else if let Some(result) = self.auth.apply(line, request) {
+            Ok(result)
         } else {
             Err(Error::ServerEnds { index, line: self.line, what: "an unknown request" })
         }
     }
 
-    /// Checks permissions and alarms. etcd checks alarms first, but the order only changes the reason.
-    fn admits(
+    /// Checks permissions and alarms. etcd checks alarms first, but the order only changes the
+    /// reason.
+    fn check_admission(
         &self,
-        (line, gate): (Line, Gate),
+        (line, restrictions): (Line, Restrictions),
         request: &InternalRaftRequest,
     ) -> Result<Result<(), Refusal>, Error> {
-        if gate.auth
+        if restrictions.auth
             && let Err(refusal) = self.auth.permits(line, Reads::of(line), request, &self.keys)?
         {
             return Ok(Err(refusal));
         }
-        Ok(refused_by_alarm(line, gate, request))
+        Ok(check_alarms(line, restrictions, request))
     }
 
-    /// Records a transaction that is refused only by the member that received it.
+    /// Records `request` if it is a transaction that only the member that received it refuses,
+    /// because only that member checks its reads.
     fn note_divergent(
         &mut self,
         index: u64,
-        gate: Gate,
+        restrictions: Restrictions,
         request: &InternalRaftRequest,
     ) -> Result<(), Error> {
-        let auth = gate.auth && self.auth.is_enabled();
-        let txn = request.txn.as_ref().filter(|_| self.divergent.len() < KEPT);
+        let auth = restrictions.auth && self.auth.is_enabled();
+        let txn = request.txn.as_ref().filter(|_| self.divergent.len() < MAX_DIVERGENT);
         let Some((txn, keys)) =
-            txn.and_then(|txn| Some((txn, txn::changed_despite_reads(txn, auth)?)))
+            txn.and_then(|txn| Some((txn, txn::keys_depending_on_reads(txn, auth)?)))
         else {
             return Ok(());
         };
+
         let is_refused = |reads: Reads| -> Result<bool, Error> {
-            let denied =
-                auth && self.auth.permits(self.answering(), reads, request, &self.keys)?.is_err();
+            let denied = auth
+                && self.auth.permits(self.answering_line(), reads, request, &self.keys)?.is_err();
             Ok(denied || txn::check_all(&self.keys, &self.leases, txn, reads)?.is_err())
         };
         if is_refused(Reads::Checked)? && !is_refused(Reads::Dropped)? {
@@ -397,11 +426,12 @@ impl<'a> State<'a> {
         Ok(())
     }
 
+    /// Revokes a lease, and deletes its keys in a single revision.
     fn revoke(&mut self, lease: i64) -> Result<Result<(), Refusal>, Error> {
         if let Err(refusal) = self.leases.revoke(lease) {
             return Ok(Err(refusal));
         }
-        let keys = self.keys.keys_of_lease(lease)?.map(|own| own.keys.clone());
+        let keys = self.keys.keys_of_lease(lease)?.map(|lease_keys| lease_keys.keys.clone());
         let mut write = self.keys.write();
         for key in keys.iter().flatten() {
             write.delete(Interval::new(key, &[]))?;
@@ -409,16 +439,16 @@ impl<'a> State<'a> {
         Ok(Ok(()))
     }
 
-    /// Whether the server stores the remaining time of leases. It does if the cluster version is at least 3.6. With
-    /// older versions this depends on a flag that is in no file; if a lease already has a remaining time, the flag was
-    /// set.
+    /// Whether the server stores the remaining time of leases. It does if the cluster version is at
+    /// least 3.6. With older versions this depends on a flag that is in no file; if a lease already
+    /// has a remaining time, the flag was set.
     fn stores_checkpoints(&self) -> bool {
         let version = self.membership.cluster_version().and_then(Version::parse);
         version.is_some_and(|version| (version.major, version.minor) >= (3, 6))
             || self.leases.has_checkpoint()
     }
 
-    /// The records of bucket `meta` that the entries changed.
+    /// Returns the records of bucket `meta` that the entries changed.
     pub(super) fn meta_records(&self) -> Vec<(&'static str, Vec<u8>)> {
         let mut records =
             vec![(meta::CONSISTENT_INDEX, self.consistent_index.to_be_bytes().to_vec())];
@@ -436,7 +466,7 @@ impl<'a> State<'a> {
         records
     }
 
-    /// The content of the other small buckets that the entries changed.
+    /// Returns the full content of each changed bucket other than `key` and `meta`.
     pub(crate) fn changed_small_buckets(&self) -> Vec<(&'static str, Records)> {
         let mut buckets = Vec::new();
         if let Some(leases) = self.leases.records() {
@@ -452,34 +482,39 @@ impl<'a> State<'a> {
     }
 
     /// The new records for bucket `key`, in revision order.
-    pub(super) fn into_written(self) -> Vec<Written> {
-        self.keys.into_written()
+    pub(super) fn into_new_records(self) -> Vec<Written> {
+        self.keys.into_new_records()
     }
 
-    /// The settings of the db before the first entry.
+    /// Returns the settings of the db as they were before the first entry was applied.
     pub fn meta(&self) -> &MetaRecords {
         &self.meta
     }
 }
 
-fn outcome(done: Result<(), Refusal>) -> Outcome {
-    done.map_or_else(Outcome::Refused, |()| Outcome::Applied)
+fn to_outcome(result: Result<(), Refusal>) -> Outcome {
+    result.map_or_else(Outcome::Refused, |()| Outcome::Applied)
 }
 
-/// Whether an active alarm refuses `request`.
-fn refused_by_alarm(line: Line, gate: Gate, request: &InternalRaftRequest) -> Result<(), Refusal> {
-    let writes = request.put.is_some() || request.lease_grant.is_some();
-    let on_keys = writes
+/// Refuses `request` if an active alarm forbids it.
+fn check_alarms(
+    line: Line,
+    restrictions: Restrictions,
+    request: &InternalRaftRequest,
+) -> Result<(), Refusal> {
+    let adds_data = request.put.is_some() || request.lease_grant.is_some();
+    let uses_keys_or_leases = adds_data
         || request.range.is_some()
         || request.delete_range.is_some()
         || request.txn.is_some()
         || request.compaction.is_some()
         || request.lease_revoke.is_some();
-    if gate.corrupt && on_keys {
+    if restrictions.corrupt && uses_keys_or_leases {
         return Err(Refusal::Corrupt);
     }
-    let costs = || request.txn.as_ref().is_some_and(|txn| txn::cost(txn, line) > 0);
-    if gate.no_space && (writes || costs()) {
+
+    let has_quota_cost = || request.txn.as_ref().is_some_and(|txn| txn::cost(txn, line) > 0);
+    if restrictions.no_space && (adds_data || has_quota_cost()) {
         return Err(Refusal::NoSpace);
     }
     Ok(())

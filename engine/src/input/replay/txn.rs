@@ -1,7 +1,9 @@
-//! Transactions: evaluates the conditions, selects the branches, checks their operations and executes them.
+//! Applies transactions: evaluates their conditions, selects the branches, checks their operations
+//! and executes them.
 //!
-//! Conditions and checks see the state before the transaction, even in nested transactions. See [`Reads`] for a
-//! difference between members. Source: etcd `server/etcdserver/{apply,server}.go`, `server/etcdserver/txn/txn.go`.
+//! Conditions and checks see the state before the transaction, even in nested transactions. See
+//! [`Reads`] for a difference between members. Source: etcd `server/etcdserver/{apply,server}.go`,
+//! `server/etcdserver/txn/txn.go`.
 
 use super::{
     Line, Refusal,
@@ -18,12 +20,13 @@ use crate::{
 };
 
 /// How many bytes of values all entries together may copy from existing keys.
-const COPIES: u64 = 1 << 30;
+const MAX_COPIED_BYTES: u64 = 1 << 30;
 
 /// What a server does with the reads at the top level of a transaction.
 ///
-/// Up to 3.6, only the member that received the transaction has a client to answer. The others, and every member that
-/// replays its log, drop these reads first. If such a read is refused, only the first member refuses the transaction.
+/// Up to 3.6, only the member that received the transaction has a client to answer. The others, and
+/// every member that replays its log, drop these reads first. If such a read is refused, only the
+/// first member refuses the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
     /// The server checks them, and refuses the transaction if one of them is not allowed.
@@ -45,22 +48,26 @@ impl Reads {
     }
 }
 
-/// The first keys that a transaction can change if its result may depend on [`Reads`], or `None` if it cannot.
-pub fn changed_despite_reads(txn: &TxnRequest, auth: bool) -> Option<Vec<Vec<u8>>> {
-    const NAMED: usize = 3;
+/// If the outcome of a transaction may depend on [`Reads`], returns the first keys that it can
+/// change. That needs a write, and a top-level read that can fail: one at a given revision, or any
+/// read if `is_auth_enabled`.
+pub fn keys_depending_on_reads(txn: &TxnRequest, is_auth_enabled: bool) -> Option<Vec<Vec<u8>>> {
+    const MAX_KEYS: usize = 3;
     let can_fail = |op: &RequestOp| match &op.request {
-        Some(Request::Range(range)) => auth || range.revision != 0,
+        Some(Request::Range(range)) => is_auth_enabled || range.revision != 0,
         _ => false,
     };
     if !txn.outermost().ops().any(can_fail) {
         return None;
     }
-    let written = |op: &RequestOp| match &op.request {
+
+    let written_key = |op: &RequestOp| match &op.request {
         Some(Request::Put(put)) => Some(put.key.clone()),
         Some(Request::DeleteRange(delete)) => Some(delete.key.clone()),
         _ => None,
     };
-    let keys = txn.iter().flat_map(|(.., own)| own.ops()).filter_map(written).take(NAMED);
+    let keys =
+        txn.iter().flat_map(|(.., level)| level.ops()).filter_map(written_key).take(MAX_KEYS);
     Some(keys.collect::<Vec<_>>()).filter(|keys| !keys.is_empty())
 }
 
@@ -91,10 +98,11 @@ pub fn apply(
     if let Err(refusal) = chosen.check(keys, leases, reads)? {
         return Ok(Err(refusal));
     }
-    // If an operation fails, earlier ones stay applied, as in servers before 3.5.17. Later servers exit, so their logs
-    // cannot continue after such a transaction.
+
+    // If an operation fails, earlier ones stay applied, as in servers before 3.5.17. Later servers
+    // exit, so their logs cannot continue after such a transaction.
     let mut write = keys.write();
-    for (_, op) in chosen.walk() {
+    for (_, op) in chosen.selected_ops() {
         if let Err(refusal) = execute(&mut write, op)? {
             return Ok(Err(refusal));
         }
@@ -102,18 +110,20 @@ pub fn apply(
     Ok(Ok(()))
 }
 
-/// The quota cost of a transaction in bytes: that of its puts, in the more expensive branch. If the backend is full, a
-/// transaction with a cost is refused. 3.4 ignores nested transactions here. Source: etcd `quota.go`.
+/// Returns the quota cost of a transaction in bytes: that of its puts, in the more expensive
+/// branch. If the backend is full, a transaction with a cost is refused. 3.4 ignores nested
+/// transactions here. Source: etcd `quota.go`.
 pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
-    const OVERHEAD: u64 = 256;
-    // Go from the innermost to the outermost, so that the cost of nested transactions is already known.
+    const PUT_OVERHEAD: u64 = 256;
+    // Go from the innermost to the outermost, so that the cost of nested transactions is already
+    // known.
     let mut costs = vec![0_u64; txn.count()];
-    for (id, own) in txn.innermost_first() {
-        let branch = |ops: &[RequestOp]| {
+    for (id, level) in txn.innermost_first() {
+        let branch_cost = |ops: &[RequestOp]| {
             ops.iter().fold(0_u64, |sum, op| {
                 sum.saturating_add(match &op.request {
                     Some(Request::Put(put)) => {
-                        OVERHEAD + put.key.len() as u64 + put.value.len() as u64
+                        PUT_OVERHEAD + put.key.len() as u64 + put.value.len() as u64
                     }
                     Some(Request::Txn(nested)) if line > Line::V3_4 && *nested > id => {
                         costs.get(nested.index()).copied().unwrap_or_default()
@@ -122,9 +132,9 @@ pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
                 })
             })
         };
-        let cost = branch(&own.success).max(branch(&own.failure));
-        if let Some(known) = costs.get_mut(id.index()) {
-            *known = cost;
+        let cost = branch_cost(&level.success).max(branch_cost(&level.failure));
+        if let Some(slot) = costs.get_mut(id.index()) {
+            *slot = cost;
         }
     }
     costs.first().copied().unwrap_or_default()
@@ -134,31 +144,33 @@ pub fn cost(txn: &TxnRequest, line: Line) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Chosen<'t> {
     txn: &'t TxnRequest,
-    /// The result of each transaction's conditions. Undefined for a transaction in a branch that is not executed.
+    /// The result of each transaction's conditions. Undefined for a transaction in a branch that is
+    /// not executed.
     success: Vec<bool>,
 }
 
 impl<'t> Chosen<'t> {
-    /// Evaluates the conditions.
+    /// Evaluates the conditions of `txn`, and of the nested transactions in the selected branches.
     ///
     /// # Errors
     /// If a page or record of the db is damaged.
     pub(crate) fn of(keys: &impl Keys, txn: &'t TxnRequest) -> Result<Self, mvcc::Error> {
         let mut chosen = Self { txn, success: vec![false; txn.count()] };
         let mut pending = vec![(TxnId::OUTERMOST, txn.outermost())];
-        while let Some((id, own)) = pending.pop() {
+        while let Some((id, current)) = pending.pop() {
             let mut success = true;
-            for compare in &own.compare {
+            for compare in &current.compare {
                 let interval = Interval::new(&compare.key, &compare.range_end);
                 if !keys.all(interval, &Condition::new(compare))? {
                     success = false;
                     break;
                 }
             }
-            if let Some(known) = chosen.success.get_mut(id.index()) {
-                *known = success;
+            if let Some(slot) = chosen.success.get_mut(id.index()) {
+                *slot = success;
             }
-            for op in own.branch(success) {
+
+            for op in current.branch(success) {
                 if let Some(Request::Txn(nested)) = op.request
                     && let Some(inner) = txn.nested(id, nested)
                 {
@@ -174,42 +186,47 @@ impl<'t> Chosen<'t> {
         self.success.get(id.index()).copied().unwrap_or_default()
     }
 
-    /// Checks the operations to execute.
+    /// Checks the operations in the selected branches, except for the reads that `reads` ignores.
     ///
     /// # Errors
-    /// If a page or record of the db is damaged. `Ok(Err(_))` means that the whole transaction is refused.
+    /// If a page or record of the db is damaged. `Ok(Err(_))` means that the whole transaction is
+    /// refused.
     pub(crate) fn check(
         &self,
         keys: &impl Keys,
         leases: &Leases,
         reads: Reads,
     ) -> Result<Result<(), Refusal>, mvcc::Error> {
-        for (_, op) in self.walk().filter(|(at, op)| !reads.ignore(*at, op)) {
-            if let Err(refusal) = check(keys, leases, op)? {
+        for (_, op) in self.selected_ops().filter(|(id, op)| !reads.ignore(*id, op)) {
+            if let Err(refusal) = check_op(keys, leases, op)? {
                 return Ok(Err(refusal));
             }
         }
         Ok(Ok(()))
     }
 
-    /// For each put and deletion in both branches, in the order of the encoded request, whether it is executed.
+    /// Returns whether each put and deletion is executed. Both branches are listed, in the order of
+    /// the encoded request.
     pub(super) fn writes_that_run(&self) -> Vec<bool> {
-        let ops = |id: TxnId, txn: &'t Txn, is_reached: bool| {
+        let both_branches = |id: TxnId, txn: &'t Txn, is_reached: bool| {
             let succeeds = self.succeeds(id);
             let success = txn.success.iter().map(move |op| (id, op, is_reached && succeeds));
             success.chain(txn.failure.iter().map(move |op| (id, op, is_reached && !succeeds)))
         };
-        let mut open = vec![ops(TxnId::OUTERMOST, self.txn.outermost(), true)];
+
+        let mut stack = vec![both_branches(TxnId::OUTERMOST, self.txn.outermost(), true)];
         let mut writes = Vec::new();
-        while let Some(current) = open.last_mut() {
+        while let Some(current) = stack.last_mut() {
             let Some((id, op, runs)) = current.next() else {
-                open.pop();
+                stack.pop();
                 continue;
             };
             match op.request {
                 Some(Request::Put(_) | Request::DeleteRange(_)) => writes.push(runs),
                 Some(Request::Txn(nested)) => {
-                    open.extend(self.txn.nested(id, nested).map(|inner| ops(nested, inner, runs)));
+                    stack.extend(
+                        self.txn.nested(id, nested).map(|inner| both_branches(nested, inner, runs)),
+                    );
                 }
                 Some(Request::Range(_)) | None => {}
             }
@@ -217,20 +234,20 @@ impl<'t> Chosen<'t> {
         writes
     }
 
-    /// The operations to execute, in order, including those of nested transactions.
-    fn walk(&self) -> impl Iterator<Item = (TxnId, &'t RequestOp)> {
+    /// Iterates over the operations to execute, in order, including those of nested transactions.
+    fn selected_ops(&self) -> impl Iterator<Item = (TxnId, &'t RequestOp)> {
         let branch = |id: TxnId, txn: &'t Txn| (id, txn.branch(self.succeeds(id)).iter());
-        let mut open = vec![branch(TxnId::OUTERMOST, self.txn.outermost())];
+        let mut stack = vec![branch(TxnId::OUTERMOST, self.txn.outermost())];
         std::iter::from_fn(move || {
             loop {
-                let (id, ops) = open.last_mut()?;
+                let (id, ops) = stack.last_mut()?;
                 let (id, Some(op)) = (*id, ops.next()) else {
-                    open.pop();
+                    stack.pop();
                     continue;
                 };
                 let Some(Request::Txn(nested)) = op.request else { return Some((id, op)) };
                 if let Some(inner) = self.txn.nested(id, nested) {
-                    open.push(branch(nested, inner));
+                    stack.push(branch(nested, inner));
                 }
             }
         })
@@ -238,7 +255,7 @@ impl<'t> Chosen<'t> {
 }
 
 /// Checks an operation before the transaction is executed.
-fn check(
+fn check_op(
     keys: &impl Keys,
     leases: &Leases,
     op: &RequestOp,
@@ -250,7 +267,8 @@ fn check(
     }
 }
 
-/// Checks a put before it is executed.
+/// Checks a put before it is executed: its lease must exist, and so must its key if it keeps the
+/// old value or lease.
 pub(crate) fn admit_put(
     keys: &impl Keys,
     leases: &Leases,
@@ -265,6 +283,7 @@ pub(crate) fn admit_put(
     Ok(Ok(()))
 }
 
+/// Refuses a read at a revision that is compacted or in the future. Revision 0 means the latest.
 fn check_range(keys: &impl Keys, range: &RangeRequest) -> Result<(), Refusal> {
     let revision = range.revision;
     if revision == 0 {
@@ -279,27 +298,35 @@ fn check_range(keys: &impl Keys, range: &RangeRequest) -> Result<(), Refusal> {
 }
 
 /// Checks the total length of copied values in bytes against the limit.
-fn copies(bytes: u64) -> Result<(), Error> {
-    if bytes > COPIES { Err(Error::Copies { bytes, limit: COPIES }) } else { Ok(()) }
+fn check_copy_limit(bytes: u64) -> Result<(), Error> {
+    if bytes > MAX_COPIED_BYTES {
+        Err(Error::Copies { bytes, limit: MAX_COPIED_BYTES })
+    } else {
+        Ok(())
+    }
 }
 
-/// Executes a put. Check it first.
+/// Executes a put, which must have passed [`admit_put`].
 ///
 /// # Errors
-/// If the db is damaged. `Ok(Err(_))` means that the key whose value or lease should be kept no longer exists.
+/// If the db is damaged. `Ok(Err(_))` means that the key whose value or lease should be kept no
+/// longer exists.
 pub fn put(write: &mut Write<'_, '_>, put: &PutRequest) -> Result<Result<(), Refusal>, Error> {
     if !put.ignore_value && !put.ignore_lease {
         write.put(&put.key, &put.value, put.lease)?;
         return Ok(Ok(()));
     }
+
     let Some(old) = write.view().get(&put.key)? else { return Ok(Err(Refusal::KeyNotFound)) };
     let lease = if put.ignore_lease { old.lease } else { put.lease };
     if put.ignore_value {
         write.view().require_values(Interval::new(&put.key, &[]))?;
     }
-    let kept = if put.ignore_value { old.value.len() } else { 0 };
-    // An entry of sixty bytes can copy a value of any length.
-    copies(write.copy(kept))?;
+    let copied_bytes = if put.ignore_value { old.value.len() } else { 0 };
+    // An entry of sixty bytes can copy a value of any length, so the log's size does not limit the
+    // memory.
+    check_copy_limit(write.add_copied_bytes(copied_bytes))?;
+
     let old = write.view().get(&put.key)?;
     let value = match old.filter(|_| put.ignore_value) {
         Some(old) => old.value.to_vec(),
@@ -309,6 +336,7 @@ pub fn put(write: &mut Write<'_, '_>, put: &PutRequest) -> Result<Result<(), Ref
     Ok(Ok(()))
 }
 
+/// Executes a put or a deletion. Other operations change nothing.
 fn execute(write: &mut Write<'_, '_>, op: &RequestOp) -> Result<Result<(), Refusal>, Error> {
     match &op.request {
         Some(Request::Put(request)) => put(write, request),
@@ -339,7 +367,7 @@ mod tests {
 
     #[test]
     fn values_that_puts_keep_are_copied_up_to_a_limit() {
-        assert!(copies(0).is_ok() && copies(COPIES).is_ok());
-        assert!(matches!(copies(COPIES + 1), Err(Error::Copies { .. })));
+        assert!(check_copy_limit(0).is_ok() && check_copy_limit(MAX_COPIED_BYTES).is_ok());
+        assert!(matches!(check_copy_limit(MAX_COPIED_BYTES + 1), Err(Error::Copies { .. })));
     }
 }
