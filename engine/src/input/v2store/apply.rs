@@ -1,4 +1,5 @@
-//! Applies log entries to the v2 store. Source: etcd `server/etcdserver/apply_v2.go`, `membership/cluster.go`.
+//! Applies log entries to the v2 store. Source: etcd `server/etcdserver/apply_v2.go`,
+//! `membership/cluster.go`.
 
 use super::Refused;
 use crate::{
@@ -16,9 +17,10 @@ use crate::{
 };
 
 /// The v2 store while entries are applied.
-pub(super) struct Applying {
+pub(super) struct Applier {
     pub(super) tree: Tree,
-    /// The members. They decide which membership changes are valid, and each valid change increments the store's index.
+    /// The members. They decide which membership changes are valid, and each valid change
+    /// increments the store's index.
     pub(super) roster: Roster,
     /// The release line whose rules apply.
     pub(super) line: Line,
@@ -26,27 +28,30 @@ pub(super) struct Applying {
     pub(super) requests: u64,
 }
 
-impl Applying {
+impl Applier {
+    /// Applies an entry if it affects the v2 store.
     pub(super) fn apply(&mut self, logged: &LoggedEntry<'_>) {
         if !logged.may_concern_cluster() {
             return;
         }
         match Decoded::from_entry(&logged.entry) {
-            Decoded::V2(v2) => self.request(&v2),
-            Decoded::ConfChange(change) => self.conf_change(&change),
-            Decoded::Request(request) => self.of_cluster(&request),
+            Decoded::V2(v2) => self.apply_v2_request(&v2),
+            Decoded::ConfChange(change) => self.apply_conf_change(&change),
+            Decoded::Request(request) => self.apply_cluster_request(&request),
             Decoded::Empty | Decoded::Unknown => {}
         }
     }
 
-    fn request(&mut self, v2: &V2Request) {
+    /// Translates a v2 request into an operation on the tree, by its method and its conditions.
+    fn apply_v2_request(&mut self, v2: &V2Request) {
         let (path, value) = (v2.path.as_slice(), v2.val.as_slice());
         let at = (v2.expiration != 0).then_some(v2.expiration);
         let expiry = Expiry { at, refresh: v2.refresh };
         let condition = Condition { value: &v2.prev_value, index: v2.prev_index };
         let conditional = v2.prev_index > 0 || !v2.prev_value.is_empty();
+
         let tree = &mut self.tree;
-        let done = match v2.method.as_slice() {
+        let result = match v2.method.as_slice() {
             b"POST" => tree.create(path, v2.dir, value, true, expiry),
             b"DELETE" if conditional => tree.compare_and_delete(path, condition),
             b"DELETE" => tree.delete(path, v2.dir, v2.recursive),
@@ -54,9 +59,9 @@ impl Applying {
                 Some(false) => tree.create(path, v2.dir, value, false, expiry),
                 _ if conditional => tree.compare_and_swap(path, condition, value, expiry),
                 Some(true) => tree.update(path, value, expiry),
-                None if path == b"/0/version" => return self.version(value),
-                None => match attributes_of(path) {
-                    Some(id) => return self.attributes(id, value),
+                None if path == b"/0/version" => return self.set_version(value),
+                None => match member_of_attributes(path) {
+                    Some(id) => return self.set_attributes(id, value),
                     None => tree.set(path, v2.dir, value, expiry),
                 },
             },
@@ -66,63 +71,71 @@ impl Applying {
             }
             _ => return,
         };
+
         // As on the server, a refused request changes nothing.
-        let _: Result<(), Refused> = done;
+        let _: Result<(), Refused> = result;
         self.requests = self.requests.saturating_add(1);
     }
 
-    /// Servers of 3.5 also apply the v3 requests about the cluster to the v2 store.
-    fn of_cluster(&mut self, request: &InternalRaftRequest) {
+    /// Applies a v3 request that sets the cluster version or a member's attributes. Servers of 3.5
+    /// apply these to the v2 store too.
+    fn apply_cluster_request(&mut self, request: &InternalRaftRequest) {
         if let Some(set) = &request.cluster_version_set {
-            self.version(set.ver.as_bytes());
+            self.set_version(set.ver.as_bytes());
         } else if let Some(set) = &request.cluster_member_attr_set {
-            self.attributes(set.member_id, b"{}");
+            self.set_attributes(set.member_id, b"{}");
         }
     }
 
-    fn version(&mut self, version: &[u8]) {
+    fn set_version(&mut self, version: &[u8]) {
         let _ = self.tree.set(b"/0/version", false, version, Expiry::default());
     }
 
     /// Sets the name and client URLs of a member. Does nothing if the member is unknown.
-    fn attributes(&mut self, id: u64, value: &[u8]) {
+    fn set_attributes(&mut self, id: u64, value: &[u8]) {
         if self.roster.get(crate::base::ids::MemberId(id)).is_some() {
             let path = format!("/0/members/{id:x}/attributes");
             let _ = self.tree.set(path.as_bytes(), false, value, Expiry::default());
         }
     }
 
-    /// Stores members in the same places as the server, because each of these changes increments the store's index.
-    fn conf_change(&mut self, change: &ConfChange) {
+    /// Stores members in the same places as the server, because each of these changes increments
+    /// the store's index.
+    fn apply_conf_change(&mut self, change: &ConfChange) {
         let Ok(valid) = self.roster.validate(change) else { return };
-        self.roster.make(self.line, &valid);
+        self.roster.apply(self.line, &valid);
+
         let id = valid.id().0;
-        let own = format!("/0/members/{id:x}/raftAttributes");
-        let (own, never) = (own.as_bytes(), Expiry::default());
+        let attributes_path = format!("/0/members/{id:x}/raftAttributes");
+        let (attributes_path, never) = (attributes_path.as_bytes(), Expiry::default());
         // The values are never shown, so placeholders are enough.
-        let done = match valid {
-            Change::Add(_) => self.tree.create(own, false, b"{}", false, never),
-            Change::Promote(_) | Change::Update { .. } => self.tree.update(own, b"{}", never),
+        let result = match valid {
+            Change::Add(_) => self.tree.create(attributes_path, false, b"{}", false, never),
+            Change::Promote(_) | Change::Update { .. } => {
+                self.tree.update(attributes_path, b"{}", never)
+            }
             Change::Remove(_) => {
                 let member = format!("/0/members/{id:x}");
                 let removed = format!("/0/removed_members/{id:x}");
-                let gone = self.tree.delete(member.as_bytes(), true, true);
-                gone.and_then(|()| {
+                let deleted = self.tree.delete(member.as_bytes(), true, true);
+                deleted.and_then(|()| {
                     self.tree.create(removed.as_bytes(), false, b"removed", false, never)
                 })
             }
         };
-        let _: Result<(), Refused> = done;
+        let _: Result<(), Refused> = result;
     }
 }
 
-/// The member whose attributes are stored at `path`. Like etcd, this searches the whole path.
-fn attributes_of(path: &[u8]) -> Option<u64> {
+/// Returns the id of the member whose attributes are stored at `path`. Like etcd, this searches the
+/// whole path.
+fn member_of_attributes(path: &[u8]) -> Option<u64> {
     let path = std::str::from_utf8(path).ok()?;
     let (_, rest) = path.split_once("/0/members/")?;
     let (id, _) = rest.split_once("/attributes")?;
-    let hex = !id.is_empty() && id.len() <= 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    u64::from_str_radix(id, 16).ok().filter(|_| hex)
+    let is_hex =
+        !id.is_empty() && id.len() <= 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    u64::from_str_radix(id, 16).ok().filter(|_| is_hex)
 }
 
 #[cfg(test)]
@@ -164,17 +177,17 @@ mod tests {
         let (bytes, _) = encoder.finish();
         let name = SegmentName { sequence: 0, index: 0 };
         let log = Log::read(&[Segment { name, bytes: &bytes }]);
-        let mut applying = Applying {
+        let mut applier = Applier {
             tree: Tree::default(),
             roster: Roster::default(),
             line: Line::V3_5,
             requests: 0,
         };
         let each = log.entries.iter().map(|logged| {
-            applying.apply(logged);
-            applying.tree.index()
+            applier.apply(logged);
+            applier.tree.index()
         });
-        (each.collect(), applying.requests)
+        (each.collect(), applier.requests)
     }
 
     #[test]

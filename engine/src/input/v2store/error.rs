@@ -2,7 +2,7 @@
 
 use crate::formats::{v2tree::json::NotAStore, wal::IndexGap};
 
-/// Why the v2 store cannot be read.
+/// The reason why the v2 store cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -1,6 +1,6 @@
 //! Reads the v2 store of a member from its snapfile and its log.
 
-use super::{Error, Summary, apply::Applying};
+use super::{Error, Summary, apply::Applier};
 use crate::{
     formats::v2tree::{
         json,
@@ -37,13 +37,13 @@ pub struct V2Key<'s> {
 }
 
 impl V2Store {
-    /// Reads the snapfile from which a server up to 3.6 would start, and applies the later entries of `log` by the
-    /// rules of `line`. If `to` is set, it is the raft index of the last entry to apply. A damaged log is read up to
-    /// the damage.
+    /// Reads the snapfile from which a server up to 3.6 would start, and applies the later entries
+    /// of `log` by the rules of `line`. If `to` is set, it is the raft index of the last entry to
+    /// apply. A damaged log is read up to the damage.
     ///
     /// # Errors
-    /// If neither a matching snapfile nor the first entry exists, later entries are missing, or the snapfile does not
-    /// contain a v2 store.
+    /// If neither a matching snapfile nor the first entry exists, later entries are missing, or the
+    /// snapfile does not contain a v2 store.
     pub fn read(
         log: &Log<'_>,
         line: Line,
@@ -66,19 +66,20 @@ impl V2Store {
                 (Tree::default(), Roster::default())
             }
         };
-        let mut applying = Applying { tree, roster: members, line, requests: 0 };
+
+        let mut applier = Applier { tree, roster: members, line, requests: 0 };
         // Since 3.5, updates of directories are refused.
-        applying.tree.set_updates_dirs(line < Line::V3_5);
+        applier.tree.set_updates_dirs(line < Line::V3_5);
         for logged in log.entries_behind(start)? {
             if to.is_some_and(|to| logged.entry.index > to) {
                 break;
             }
-            applying.apply(&logged);
+            applier.apply(&logged);
         }
-        Ok(Self { tree: applying.tree, requests: applying.requests })
+        Ok(Self { tree: applier.tree, requests: applier.requests })
     }
 
-    /// The number of changes since the cluster was created. etcd calls it `X-Etcd-Index`.
+    /// Returns the number of changes since the cluster was created. etcd calls it `X-Etcd-Index`.
     pub fn index(&self) -> u64 {
         self.tree.index()
     }
@@ -98,7 +99,7 @@ impl V2Store {
         })
     }
 
-    /// The size of the store.
+    /// Counts the keys, directories, users and roles in the store.
     pub fn summary(&self) -> Summary {
         let count = |path: &[u8], dirs: bool| {
             let mut count: u64 = 0;
@@ -108,6 +109,7 @@ impl V2Store {
             });
             count
         };
+
         let auth = count(b"/2/users", false).saturating_add(count(b"/2/roles", false));
         Summary {
             keys: count(b"/1", false),

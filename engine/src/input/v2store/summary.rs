@@ -11,28 +11,31 @@ pub struct Summary {
     pub directories: u64,
     /// Number of users and roles of the v2 API.
     pub auth: u64,
-    /// Number of requests in the log after the snapfile that try to change the store, including refused ones.
+    /// Number of requests in the log after the snapfile that try to change the store, including
+    /// refused ones.
     pub requests: u64,
 }
 
 impl Summary {
-    /// The content of the store in words, such as "2 keys and 1 directory". `None` if it contains no data of users.
+    /// Describes the content of the store in words, such as "2 keys and 1 directory". Returns
+    /// `None` if it contains no data of users.
     pub fn content(&self) -> Option<String> {
         let parts = [
             (self.keys, "key", "keys"),
             (self.directories, "directory", "directories"),
             (self.auth, "user or role", "users and roles"),
         ];
-        let mut said: Vec<String> = parts
+        let mut phrases: Vec<String> = parts
             .into_iter()
             .filter(|(count, ..)| *count > 0)
-            .map(|(count, one, several)| counted(count, one, several))
+            .map(|(count, singular, plural)| counted(count, singular, plural))
             .collect();
-        let last = said.pop()?;
-        Some(if said.is_empty() { last } else { format!("{} and {last}", said.join(", ")) })
+        let last = phrases.pop()?;
+        Some(if phrases.is_empty() { last } else { format!("{} and {last}", phrases.join(", ")) })
     }
 
-    /// A finding for a member with such data, or `None` if it has none.
+    /// Returns a warning if the store has data of users, or the log has requests that try to change
+    /// it.
     pub fn finding(&self) -> Option<Finding> {
         let verb = match (self.keys, self.directories, self.auth) {
             (1, 0, 0) | (0, 1, 0) | (0, 0, 1) => "is",
