@@ -2,20 +2,22 @@
 
 use minicbor::{Decoder, data::Type};
 
-use super::object::Stamps;
+use super::object::Timestamps;
 use crate::base::time::Time;
 
 /// The tag with which such a value begins.
 pub(super) const PREFIX: &[u8] = b"\xd9\xd9\xf7";
 
-pub(super) fn stamps(value: &[u8]) -> Option<Stamps> {
+/// Reads the times in a value that starts with [`PREFIX`]. Returns `None` if it has no `metadata`.
+pub(super) fn stamps(value: &[u8]) -> Option<Timestamps> {
     let metadata = field(&Decoder::new(value.strip_prefix(PREFIX)?), b"metadata")?;
-    Some(Stamps {
+    Some(Timestamps {
         created: field(&metadata, b"creationTimestamp").and_then(time),
         changed: field(&metadata, b"managedFields").and_then(newest_time),
     })
 }
 
+/// Returns the latest time in the array `managedFields`.
 fn newest_time(mut entries: Decoder<'_>) -> Option<Time> {
     let mut newest = None;
     for _ in 0..entries.array().ok()?? {
@@ -41,6 +43,7 @@ fn time(mut decoder: Decoder<'_>) -> Option<Time> {
     Time::parse(str::from_utf8(text(&mut decoder)?).ok()?)
 }
 
+/// Reads a text string or a byte string.
 fn text<'v>(decoder: &mut Decoder<'v>) -> Option<&'v [u8]> {
     match decoder.datatype().ok()? {
         Type::String => decoder.str().ok().map(str::as_bytes),
@@ -60,7 +63,7 @@ mod tests {
             \x51creationTimestamp\x541970-01-01T00:00:05Z";
         let at = |seconds| Some(Time::from_seconds(seconds));
 
-        assert_eq!(Stamps::of(value), Stamps { created: at(5), changed: at(9) });
-        assert_eq!(Stamps::of(&value[..50]), Stamps::default());
+        assert_eq!(Timestamps::of(value), Timestamps { created: at(5), changed: at(9) });
+        assert_eq!(Timestamps::of(&value[..50]), Timestamps::default());
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         wal::LoggedEntry,
     },
     input::member::{Opened, WalFacts},
-    input::replay::matching::origins::{Revision, Write, first_applied, made},
+    input::replay::matching::origins::{RevisionRecords, Write, find_origins, first_applied},
     keyspace::mvcc::Error,
     keyspace::schema::{Store, members, small},
 };
@@ -33,7 +33,7 @@ impl AsRef<[Write]> for Entry {
 
 /// The log entry that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MadeBy {
+pub(crate) struct CreatingEntry {
     /// The raft index of the entry.
     pub(crate) index: u64,
     /// The member that proposed the entry, if its id is still known.
@@ -53,32 +53,35 @@ pub(super) struct Entries {
 impl Entries {
     /// Reads the log that belongs to the db of `opened`. Other inputs have no entries.
     pub(super) fn of(opened: &Opened, store: &Store<'_>) -> Result<Self, Error> {
-        let mut known: Vec<MemberId> =
+        let mut member_ids: Vec<MemberId> =
             members::members(store)?.records.iter().map(|member| member.id).collect();
-        known.extend(members::removed(store)?.records);
+        member_ids.extend(members::removed(store)?.records);
         let leases: Vec<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
+
         let log = opened.wal_replay().zip(opened.raft_files());
         let log = log.map(|(report, raft)| (report.applied_to(), raft.as_log()));
         let Some((applied_to, log)) = log else {
-            let processes = Processes::new(None, std::iter::empty(), known, &leases);
+            let processes = Processes::new(None, std::iter::empty(), member_ids, &leases);
             return Ok(Self { applied: Vec::new(), first_proven: 0, processes });
         };
-        let read = |logged: &LoggedEntry<'_>| {
+
+        let reduce = |logged: &LoggedEntry<'_>| {
             let decoded = Decoded::from_entry(&logged.entry);
             Entry {
                 index: logged.entry.index,
                 signed: Signed::of(&decoded),
-                writes: Write::all(&decoded),
+                writes: Write::of_entry(&decoded),
                 alarm: match &decoded {
                     Decoded::Request(request) => request.alarm.as_ref().map(|alarm| alarm.action()),
                     _ => None,
                 },
             }
         };
-        let mut applied: Vec<Entry> = parallel::map(&log.effective(), read);
+        let mut applied: Vec<Entry> = parallel::map(&log.effective(), reduce);
         let signed = applied.iter().map(|entry| entry.signed);
-        let processes = Processes::new(Some(log), signed, known, &leases);
+        let processes = Processes::new(Some(log), signed, member_ids, &leases);
         applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));
+
         // Entries and revisions are matched from their ends, so these must belong together.
         if opened.losses().is_some_and(|losses| losses.assumptions.is_consistent_index_assumed) {
             applied.clear();
@@ -93,7 +96,8 @@ impl Entries {
         applied.drain(..applied.len() - unbroken);
 
         let refused = entries_under_old_alarm(&applied, !small::alarms(store)?.records.is_empty());
-        let first_proven = first_applied(&applied[refused..]).map_or(usize::MAX, |at| refused + at);
+        let first_proven =
+            first_applied(&applied[refused..]).map_or(usize::MAX, |offset| refused + offset);
         Ok(Self { applied, first_proven, processes })
     }
 }
@@ -114,24 +118,32 @@ impl Entries {
         self.applied.len()
     }
 
-    /// Finds the entry that created each of `revisions`. The result starts with the newest revision.
-    pub(super) fn made(&self, revisions: &[Revision<'_>]) -> Vec<Option<usize>> {
-        made(&self.applied, revisions, self.first_proven)
+    /// Finds the entry that created each of `revisions`. The result starts with the newest
+    /// revision.
+    pub(super) fn find_origins(&self, revisions: &[RevisionRecords<'_>]) -> Vec<Option<usize>> {
+        find_origins(&self.applied, revisions, self.first_proven)
     }
 
-    /// Describes the entry at `place`.
-    pub(super) fn made_by(&self, place: usize) -> Option<MadeBy> {
-        let entry = self.applied.get(place)?;
+    /// Describes the entry at `position`.
+    pub(super) fn describe(&self, position: usize) -> Option<CreatingEntry> {
+        let entry = self.applied.get(position)?;
         let proposer = entry.signed.id.and_then(|id| self.processes.of(id)?.member_id);
         let revokes = entry.writes.iter().any(Write::revokes);
-        Some(MadeBy { index: entry.index, proposer, revokes })
+        Some(CreatingEntry { index: entry.index, proposer, revokes })
     }
 
-    /// Adds the times of the requests that created the revisions up to `newest`. A request is made after the start of its server
-    /// process, and before the member's next process starts.
-    pub(super) fn add_to(&self, evidence: &mut Evidence, made: &[Option<usize>], newest: i64) {
-        for (place, revision) in made.iter().zip((0..=newest).rev()) {
-            let Some(entry) = place.and_then(|place| self.applied.get(place)) else { continue };
+    /// Adds the times of the requests that created the revisions up to `newest`. A request is made
+    /// after the start of its server process, and before the member's next process starts.
+    pub(super) fn add_evidence(
+        &self,
+        evidence: &mut Evidence,
+        origins: &[Option<usize>],
+        newest: i64,
+    ) {
+        for (position, revision) in origins.iter().zip((0..=newest).rev()) {
+            let Some(entry) = position.and_then(|position| self.applied.get(position)) else {
+                continue;
+            };
             let Some(id) = entry.signed.id else { continue };
             evidence.not_before(revision, id.time(), Source::Server);
             if let Some(ended) = self.processes.ended_by(id) {

@@ -1,8 +1,9 @@
-//! Combines all evidence to one interval for each revision.
+//! Combines all evidence into one interval for each revision.
 //!
-//! Revisions are written one after the other. If a revision was written not before some time, this is also true for all later
-//! revisions; if it was written not after some time, this is also true for all earlier ones. If two pieces of evidence
-//! contradict each other, one clock was wrong. It is unknown which one, so neither counts.
+//! Revisions are written one after the other. If a revision was written not before some time, this
+//! is also true for all later revisions; if it was written not after some time, this is also true
+//! for all earlier ones. If two pieces of evidence contradict each other, one clock was wrong. It
+//! is unknown which one, so neither counts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,23 +11,26 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
 use crate::base::time::Time;
 
-/// The maximum number of pieces of each kind. If there are more, every second one is dropped. This can only widen intervals.
-const KEPT: usize = 1 << 18;
+/// The maximum number of pieces of each kind. If there are more, every second one is dropped. This
+/// can only widen intervals.
+const MAX_PIECES: usize = 1 << 18;
 /// The beginning of 2014, which is before the first release of Kubernetes.
 const EARLIEST: Time = Time::from_seconds(1_388_534_400);
 /// Times further in the future than this are ignored.
-const AHEAD: Duration = Duration::from_secs(86_400);
+const MAX_FUTURE: Duration = Duration::from_secs(86_400);
 
 /// Where a time comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Source {
-    /// A Kubernetes object: the API server added the time.
+    /// The API server added the time to a Kubernetes object.
     Object,
-    /// The id of a request or lease: it contains the start time of the server process that created it.
+    /// The time is in the id of a request or lease, which contains the start time of the server
+    /// process that created it.
     Server,
-    /// A continuous archive: its writer asked the member before and after.
+    /// The writer of a continuous archive measured the time, by asking the member before and after
+    /// the write.
     Archive,
 }
 
@@ -78,23 +82,23 @@ pub(super) struct Evidence {
     not_before: Pieces,
     not_after: Pieces,
     /// The first revision with a time before 2014.
-    early: Option<(i64, Time)>,
+    too_early: Option<(i64, Time)>,
 }
 
 /// Two times that contradict each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Conflict {
-    /// A revision that was written not before `first`, but also not after `then`.
+    /// A revision that was written at or after `not_before`, but also at or before `not_after`.
     pub revision: i64,
     /// The later time.
-    pub first: Time,
+    pub not_before: Time,
     /// The earlier time.
-    pub then: Time,
+    pub not_after: Time,
 }
 
 /// The intervals of all revisions, and the problems found.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Settled {
+pub(super) struct Intervals {
     /// In ascending order. The last step at or before a revision is its bound.
     pub not_before: Vec<Step>,
     /// In ascending order. The first step at or after a revision is its bound.
@@ -102,19 +106,19 @@ pub(super) struct Settled {
     /// The largest contradiction.
     pub conflict: Option<Conflict>,
     /// The first revision with an impossible time: before 2014, or in the future.
-    pub odd: Option<(i64, Time)>,
+    pub impossible: Option<(i64, Time)>,
 }
 
 impl Evidence {
     /// Adds that `revision` was written at `time` or later.
     pub(super) fn not_before(&mut self, revision: i64, time: Time, source: Source) {
         if time < EARLIEST {
-            self.early = self.early.or(Some((revision, time)));
+            self.too_early = self.too_early.or(Some((revision, time)));
             return;
         }
         let piece = self.not_before.entry(time).or_insert((revision, source));
         *piece = (*piece).min((revision, source));
-        thin(&mut self.not_before);
+        limit_size(&mut self.not_before);
     }
 
     /// Adds that `revision` was written at `time` or earlier.
@@ -126,43 +130,54 @@ impl Evidence {
         if piece.0 < revision {
             *piece = (revision, source);
         }
-        thin(&mut self.not_after);
+        limit_size(&mut self.not_after);
     }
 
-    /// Calculates the intervals. `now` is the current time.
-    pub(super) fn settle(mut self, now: Time) -> Settled {
+    /// Calculates the intervals, after dropping impossible times and those that contradict each
+    /// other. `now` is the current time.
+    pub(super) fn into_intervals(mut self, now: Time) -> Intervals {
         // If most times are in the future, the clock of this machine is wrong.
-        let latest = now.plus(AHEAD);
+        let latest = now.plus(MAX_FUTURE);
         let ahead = self.not_before.range(latest..).count();
-        let mut odd = self.early;
+        let mut impossible = self.too_early;
         if ahead * 2 < self.not_before.len() {
             let ahead = self.not_before.split_off(&latest);
-            odd = ahead.iter().map(|(time, (revision, _))| (*revision, *time)).chain(odd).min();
+            impossible = ahead
+                .iter()
+                .map(|(time, (revision, _))| (*revision, *time))
+                .chain(impossible)
+                .min();
         }
-        let (all_before, all_after) = (rising(&self.not_before), falling(&self.not_after));
+
+        // Each side is checked against all of the other, so both parts of a contradiction are
+        // dropped.
+        let (all_before, all_after) = (lower_steps(&self.not_before), upper_steps(&self.not_after));
         let mut conflict: Option<Conflict> = None;
         self.not_before.retain(|time, (revision, _)| {
-            let Some(then) = not_after(&all_after, *revision).map(|bound| bound.time) else {
+            let Some(limit) = not_after(&all_after, *revision).map(|bound| bound.time) else {
                 return true;
             };
-            let found = Conflict { revision: *revision, first: *time, then };
-            let worst = conflict.map_or(Duration::ZERO, |worst| worst.first.since(worst.then));
-            if time.since(then) > worst {
+            let found = Conflict { revision: *revision, not_before: *time, not_after: limit };
+            let worst =
+                conflict.map_or(Duration::ZERO, |worst| worst.not_before.since(worst.not_after));
+            if time.since(limit) > worst {
                 conflict = Some(found);
             }
-            *time <= then
+            *time <= limit
         });
         let contradicts = |revision: i64, time: Time| {
             not_before(&all_before, revision).is_some_and(|bound| bound.time > time)
         };
         self.not_after.retain(|time, (revision, _)| !contradicts(*revision, *time));
-        let (not_before, not_after) = (rising(&self.not_before), falling(&self.not_after));
-        Settled { not_before, not_after, conflict, odd }
+
+        let (not_before, not_after) = (lower_steps(&self.not_before), upper_steps(&self.not_after));
+        Intervals { not_before, not_after, conflict, impossible }
     }
 }
 
-fn thin(pieces: &mut Pieces) {
-    if pieces.len() > KEPT {
+/// Drops every second piece if there are more than [`MAX_PIECES`].
+fn limit_size(pieces: &mut Pieces) {
+    if pieces.len() > MAX_PIECES {
         let mut keep = false;
         pieces.retain(|_, _| {
             keep = !keep;
@@ -175,8 +190,9 @@ fn step((time, (revision, source)): (&Time, &(i64, Source))) -> Step {
     Step { revision: *revision, bound: Bound { time: *time, source: *source } }
 }
 
-/// Keeps the pieces that are later than all pieces of earlier revisions.
-fn rising(not_before: &Pieces) -> Vec<Step> {
+/// Converts lower bounds to steps. It keeps the pieces that are later than all pieces of earlier
+/// revisions.
+fn lower_steps(not_before: &Pieces) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for step in not_before.iter().rev().map(step) {
         if steps.last().is_none_or(|later| step.revision < later.revision) {
@@ -187,8 +203,9 @@ fn rising(not_before: &Pieces) -> Vec<Step> {
     steps
 }
 
-/// Keeps the pieces that are earlier than all pieces of later revisions.
-fn falling(not_after: &Pieces) -> Vec<Step> {
+/// Converts upper bounds to steps. It keeps the pieces that are earlier than all pieces of later
+/// revisions.
+fn upper_steps(not_after: &Pieces) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for step in not_after.iter().map(step) {
         if steps.last().is_none_or(|earlier| step.revision > earlier.revision) {
@@ -198,13 +215,13 @@ fn falling(not_after: &Pieces) -> Vec<Step> {
     steps
 }
 
-/// The earliest time of `revision`.
+/// Looks up the earliest possible time of `revision` in the steps of lower bounds.
 pub(super) fn not_before(steps: &[Step], revision: i64) -> Option<Bound> {
-    let behind = steps.partition_point(|step| step.revision <= revision);
-    steps.get(behind.checked_sub(1)?).map(|step| step.bound)
+    let next = steps.partition_point(|step| step.revision <= revision);
+    steps.get(next.checked_sub(1)?).map(|step| step.bound)
 }
 
-/// The latest time of `revision`.
+/// Looks up the latest possible time of `revision` in the steps of upper bounds.
 pub(super) fn not_after(steps: &[Step], revision: i64) -> Option<Bound> {
     steps.get(steps.partition_point(|step| step.revision < revision)).map(|step| step.bound)
 }
@@ -219,7 +236,7 @@ mod tests {
     }
 
     /// The interval of a revision in the same unit.
-    fn ends(settled: &Settled, revision: i64) -> (Option<i64>, Option<i64>) {
+    fn ends(settled: &Intervals, revision: i64) -> (Option<i64>, Option<i64>) {
         let seconds = |bound: Bound| bound.time.nanos().unwrap() / 1_000_000_000 - 1_767_225_600;
         (
             not_before(&settled.not_before, revision).map(seconds),
@@ -237,24 +254,28 @@ mod tests {
     #[test]
     fn a_piece_holds_for_all_later_or_all_earlier_revisions() {
         let settled = evidence(&[(5, 10), (9, 5), (12, 20)], &[(7, 30), (6, 40), (20, 50)]);
-        let settled = settled.settle(time(1000));
+        let settled = settled.into_intervals(time(1000));
         assert_eq!(ends(&settled, 4), (None, Some(30)));
         assert_eq!(ends(&settled, 7), (Some(10), Some(30)));
         assert_eq!(ends(&settled, 9), (Some(10), Some(50)));
         assert_eq!(ends(&settled, 21), (Some(20), None));
-        assert_eq!((settled.conflict, settled.odd), (None, None));
+        assert_eq!((settled.conflict, settled.impossible), (None, None));
     }
 
     /// The clock was an hour fast until revision 5.
     #[test]
     fn where_a_clock_was_set_back_the_bounds_hold_both_times() {
         let before = [(1, 3600), (5, 3700), (6, 110), (7, 120), (90, 8000)];
-        let settled = evidence(&before, &[(5, 112), (6, 122), (89, 8002)]).settle(time(10_000));
+        let settled =
+            evidence(&before, &[(5, 112), (6, 122), (89, 8002)]).into_intervals(time(10_000));
         assert_eq!(ends(&settled, 5), (None, Some(8002)));
         assert_eq!(ends(&settled, 7), (Some(120), Some(8002)));
         assert_eq!(ends(&settled, 90), (Some(8000), None));
         let conflict = settled.conflict.unwrap();
-        assert_eq!((conflict.revision, conflict.first.since(conflict.then).as_secs()), (5, 3588));
+        assert_eq!(
+            (conflict.revision, conflict.not_before.since(conflict.not_after).as_secs()),
+            (5, 3588)
+        );
     }
 
     #[test]
@@ -262,25 +283,26 @@ mod tests {
         let mut told = evidence(&[(1, 10), (2, 20), (3, 30)], &[(2, 25)]);
         let far = Time::parse("9999-12-31T23:59:59Z").unwrap();
         told.not_before(2, far, Source::Object);
-        let settled = told.settle(time(1000));
+        let settled = told.into_intervals(time(1000));
         assert_eq!(
             (ends(&settled, 1), ends(&settled, 3)),
             ((Some(10), Some(25)), (Some(30), None))
         );
-        assert_eq!((settled.odd, settled.conflict), (Some((2, far)), None));
+        assert_eq!((settled.impossible, settled.conflict), (Some((2, far)), None));
         let mut told = evidence(&[(1, 10)], &[(2, 25)]);
         told.not_before(1, Time::from_seconds(7), Source::Object);
         told.not_after(1, Time::from_seconds(9), Source::Object);
-        let settled = told.settle(time(1000));
+        let settled = told.into_intervals(time(1000));
         assert_eq!(
-            (ends(&settled, 1), settled.odd),
+            (ends(&settled, 1), settled.impossible),
             ((Some(10), Some(25)), Some((1, Time::from_seconds(7))))
         );
     }
 
     #[test]
     fn a_reader_whose_clock_is_behind_believes_the_file() {
-        let settled = evidence(&[(1, 10), (2, 20)], &[(1, 15)]).settle(Time::from_seconds(0));
+        let settled =
+            evidence(&[(1, 10), (2, 20)], &[(1, 15)]).into_intervals(Time::from_seconds(0));
         assert_eq!(
             (ends(&settled, 1), ends(&settled, 2)),
             ((Some(10), Some(15)), (Some(20), None))
@@ -294,15 +316,16 @@ mod tests {
             let mut told = Evidence::default();
             for _ in 0..random.usize(0..60) {
                 let revision = random.i64(0..40);
-                let odd = [time(random.i64(..)), Time::from_seconds(random.i64(..))];
-                let time = if random.u8(0..9) == 0 { odd[0] } else { time(random.i64(0..99)) };
+                let impossible = [time(random.i64(..)), Time::from_seconds(random.i64(..))];
+                let time =
+                    if random.u8(0..9) == 0 { impossible[0] } else { time(random.i64(0..99)) };
                 if random.bool() {
                     told.not_before(revision, time, Source::Object);
                 } else {
                     told.not_after(revision, time, Source::Server);
                 }
             }
-            let settled = told.settle(time(50));
+            let settled = told.into_intervals(time(50));
             let (mut from, mut to) = (None, None);
             for revision in 0..41 {
                 let first = not_before(&settled.not_before, revision).map(|bound| bound.time);
@@ -317,13 +340,13 @@ mod tests {
     #[test]
     fn more_pieces_than_are_kept_make_bounds_wider_only() {
         let mut told = Evidence::default();
-        let most = KEPT as i64 + 10;
+        let most = MAX_PIECES as i64 + 10;
         for at in 0..most {
             told.not_before(at, time(at), Source::Object);
             told.not_after(at, time(at + 5), Source::Object);
         }
-        assert!(told.not_before.len() <= KEPT && told.not_after.len() <= KEPT);
-        let settled = told.settle(time(most + 1));
+        assert!(told.not_before.len() <= MAX_PIECES && told.not_after.len() <= MAX_PIECES);
+        let settled = told.into_intervals(time(most + 1));
         for at in [0, 7, 1000, most - 1] {
             let (from, to) = ends(&settled, at);
             assert!(from.is_none_or(|from| (at - 2..=at).contains(&from)), "{at}: {from:?}");

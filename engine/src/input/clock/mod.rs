@@ -1,12 +1,14 @@
 //! Determines when revisions were written.
 //!
-//! etcd does not store times, but a file contains evidence of them. [`Clock::read`] collects it in one pass over the records and
-//! the log. [`Clock::written`] returns the interval in which a revision was written, with the [`Source`] of each end. Nothing is
-//! estimated: without evidence, an end is unknown.
+//! etcd does not store times, but a file contains evidence of them. [`Clock::read`] collects it in
+//! one pass over the records and the log. [`Clock::written`] returns the interval in which a
+//! revision was written, with the [`Source`] of each end. Nothing is estimated: without evidence,
+//! an end is unknown.
 //!
-//! `docs/clock.md` explains the evidence. `requests` decodes the ids of requests and leases, `object` reads the times in
-//! Kubernetes objects, `replay::matching` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
-//! calculates them for log entries whose revisions are compacted, from the requests that `wal_changes` passes to it.
+//! `docs/clock.md` explains the evidence. `requests` decodes the ids of requests and leases,
+//! `object` reads the times in Kubernetes objects, `replay::matching` finds the log entry that
+//! created a revision, and `evidence` calculates the intervals. `log` calculates them for log
+//! entries whose revisions are compacted, from the requests that `wal_changes` passes to it.
 
 #[cfg(feature = "kube")]
 mod cbor;

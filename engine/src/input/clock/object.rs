@@ -1,7 +1,8 @@
 //! Reads the times in Kubernetes objects that their authors cannot choose.
 //!
-//! These are the creation time and the times in `managedFields`, which the API server sets, and the `renewTime` of a Lease.
-//! Times in the future, such as `deletionTimestamp`, and user data are ignored. Encrypted objects cannot be read.
+//! These are the creation time and the times in `managedFields`, which the API server sets, and the
+//! `renewTime` of a Lease. Times in the future, such as `deletionTimestamp`, and user data are
+//! ignored. Encrypted objects cannot be read.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -15,18 +16,20 @@ const PROTOBUF: &[u8] = b"k8s\0";
 
 /// The times in an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Stamps {
+pub(super) struct Timestamps {
     /// When the object was created, by the API server's clock and truncated to seconds.
     pub created: Option<Time>,
     /// When the object was last changed, by the same clock.
     pub changed: Option<Time>,
 }
 
-impl Stamps {
+impl Timestamps {
     /// Reads the times in a value. Both are `None` if the value is not an object.
     pub(super) fn of(value: &[u8]) -> Self {
         match value.strip_prefix(PROTOBUF) {
-            Some(message) => Stored::decode(message).map(Self::of_protobuf).unwrap_or_default(),
+            Some(message) => {
+                StoredObject::decode(message).map(Self::of_protobuf).unwrap_or_default()
+            }
             None if value.starts_with(b"{") => {
                 serde_json::from_slice(value).map(Self::of_json).unwrap_or_default()
             }
@@ -38,7 +41,7 @@ impl Stamps {
         }
     }
 
-    fn of_protobuf(stored: Stored) -> Self {
+    fn of_protobuf(stored: StoredObject) -> Self {
         let metadata = stored.object.and_then(|object| object.metadata).unwrap_or_default();
         let changes = metadata.managed_fields.iter().filter_map(|change| change.time?.time());
         Self { created: metadata.created.and_then(Timestamp::time), changed: changes.max() }
@@ -49,7 +52,11 @@ impl Stamps {
         let metadata = object.metadata;
         Self {
             created: parse(metadata.creation_timestamp),
-            changed: metadata.managed_fields.into_iter().filter_map(|one| parse(one.time)).max(),
+            changed: metadata
+                .managed_fields
+                .into_iter()
+                .filter_map(|entry| parse(entry.time))
+                .max(),
         }
     }
 }
@@ -60,9 +67,10 @@ pub(super) fn renewed(value: &[u8]) -> Option<Time> {
     lease.object?.spec?.renewed?.time()
 }
 
-/// The required part of `runtime.Unknown` in `k8s.io/apimachinery`. Its `raw` field can be decoded as a message.
+/// The required part of `runtime.Unknown` in `k8s.io/apimachinery`. Its `raw` field can be decoded
+/// as a message.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Stored {
+struct StoredObject {
     #[prost(message, optional, tag = "2")]
     object: Option<Object>,
 }
@@ -74,20 +82,22 @@ struct Object {
     metadata: Option<Metadata>,
 }
 
+/// The required part of `ObjectMeta`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Metadata {
     #[prost(message, optional, tag = "8")]
     created: Option<Timestamp>,
     #[prost(message, repeated, tag = "17")]
-    managed_fields: Vec<Change>,
+    managed_fields: Vec<ManagedFieldsEntry>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-struct Change {
+struct ManagedFieldsEntry {
     #[prost(message, optional, tag = "4")]
     time: Option<Timestamp>,
 }
 
+/// Like [`StoredObject`], for a Lease.
 #[derive(Clone, PartialEq, prost::Message)]
 struct StoredLease {
     #[prost(message, optional, tag = "2")]
@@ -115,7 +125,8 @@ struct Timestamp {
 }
 
 impl Timestamp {
-    /// Go's zero time means that there is no time. It is encoded without fields.
+    /// Converts the timestamp. Go's zero time means that there is no time. It is encoded without
+    /// fields.
     fn time(self) -> Option<Time> {
         let nanos = u32::try_from(self.nanos).ok()?;
         let time = Time::from_seconds(self.seconds).plus(Duration::new(0, nanos));
@@ -155,18 +166,19 @@ mod tests {
 
     fn object(metadata: Metadata) -> Vec<u8> {
         let object = Some(Object { metadata: Some(metadata) });
-        [PROTOBUF, &Stored { object }.encode_to_vec()].concat()
+        [PROTOBUF, &StoredObject { object }.encode_to_vec()].concat()
     }
 
     #[test]
     fn the_newest_change_counts_and_no_time_is_none() {
-        let change = |seconds| Change { time: at(seconds) };
-        let managed_fields = vec![change(7), change(9), Change { time: None }, change(8)];
-        let found = Stamps::of(&object(Metadata { created: at(5), managed_fields }));
+        let change = |seconds| ManagedFieldsEntry { time: at(seconds) };
+        let managed_fields =
+            vec![change(7), change(9), ManagedFieldsEntry { time: None }, change(8)];
+        let found = Timestamps::of(&object(Metadata { created: at(5), managed_fields }));
         let time = |seconds| Some(Time::from_seconds(seconds));
-        assert_eq!(found, Stamps { created: time(5), changed: time(9) });
+        assert_eq!(found, Timestamps { created: time(5), changed: time(9) });
         let none = Metadata { created: at(0), managed_fields: vec![change(0)] };
-        assert_eq!(Stamps::of(&object(none)), Stamps::default());
+        assert_eq!(Timestamps::of(&object(none)), Timestamps::default());
     }
 
     #[test]
@@ -175,7 +187,7 @@ mod tests {
             "deletionTimestamp":"2030-01-01T00:00:00Z","creationTimestamp":"1970-01-01T00:00:05Z",
             "managedFields":[{"manager":"m","time":"1970-01-01T00:00:09Z"},{"time":null},{}]}}"#;
         let time = |seconds| Some(Time::from_seconds(seconds));
-        assert_eq!(Stamps::of(json), Stamps { created: time(5), changed: time(9) });
+        assert_eq!(Timestamps::of(json), Timestamps { created: time(5), changed: time(9) });
     }
 
     #[test]
@@ -192,7 +204,7 @@ mod tests {
             &deep,
         ];
         for value in values {
-            assert_eq!(Stamps::of(value), Stamps::default(), "{}", value.escape_ascii());
+            assert_eq!(Timestamps::of(value), Timestamps::default(), "{}", value.escape_ascii());
         }
     }
 }

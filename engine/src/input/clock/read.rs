@@ -7,11 +7,11 @@ use std::{
 
 use super::{
     Bound, Bounds, Start,
-    entries::{Entries, MadeBy},
-    evidence::{Settled, Source, not_after, not_before},
-    nodes::Nodes,
-    noted::noted,
-    records::{Found, Records},
+    entries::{CreatingEntry, Entries},
+    evidence::{Intervals, Source, not_after, not_before},
+    nodes::NodeClocks,
+    noted::read_note,
+    records::{RecordScanner, RecordTimes},
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -27,25 +27,26 @@ use crate::{
 };
 
 /// Smaller differences between clocks are not reported.
-const NOTICED: Duration = Duration::from_secs(5);
+const MIN_REPORTED_SKEW: Duration = Duration::from_secs(5);
 
 /// The times of all revisions in a database.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
-    bounds: Settled,
+    bounds: Intervals,
     /// The newest revision with a record.
     newest: i64,
     /// The log entries that created the newest revisions, starting with the newest.
-    made: Vec<Option<MadeBy>>,
+    origins: Vec<Option<CreatingEntry>>,
     starts: Vec<Start>,
-    /// Its times are measured, so they take the place of other evidence.
+    /// The position in a continuous archive. Its times are measured, so they take the place of
+    /// other evidence.
     archived: Option<ArchivePosition>,
     findings: Vec<Finding>,
 }
 
 impl Clock {
-    /// Reads every record and the log of `opened`. The page tree must be sound. Memory use depends on the size of the log, but not
-    /// on the size of the database.
+    /// Reads every record and the log of `opened`. The page tree must be sound. Memory use depends
+    /// on the size of the log, but not on the size of the database.
     ///
     /// # Errors
     /// If a page or record is damaged, or the work was interrupted.
@@ -53,33 +54,39 @@ impl Clock {
         let store = Store::new(opened.database()?);
         let space = KeySpace::open(&store)?;
         let entries = Entries::of(opened, &store)?;
-        let most = i64::try_from(entries.len()).unwrap_or(i64::MAX);
+        let max_revisions = i64::try_from(entries.len()).unwrap_or(i64::MAX);
         let newest = space.current_revision();
-        let floor = space.compact_revision().max(newest.saturating_sub(most));
-        let mut records = Records::new(&entries.processes);
-        let first = entries.processes.starts().first().map(|start| start.time);
-        if let Some(first) = first.filter(|_| opened.wal().is_some_and(WalFacts::can_rebuild_db)) {
+        // Only the revisions after this one can be matched with entries.
+        let floor = space.compact_revision().max(newest.saturating_sub(max_revisions));
+
+        let mut records = RecordScanner::new(&entries.processes);
+        let first_start = entries.processes.starts().first().map(|start| start.time);
+        if let Some(first_start) =
+            first_start.filter(|_| opened.wal().is_some_and(WalFacts::can_rebuild_db))
+        {
             // The log is complete, so one of these processes proposed every revision.
-            records.evidence.not_before(0, first, Source::Server);
+            records.evidence.not_before(0, first_start, Source::Server);
         }
-        each_found(&space, opened, floor, progress, |found| records.take(found))?;
-        let Records { mut evidence, nodes, revisions, newest: last, .. } = records;
-        let made = entries.made(&revisions);
-        entries.add_to(&mut evidence, &made, last);
-        let bounds = evidence.settle(SystemTime::now().into());
+        scan_records(&space, opened, floor, progress, |record| records.add(record))?;
+
+        let RecordScanner { mut evidence, nodes, revisions, newest: last, .. } = records;
+        let origins = entries.find_origins(&revisions);
+        entries.add_evidence(&mut evidence, &origins, last);
+
+        let bounds = evidence.into_intervals(SystemTime::now().into());
         let findings = findings(&bounds, &nodes);
-        let made = made.into_iter().map(|place| entries.made_by(place?)).collect();
+        let origins = origins.into_iter().map(|position| entries.describe(position?)).collect();
         Ok(Self {
             bounds,
             newest: last,
-            made,
+            origins,
             starts: entries.processes.starts(),
             archived: opened.position_in_wal_archive().cloned(),
             findings,
         })
     }
 
-    /// Like [`Clock::read`], but reads an input that stays open only once.
+    /// Like [`Clock::read`], but caches the result for as long as the input stays open.
     pub(crate) fn shared(opened: &Opened, progress: &dyn Progress) -> Result<Arc<Self>, Error> {
         let cache = &opened.read_cache.clock;
         if let Some(Ok(clock)) = cache.get().cloned().map(Arc::downcast) {
@@ -91,12 +98,12 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Whether a Kubernetes object has given a time.
+    /// Whether any lower bound comes from a Kubernetes object.
     pub(crate) fn has_kubernetes_timestamps(&self) -> bool {
         self.first_kubernetes_timestamp().is_some()
     }
 
-    /// The first time that a Kubernetes object has given.
+    /// Returns the first lower bound that comes from a Kubernetes object.
     pub(crate) fn first_kubernetes_timestamp(&self) -> Option<Time> {
         let mut bounds = self.bounds.not_before.iter().map(|step| step.bound);
         bounds.find(|bound| bound.source == Source::Object).map(|bound| bound.time)
@@ -116,34 +123,38 @@ impl Clock {
         }
     }
 
-    /// Returns a time at which `revision` may have been written. It is later for later revisions, by microseconds if the evidence is the same, so that
-    /// programs that sort by time keep their order.
+    /// Returns a time at which `revision` may have been written. It is later for later revisions,
+    /// by microseconds if the evidence is the same, so that programs that sort by time keep their
+    /// order.
     #[cfg(feature = "kube")]
     pub(crate) fn moment(&self, revision: i64) -> Option<Time> {
         let steps = &self.bounds.not_before;
-        let behind = steps.partition_point(|step| step.revision <= revision);
-        let since = behind.checked_sub(1).and_then(|place| steps.get(place));
-        let Some(since) = since else {
+        let next = steps.partition_point(|step| step.revision <= revision);
+        let step = next.checked_sub(1).and_then(|position| steps.get(position));
+        let Some(step) = step else {
             return self.written(revision).not_after.map(|bound| bound.time);
         };
-        let later = u64::try_from(revision.saturating_sub(since.revision)).unwrap_or_default();
-        let moment = since.bound.time.plus(Duration::from_micros(later));
+
+        let offset = u64::try_from(revision.saturating_sub(step.revision)).unwrap_or_default();
+        let moment = step.bound.time.plus(Duration::from_micros(offset));
         let latest = self.written(revision).not_after;
         Some(latest.map_or(moment, |latest| moment.min(latest.time)))
     }
 
-    /// Returns the first time before which something was certainly not written.
+    /// Returns the earliest lower bound that any revision has.
     pub fn earliest(&self) -> Option<Time> {
         self.bounds.not_before.first().map(|step| step.bound.time)
     }
 
-    /// Returns the log entry that created `revision`, if the log still contains it and no other entry is possible.
-    pub(crate) fn entry_that_created_revision(&self, revision: i64) -> Option<MadeBy> {
-        let place = usize::try_from(self.newest.checked_sub(revision)?).ok()?;
-        self.made.get(place).copied().flatten()
+    /// Returns the log entry that created `revision`, if the log still contains it and no other
+    /// entry is possible.
+    pub(crate) fn entry_that_created_revision(&self, revision: i64) -> Option<CreatingEntry> {
+        let position = usize::try_from(self.newest.checked_sub(revision)?).ok()?;
+        self.origins.get(position).copied().flatten()
     }
 
-    /// Returns the newest revision that may have been written by `time`, or `None` if this is true for all revisions.
+    /// Returns the newest revision that may have been written by `time`, or `None` if this is true
+    /// for all revisions.
     pub(crate) fn newest_by(&self, time: Time) -> Option<i64> {
         let steps = &self.bounds.not_before;
         let later = steps.get(steps.partition_point(|step| step.bound.time <= time))?;
@@ -157,8 +168,8 @@ impl Clock {
         steps.get(later.checked_sub(1)?).map(|step| step.revision)
     }
 
-    /// Returns when the members' servers started, in ascending order. Only servers with requests in the log or existing leases are
-    /// known.
+    /// Returns when the members' servers started, in ascending order. Only servers with requests in
+    /// the log or existing leases are known.
     pub fn starts(&self) -> &[Start] {
         &self.starts
     }
@@ -169,33 +180,40 @@ impl Clock {
     }
 }
 
-/// Passes what the records say to `take`, in the order of revisions.
-fn each_found<'a>(
+/// Reads the times in all records, and passes them to `consume` in revision order. Compressed
+/// values are only decompressed if the outline has no notes with their times.
+fn scan_records<'a>(
     space: &KeySpace<'a>,
     opened: &Opened,
     floor: i64,
     progress: &dyn Progress,
-    mut take: impl FnMut(&Found<'a>),
+    mut consume: impl FnMut(&RecordTimes<'a>),
 ) -> Result<(), Error> {
     let values = opened.values();
     // Without a log, no record is newer than `floor`.
-    let has_notes = opened.still_compressed_db().is_some_and(|it| {
-        it.scan_needs.value_annotator.is_some() && !it.has_applied_wal(opened.bytes())
+    let has_notes = opened.still_compressed_db().is_some_and(|db| {
+        db.scan_needs.value_annotator.is_some() && !db.has_applied_wal(opened.bytes())
     });
-    let read =
-        |one: Record<'a>| match has_notes.then(|| ValueLocator::decode(one.kv.value)).flatten() {
-            Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
-            None => Found::of(&one, one.kv.value, floor),
-        };
+    let read = |record: Record<'a>| match has_notes
+        .then(|| ValueLocator::decode(record.kv.value))
+        .flatten()
+    {
+        Some(locator) => {
+            RecordTimes::with_times(&record, read_note(record.kv.key, locator.note), None)
+        }
+        None => RecordTimes::of(&record, record.kv.value, floor),
+    };
+
     if values.are_compressed() && !has_notes {
         let items = space.bucket().into_iter().flat_map(|bucket| bucket.items());
         for batch in values.batches(items.map(|item| Record::decode(&item?)), |_| 0) {
-            let read = |record: &Record<'a>, value: &[u8]| Found::of(record, value, floor);
+            let read = |record: &Record<'a>, value: &[u8]| RecordTimes::of(record, value, floor);
             let found = values.map(&batch?, |record| record.kv.value, progress, read)?;
-            found.iter().flatten().for_each(&mut take);
+            found.iter().flatten().for_each(&mut consume);
         }
         return Ok(());
     }
+
     changes(
         space,
         &Span::default(),
@@ -205,28 +223,30 @@ fn each_found<'a>(
             found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
         },
         |found| {
-            found.iter().for_each(&mut take);
+            found.iter().for_each(&mut consume);
             Ok(())
         },
     )
 }
 
-fn findings(bounds: &Settled, nodes: &Nodes) -> Vec<Finding> {
-    let at = |main| Place::Revision { main, sub: 0 };
-    let warning = |revision, message| Finding::warning(Code::ClockSkew, at(revision), message);
-    let odd = bounds.odd.map(|(revision, time)| {
+/// Reports an impossible time, the largest contradiction, and nodes with wrong clocks.
+fn findings(bounds: &Intervals, nodes: &NodeClocks) -> Vec<Finding> {
+    let place_of = |main| Place::Revision { main, sub: 0 };
+    let warning =
+        |revision, message| Finding::warning(Code::ClockSkew, place_of(revision), message);
+    let impossible = bounds.impossible.map(|(revision, time)| {
         warning(revision, format!("an object contains an impossible timestamp ({time})"))
     });
     let conflict = bounds.conflict.and_then(|conflict| {
-        let by = conflict.first.since(conflict.then);
+        let skew = conflict.not_before.since(conflict.not_after);
         let message = format!(
             "timestamps are out of order: this revision was written at or after {}, but a later revision was written at or before {}. Either a clock was set back, or two \
              clocks differ by at least {} s",
-            conflict.first,
-            conflict.then,
-            by.as_secs()
+            conflict.not_before,
+            conflict.not_after,
+            skew.as_secs()
         );
-        (by >= NOTICED).then(|| warning(conflict.revision, message))
+        (skew >= MIN_REPORTED_SKEW).then(|| warning(conflict.revision, message))
     });
-    odd.into_iter().chain(conflict).chain(nodes.finding()).collect()
+    impossible.into_iter().chain(conflict).chain(nodes.finding()).collect()
 }

@@ -1,8 +1,10 @@
-//! Decodes the ids of requests and leases: which member created them, and when its server process started.
+//! Decodes the ids of requests and leases: which member created them, and when its server process
+//! started.
 //!
-//! An id consists of 16 bits of the member id, 40 bits of milliseconds and an 8-bit counter. The last two count up from the
-//! start of the process. So the time in an id is not before the start and not after the request. Source: etcd
-//! `pkg/idutil/id.go`. Lease ids have the same format without the highest bit, unless the client chose the id.
+//! An id consists of 16 bits of the member id, 40 bits of milliseconds and an 8-bit counter. The
+//! last two count up from the start of the process. So the time in an id is not before the start
+//! and not after the request. Source: etcd `pkg/idutil/id.go`. Lease ids have the same format
+//! without the highest bit, unless the client chose the id.
 
 use prost::encoding::decode_varint;
 use serde::Serialize;
@@ -15,11 +17,12 @@ use crate::{
 };
 
 /// The year 2014 in milliseconds since 1970. There are no older servers with such ids.
-const EARLIEST: u64 = 1_388_534_400_000;
+const EARLIEST_MILLIS: u64 = 1_388_534_400_000;
 /// The number of milliseconds after which the time in ids repeats: 34.8 years.
-const WRAP: u64 = 1 << 40;
-/// If the first requests of a process are missing, ids that are this many seconds apart belong to different processes.
-const APART: u64 = 60;
+const WRAP_MILLIS: u64 = 1 << 40;
+/// If the first requests of a process are missing, ids that are this many seconds apart belong to
+/// different processes.
+const PROCESS_GAP_SECONDS: u64 = 60;
 
 /// An id that a server created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +36,21 @@ impl RequestId {
 
     /// The time in the id. It is always between 2014 and 2048.
     pub(crate) fn time(self) -> Time {
-        let millis = (self.0 >> 8) % WRAP;
-        Time::from_millis(millis + WRAP * (EARLIEST - millis).div_ceil(WRAP))
+        let millis = (self.0 >> 8) % WRAP_MILLIS;
+        Time::from_millis(millis + WRAP_MILLIS * (EARLIEST_MILLIS - millis).div_ceil(WRAP_MILLIS))
     }
 }
 
 /// What an entry says about the server that proposed it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Signed {
-    /// The id of the request. Empty entries of new leaders, and entries written by a restore, have none.
+    /// The id of the request. Empty entries of new leaders, and entries written by a restore, have
+    /// none.
     pub(crate) id: Option<RequestId>,
     /// The member that the request is about.
     member: Option<MemberId>,
-    /// Whether a member publishes its own attributes. This is one of the first requests of every process.
+    /// Whether a member publishes its own attributes. This is one of the first requests of every
+    /// process.
     publishes: bool,
 }
 
@@ -62,7 +67,7 @@ impl Signed {
         }
     }
 
-    /// Reads an entry.
+    /// Extracts the request id and the affected member from a decoded entry.
     pub(crate) fn of(entry: &Decoded) -> Self {
         let (id, member, publishes) = match entry {
             Decoded::Request(request) => {
@@ -71,7 +76,8 @@ impl Signed {
                 (id, set, set.is_some())
             }
             Decoded::V2(request) => {
-                let published = published(&request.path).filter(|_| request.method == b"PUT");
+                let published =
+                    publishing_member(&request.path).filter(|_| request.method == b"PUT");
                 (request.id, published, published.is_some())
             }
             Decoded::ConfChange(ConfChange { id, node_id, .. }) => {
@@ -91,12 +97,14 @@ pub(crate) struct RequestOrigin {
     pub member_id_low_bits: u16,
     /// The id of the request. Later requests of a member have higher ids.
     pub request_id: u64,
-    /// Whether the member publishes its own attributes. A server does that when it starts, before it accepts clients.
+    /// Whether the member publishes its own attributes. A server does that when it starts, before
+    /// it accepts clients.
     pub publishes: bool,
 }
 
 impl RequestOrigin {
-    /// Reads only the id of a request, because logs are long. Old requests are decoded, because they have no header.
+    /// Reads only the id of a request, because logs are long. Old requests are decoded, because
+    /// they have no header.
     pub(crate) fn of(kind: i32, data: &[u8]) -> Option<Self> {
         const ID: u32 = 1;
         const HEADER: u32 = 100;
@@ -109,11 +117,13 @@ impl RequestOrigin {
                 _ => {}
             }
         }
+
         let Some(header) = header else {
             let Signed { id, publishes, .. } = Signed::of(&Decoded::new(kind, data));
             let id = id?;
             return Some(Self { member_id_low_bits: id.member(), request_id: id.0, publishes });
         };
+
         let id = spans(header).map_while(Result::ok).find(|span| span.field == ID)?;
         let id = decode_varint(&mut header.get(id.value)?).ok().filter(|id| *id != 0)?;
         Some(Self { member_id_low_bits: RequestId(id).member(), request_id: id, publishes })
@@ -121,7 +131,7 @@ impl RequestOrigin {
 }
 
 /// Returns the member id in the path that members up to 3.5 use to publish their attributes.
-fn published(path: &[u8]) -> Option<u64> {
+fn publishing_member(path: &[u8]) -> Option<u64> {
     let path = std::str::from_utf8(path).ok()?;
     let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
     u64::from_str_radix(id, 16).ok()
@@ -151,36 +161,38 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// Finds the processes. `signed` are the entries of `log`, and `members` are additional known member ids.
+    /// Finds the processes. `signed` are the entries of `log`, and `members` are additional known
+    /// member ids.
     pub(crate) fn new(
         log: Option<&Log<'_>>,
         signed: impl Iterator<Item = Signed> + Clone,
         members: Vec<MemberId>,
         leases: &[i64],
     ) -> Self {
-        let mut found = Self { members, starts: Vec::new() };
+        let mut processes = Self { members, starts: Vec::new() };
         if let Some(log) = log {
-            found.members.extend(log.metadata.map(|metadata| MemberId(metadata.node_id())));
+            processes.members.extend(log.metadata.map(|metadata| MemberId(metadata.node_id())));
             let confs = log.snapshots.iter().filter_map(|mark| mark.conf_state.as_ref());
             let ids = confs.flat_map(|conf| conf.voters.iter().chain(&conf.learners));
-            found.members.extend(ids.map(|id| MemberId(*id)));
+            processes.members.extend(ids.map(|id| MemberId(*id)));
         }
-        found.members.extend(signed.clone().filter_map(|signed| signed.member));
-        found.members.sort_unstable();
-        found.members.dedup();
+        processes.members.extend(signed.clone().filter_map(|signed| signed.member));
+        processes.members.sort_unstable();
+        processes.members.dedup();
+
         let mut requests: Vec<(u16, Time, bool)> = Vec::new();
-        let of_leases = leases.iter().filter_map(|lease| found.lease(*lease));
+        let of_leases = leases.iter().filter_map(|lease| processes.lease(*lease));
         let of_leases = of_leases.map(|id| Signed { id: Some(id), ..Signed::default() });
         for signed in signed.chain(of_leases) {
             let Some(id) = signed.id else { continue };
             let request = (id.member(), id.time(), signed.publishes);
-            // Most neighbours are equal.
+            // Consecutive requests mostly have the same member and time, so only one is kept.
             if requests.last() != Some(&request) {
                 requests.push(request);
             }
         }
-        found.find_starts(requests);
-        found
+        processes.find_starts(requests);
+        processes
     }
 
     /// Finds the processes in a log without its db.
@@ -191,23 +203,26 @@ impl Processes {
         Self::new(Some(log), signed.into_iter(), Vec::new(), &[])
     }
 
+    /// Derives the starts from `requests`, which are each a member, a time and whether it publishes
+    /// attributes. Publishing marks an exact start. Before a member's first such request, a long
+    /// pause counts as a start.
     fn find_starts(&mut self, mut requests: Vec<(u16, Time, bool)>) {
         requests.sort_unstable_by_key(|(member, time, publishes)| (*member, *time, !publishes));
         // The last request, and the last one that published attributes.
-        let (mut last, mut known) = (None, None);
+        let (mut last, mut last_publish) = (None, None);
         for (member, time, publishes) in requests {
-            let starts = if publishes {
+            let is_start = if publishes {
                 // After a timeout, a server publishes its attributes again.
-                known != Some((member, time))
+                last_publish != Some((member, time))
             } else {
-                known.is_none_or(|(of, _)| of != member)
-                    && last.is_none_or(|(of, at): (u16, Time)| {
-                        of != member || time.since(at).as_secs() >= APART
+                last_publish.is_none_or(|(other, _)| other != member)
+                    && last.is_none_or(|(other, previous): (u16, Time)| {
+                        other != member || time.since(previous).as_secs() >= PROCESS_GAP_SECONDS
                     })
             };
             last = Some((member, time));
-            known = if publishes { last } else { known };
-            if starts {
+            last_publish = if publishes { last } else { last_publish };
+            if is_start {
                 let member_id = self.members.iter().find(|id| id.0 as u16 == member).copied();
                 self.starts.push(Start { member_id, time, exact: publishes, member });
             }
@@ -221,29 +236,32 @@ impl Processes {
         starts
     }
 
-    /// Returns the id of a lease, or `None` if a client chose it.
+    /// Converts a lease id to the id that its server generated. Returns `None` if a client chose
+    /// it.
     pub(crate) fn lease(&self, lease: i64) -> Option<RequestId> {
         /// Lease ids are positive, so they lack this bit.
-        const LOST: u64 = 1 << 63;
+        const SIGN_BIT: u64 = 1 << 63;
         let lease = u64::try_from(lease).ok()?;
-        let member = self.members.iter().find(|id| (id.0 << 48) & !LOST == lease >> 48 << 48)?;
-        Some(RequestId((member.0 << 48) & LOST | lease))
+        let member =
+            self.members.iter().find(|id| (id.0 << 48) & !SIGN_BIT == lease >> 48 << 48)?;
+        Some(RequestId((member.0 << 48) & SIGN_BIT | lease))
     }
 
     /// Returns how many starts are sorted before a request.
-    fn place(&self, id: RequestId) -> usize {
+    fn starts_before(&self, id: RequestId) -> usize {
         self.starts.partition_point(|start| (start.member, start.time) <= (id.member(), id.time()))
     }
 
-    /// Returns the process that created a request.
+    /// Returns the start of the process that created a request.
     pub(crate) fn of(&self, id: RequestId) -> Option<Start> {
-        let start = self.starts.get(self.place(id).checked_sub(1)?)?;
+        let start = self.starts.get(self.starts_before(id).checked_sub(1)?)?;
         (start.member == id.member()).then_some(*start)
     }
 
-    /// Returns when the member's next process started. The process that created the request had stopped by then.
+    /// Returns when the member's next process started. The process that created the request had
+    /// stopped by then.
     pub(crate) fn ended_by(&self, id: RequestId) -> Option<Time> {
-        let next = self.starts.get(self.place(id))?;
+        let next = self.starts.get(self.starts_before(id))?;
         (next.member == id.member() && next.exact).then_some(next.time)
     }
 }
