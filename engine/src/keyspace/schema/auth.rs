@@ -1,4 +1,4 @@
-//! Buckets `auth`, `authUsers` and `authRoles`.
+//! Reads the buckets `auth`, `authUsers` and `authRoles`.
 
 use super::{Listed, RecordError, Store, bucket, small::decode};
 use crate::{
@@ -6,9 +6,11 @@ use crate::{
     formats::{bolt, pb::authpb},
 };
 
-/// Key of the setting that enables authentication: one byte, 1 if enabled. Missing if it was never enabled.
+/// The key of the setting that enables authentication. Its value is one byte, which is 1 if
+/// enabled. The key is missing if authentication was never enabled.
 pub const ENABLED: &str = "authEnabled";
-/// Key of the auth revision, which counts changes, u64 BE. It is 1 after the first start.
+/// The key of the auth revision, a big-endian `u64` that counts changes. It is 1 after the first
+/// start.
 pub const REVISION: &str = "authRevision";
 
 /// One record of bucket `auth`.
@@ -20,7 +22,7 @@ pub enum AuthRecord {
     Revision(u64),
 }
 
-/// The records of bucket `auth`.
+/// Returns the records of the bucket `auth`.
 ///
 /// # Errors
 /// If a page is damaged.
@@ -45,7 +47,7 @@ pub fn settings(store: &Store<'_>) -> Result<Listed<AuthRecord>, bolt::Error> {
     })
 }
 
-/// Whether the server requires users to authenticate.
+/// Returns whether the server requires users to authenticate.
 ///
 /// # Errors
 /// If a page is damaged.
@@ -53,13 +55,13 @@ pub fn enabled(store: &Store<'_>) -> Result<bool, bolt::Error> {
     Ok(store.value(bucket::AUTH, ENABLED)? == Some(&[1]))
 }
 
-/// The auth revision, or `None` if its record is missing or invalid.
+/// Returns the auth revision, or `None` if its record is missing or invalid.
 pub(crate) fn revision(store: &Store<'_>) -> Result<Option<u64>, bolt::Error> {
     let value = store.value(bucket::AUTH, REVISION)?;
     Ok(value.and_then(|bytes| <[u8; 8]>::try_from(bytes).ok()).map(u64::from_be_bytes))
 }
 
-/// All users, sorted by name.
+/// Returns all users, sorted by name.
 ///
 /// # Errors
 /// If a page is damaged.
@@ -71,7 +73,7 @@ pub fn users(store: &Store<'_>) -> Result<Listed<authpb::User>, bolt::Error> {
     })
 }
 
-/// All roles, sorted by name.
+/// Returns all roles, sorted by name.
 ///
 /// # Errors
 /// If a page is damaged.
@@ -83,6 +85,7 @@ pub fn roles(store: &Store<'_>) -> Result<Listed<authpb::Role>, bolt::Error> {
     })
 }
 
+/// Checks that a user or a role is stored under its own name.
 fn check_name(key: &[u8], name: &[u8]) -> Result<(), RecordError> {
     if key == name {
         return Ok(());

@@ -7,8 +7,8 @@ use super::{
     meta::{ConfState, Downgrade},
 };
 
-/// Compact JSON with Go's escapes: `<`, `>`, `&` and the two Unicode line separators are escaped, so that the text can
-/// be embedded in HTML. These characters only occur inside strings.
+/// Returns compact JSON with Go's escapes: `<`, `>`, `&` and the two Unicode line separators are
+/// escaped, so that the text can be embedded in HTML. These characters only occur inside strings.
 pub fn go_json(value: &impl Serialize) -> String {
     serde_json::to_string(value)
         .expect("plain structs of strings and numbers can always be serialised")
@@ -37,7 +37,8 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-/// A member as stored in bucket `members`. Its id may be above 2^53, so do not parse it as a floating-point number.
+/// Encodes a member as it is stored in the bucket `members`. Its id may be above 2^53, so do not
+/// parse it as a floating-point number.
 pub fn member(member: &Member) -> String {
     go_json(&MemberJson {
         id: member.id.0,
@@ -61,7 +62,7 @@ struct ConfStateJson<'a> {
     auto_leave: bool,
 }
 
-/// Raft's configuration as stored in bucket `meta`.
+/// Encodes raft's configuration as it is stored in the bucket `meta`.
 pub fn conf_state(conf: &ConfState) -> String {
     go_json(&ConfStateJson {
         voters: &conf.voters,
@@ -79,7 +80,7 @@ struct DowngradeJson<'a> {
     enabled: bool,
 }
 
-/// A downgrade as stored in bucket `cluster`.
+/// Encodes a downgrade as it is stored in the bucket `cluster`.
 pub fn downgrade(downgrade: &Downgrade) -> String {
     go_json(&DowngradeJson {
         target_version: &downgrade.target_version,

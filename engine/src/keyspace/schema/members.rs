@@ -1,8 +1,8 @@
-//! Buckets `members` and `members_removed`.
+//! Reads the buckets `members` and `members_removed`.
 
 use serde::Deserialize;
 
-use super::{Listed, RecordError, Store, bucket, meta::json};
+use super::{Listed, RecordError, Store, bucket, meta::parse_json};
 use crate::{base::ids::MemberId, formats::bolt};
 
 /// A member in the db.
@@ -25,28 +25,29 @@ pub struct Member {
     pub client_urls: Vec<String>,
 }
 
-/// In JSON the id is a number, even above 2^53.
+/// Reads a member id, which etcd writes as a JSON number even if it is above 2^53.
 fn member_number<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MemberId, D::Error> {
     u64::deserialize(deserializer).map(MemberId)
 }
 
-/// Go writes a nil slice as null.
+/// Reads a list of URLs that may be `null`, which is how Go writes a nil slice.
 fn null_as_empty<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<String>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// The members of the cluster, sorted by the hex text of their ids.
+/// Returns the members of the cluster, sorted by the hex text of their ids.
 ///
-/// A db of 3.5 or older may list members that were removed long ago, so never derive a quorum from this list.
+/// A db of 3.5 or older may list members that were removed long ago, so never derive a quorum from
+/// this list.
 ///
 /// # Errors
 /// If a page is damaged.
 pub fn members(store: &Store<'_>) -> Result<Listed<Member>, bolt::Error> {
     store.list(bucket::MEMBERS, |item| {
-        let id = member_id(item.key)?;
-        let member: Member = json("member", item.value)?;
+        let id = parse_member_id(item.key)?;
+        let member: Member = parse_json("member", item.value)?;
         if member.id != id {
             return Err(RecordError::KeyDiffers {
                 key: id.to_string(),
@@ -57,13 +58,13 @@ pub fn members(store: &Store<'_>) -> Result<Listed<Member>, bolt::Error> {
     })
 }
 
-/// Ids of removed members. An id is never used again.
+/// Returns the ids of the removed members. An id is never used again.
 ///
 /// # Errors
 /// If a page is damaged.
 pub fn removed(store: &Store<'_>) -> Result<Listed<MemberId>, bolt::Error> {
     store.list(bucket::MEMBERS_REMOVED, |item| {
-        let id = member_id(item.key)?;
+        let id = parse_member_id(item.key)?;
         if item.value != b"removed" {
             let found = format!("{:?}", String::from_utf8_lossy(item.value));
             return Err(RecordError::Value { found, expected: "\"removed\"" });
@@ -73,9 +74,9 @@ pub fn removed(store: &Store<'_>) -> Result<Listed<MemberId>, bolt::Error> {
 }
 
 /// Parses an id as etcd writes it: lower-case hex without padding.
-fn member_id(key: &[u8]) -> Result<MemberId, RecordError> {
-    let wrong = || RecordError::MemberId(String::from_utf8_lossy(key).into_owned());
-    let text = std::str::from_utf8(key).map_err(|_| wrong())?;
-    let id = u64::from_str_radix(text, 16).map(MemberId).map_err(|_| wrong())?;
-    if id.to_string() == text { Ok(id) } else { Err(wrong()) }
+fn parse_member_id(key: &[u8]) -> Result<MemberId, RecordError> {
+    let invalid = || RecordError::MemberId(String::from_utf8_lossy(key).into_owned());
+    let text = std::str::from_utf8(key).map_err(|_| invalid())?;
+    let id = u64::from_str_radix(text, 16).map(MemberId).map_err(|_| invalid())?;
+    if id.to_string() == text { Ok(id) } else { Err(invalid()) }
 }

@@ -1,4 +1,8 @@
-//! Bucket `meta` and the settings in bucket `cluster`: consistent index, term, versions, compaction marks.
+//! Reads the settings in the buckets `meta` and `cluster`, such as the consistent index, the term
+//! and the versions.
+//!
+//! The *compaction marks* are `scheduledCompactRev` and `finishedCompactRev`, which etcd writes at
+//! the start and at the end of a compaction.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,21 +16,21 @@ use crate::{
     formats::bolt,
 };
 
-/// Key of the raft index of the last applied entry, u64 BE.
+/// The key of the raft index of the last applied entry, a big-endian `u64`.
 pub const CONSISTENT_INDEX: &str = "consistent_index";
-/// Key of the raft term of that entry, u64 BE; since 3.5.
+/// The key of the raft term of that entry, a big-endian `u64`. It exists since etcd 3.5.
 pub const TERM: &str = "term";
-/// Key of raft's configuration as JSON; since 3.5.
+/// The key of raft's configuration in JSON. It exists since etcd 3.5.
 pub const CONF_STATE: &str = "confState";
-/// Key of the storage version as text, such as `3.6.0`; since 3.6.
+/// The key of the storage version, a text such as `3.6.0`. It exists since etcd 3.6.
 pub const STORAGE_VERSION: &str = "storageVersion";
-/// Key of the revision of the last compaction that was started.
+/// The key of the revision of the last compaction that was started.
 pub const SCHEDULED_COMPACT: &str = "scheduledCompactRev";
-/// Key of the revision of the last compaction that was finished.
+/// The key of the revision of the last compaction that was finished.
 pub const FINISHED_COMPACT: &str = "finishedCompactRev";
-/// Key in bucket `cluster`: the cluster version as text, such as `3.6.0`.
+/// The key of the cluster version in the bucket `cluster`, a text such as `3.6.0`.
 pub const CLUSTER_VERSION: &str = "clusterVersion";
-/// Key in bucket `cluster`: a downgrade in progress, as JSON.
+/// The key of the state of a downgrade in the bucket `cluster`, in JSON.
 pub const DOWNGRADE: &str = "downgrade";
 
 /// Raft's configuration in the db. It is only informational: no server reads it.
@@ -57,7 +61,7 @@ pub struct Downgrade {
 }
 
 impl Downgrade {
-    /// The target version, if a downgrade is in progress.
+    /// Returns the target version, if a downgrade is in progress.
     pub fn target(&self) -> Option<&str> {
         Some(self.target_version.as_str()).filter(|target| self.enabled && !target.is_empty())
     }
@@ -100,34 +104,37 @@ impl Version {
     pub fn parse(text: &str) -> Option<Version> {
         let core = text.split(['-', '+']).next()?;
         let mut parts = core.split('.');
-        let mut number = || {
+        let mut next_number = || {
             let part = parts.next()?;
             (!part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit()))
                 .then(|| part.parse().ok())?
         };
-        let version = Version { major: number()?, minor: number()?, patch: number()? };
+
+        let version =
+            Version { major: next_number()?, minor: next_number()?, patch: next_number()? };
         parts.next().is_none().then_some(version)
     }
 }
 
 impl MetaRecords {
-    /// Reads the records. If a record cannot be decoded, its field is `None` and there is a finding.
+    /// Reads the records. If a record cannot be decoded, its field is `None` and there is a
+    /// finding.
     ///
     /// # Errors
     /// If a page is damaged.
     pub fn read(store: &Store<'_>) -> Result<(MetaRecords, Vec<Finding>), bolt::Error> {
         let mut reader = Reader { store, findings: Vec::new() };
         let records = MetaRecords {
-            consistent_index: reader.field(bucket::META, CONSISTENT_INDEX, number)?,
-            term: reader.field(bucket::META, TERM, number)?,
+            consistent_index: reader.field(bucket::META, CONSISTENT_INDEX, parse_number)?,
+            term: reader.field(bucket::META, TERM, parse_number)?,
             conf_state: reader
-                .field(bucket::META, CONF_STATE, |value| json("conf state", value))?,
-            storage_version: reader.field(bucket::META, STORAGE_VERSION, version)?,
-            scheduled_compact: reader.field(bucket::META, SCHEDULED_COMPACT, mark)?,
-            finished_compact: reader.field(bucket::META, FINISHED_COMPACT, mark)?,
-            cluster_version: reader.field(bucket::CLUSTER, CLUSTER_VERSION, version)?,
+                .field(bucket::META, CONF_STATE, |value| parse_json("conf state", value))?,
+            storage_version: reader.field(bucket::META, STORAGE_VERSION, parse_version)?,
+            scheduled_compact: reader.field(bucket::META, SCHEDULED_COMPACT, parse_mark)?,
+            finished_compact: reader.field(bucket::META, FINISHED_COMPACT, parse_mark)?,
+            cluster_version: reader.field(bucket::CLUSTER, CLUSTER_VERSION, parse_version)?,
             downgrade: reader
-                .field(bucket::CLUSTER, DOWNGRADE, |value| json("downgrade", value))?,
+                .field(bucket::CLUSTER, DOWNGRADE, |value| parse_json("downgrade", value))?,
         };
         Ok((records, reader.findings))
     }
@@ -137,40 +144,45 @@ impl MetaRecords {
     /// # Errors
     /// If a page or a compaction mark is damaged.
     pub fn read_sound(store: &Store<'_>) -> Result<MetaRecords, Error> {
-        // Only the compaction marks affect results. The other records are informational, and verify checks them.
-        let mark_of = |key: &str| -> Result<Option<Revision>, Error> {
+        // Only the compaction marks affect results. The other records are informational, and verify
+        // checks them.
+        let read_mark = |key: &str| -> Result<Option<Revision>, Error> {
             let Some(value) = store.value(bucket::META, key)? else { return Ok(None) };
-            mark(value).map(Some).map_err(|error| Error::Record {
+            parse_mark(value).map(Some).map_err(|error| Error::Record {
                 place: Place::Record { bucket: bucket::META, key: key.as_bytes().to_vec() },
                 error,
             })
         };
+
         let (mut records, _) = Self::read(store)?;
-        records.scheduled_compact = mark_of(SCHEDULED_COMPACT)?;
-        records.finished_compact = mark_of(FINISHED_COMPACT)?;
+        records.scheduled_compact = read_mark(SCHEDULED_COMPACT)?;
+        records.finished_compact = read_mark(FINISHED_COMPACT)?;
         Ok(records)
     }
 
-    /// The revision up to which the history is compacted, or −1 if it was never compacted.
+    /// Returns the revision up to which the history is compacted, or −1 if it was never compacted.
     ///
-    /// Includes a compaction that was started but not finished, because a server finishes it when it starts.
+    /// Includes a compaction that was started but not finished, because a server finishes it when
+    /// it starts.
     pub fn compact_revision(&self) -> i64 {
         let main = |mark: Option<Revision>| mark.map_or(-1, |revision| revision.main);
         main(self.scheduled_compact).max(main(self.finished_compact))
     }
 
-    /// Whether a compaction was started but not finished.
+    /// Returns whether a compaction was started but not finished.
     pub fn compaction_pending(&self) -> bool {
         self.scheduled_compact > self.finished_compact
     }
 }
 
+/// Reads settings, and collects a finding for each one that cannot be decoded.
 struct Reader<'s, 'a> {
     store: &'s Store<'a>,
     findings: Vec<Finding>,
 }
 
 impl Reader<'_, '_> {
+    /// Returns the decoded value of `key`, or `None` if it is missing or cannot be decoded.
     fn field<T>(
         &mut self,
         bucket: &'static str,
@@ -189,16 +201,17 @@ impl Reader<'_, '_> {
     }
 }
 
-fn number(value: &[u8]) -> Result<u64, RecordError> {
-    let wrong = RecordError::Length { len: value.len(), expected: 8 };
+/// Parses a big-endian `u64`.
+fn parse_number(value: &[u8]) -> Result<u64, RecordError> {
+    let wrong_length = RecordError::Length { len: value.len(), expected: 8 };
     if value.len() != 8 {
-        return Err(wrong);
+        return Err(wrong_length);
     }
-    Raw::new(value).u64_be(0).ok_or(wrong)
+    Raw::new(value).u64_be(0).ok_or(wrong_length)
 }
 
 /// Parses a compaction mark. It is a revision, never a tombstone.
-fn mark(value: &[u8]) -> Result<Revision, RecordError> {
+fn parse_mark(value: &[u8]) -> Result<Revision, RecordError> {
     let key = RecordKey::parse(value)?;
     if key.tombstone {
         return Err(RecordError::Length { len: value.len(), expected: 17 });
@@ -206,12 +219,13 @@ fn mark(value: &[u8]) -> Result<Revision, RecordError> {
     Ok(key.revision)
 }
 
-fn version(value: &[u8]) -> Result<String, RecordError> {
+fn parse_version(value: &[u8]) -> Result<String, RecordError> {
     let text = String::from_utf8_lossy(value).into_owned();
     if Version::parse(&text).is_some() { Ok(text) } else { Err(RecordError::Version(text)) }
 }
 
-pub(super) fn json<T: serde::de::DeserializeOwned>(
+/// Parses a JSON `value`. `what` names its type in the error.
+pub(super) fn parse_json<T: serde::de::DeserializeOwned>(
     what: &'static str,
     value: &[u8],
 ) -> Result<T, RecordError> {
@@ -219,7 +233,7 @@ pub(super) fn json<T: serde::de::DeserializeOwned>(
         .map_err(|error| RecordError::Json { what, reason: error.to_string() })
 }
 
-/// A compaction mark in words: `compacted to 209`, or `never compacted`.
+/// Describes a compaction mark in words: `compacted to 209`, or `never compacted`.
 pub fn compacted(mark: i64) -> String {
     if mark < 0 { "never compacted".to_owned() } else { format!("compacted to {mark}") }
 }

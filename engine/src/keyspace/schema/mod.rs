@@ -1,8 +1,9 @@
-//! etcd's buckets and the records in them, for 3.4 to 3.7. This module decodes records but does not know the key space
-//! that they form.
+//! Reads the buckets of etcd 3.4 to 3.7. This module decodes records but does not know the key
+//! space that they form.
 //!
-//! Start at [`Store`]: it finds etcd's buckets in a [`Db`]. Each module decodes the records of one or a few buckets. A
-//! record that cannot be decoded becomes a [`Finding`], and the others are still read.
+//! Start at [`Store`]: it finds etcd's buckets in a [`Db`]. Each module decodes the records of one
+//! or a few buckets. A record that cannot be decoded becomes a [`Finding`], and the others are
+//! still read.
 
 pub mod auth;
 mod error;
@@ -26,27 +27,27 @@ use crate::{
     formats::bolt::{self, Bucket, Db, Item, PageId},
 };
 
-/// Names of etcd's buckets, in the order of the file.
+/// The names of etcd's buckets, in the order of the file.
 pub mod bucket {
-    /// Alarms. Key: `AlarmMember` message; value empty.
+    /// Holds the active alarms. Each key is an `AlarmMember` message, and the value is empty.
     pub const ALARM: &str = "alarm";
-    /// `authEnabled` and `authRevision`.
+    /// Holds the settings `authEnabled` and `authRevision`.
     pub const AUTH: &str = "auth";
-    /// Role name → `authpb.Role`.
+    /// Maps the name of a role to its `authpb.Role`.
     pub const AUTH_ROLES: &str = "authRoles";
-    /// User name → `authpb.User`.
+    /// Maps the name of a user to its `authpb.User`.
     pub const AUTH_USERS: &str = "authUsers";
-    /// `clusterVersion` and `downgrade`.
+    /// Holds the settings `clusterVersion` and `downgrade`.
     pub const CLUSTER: &str = "cluster";
-    /// Revision → `mvccpb.KeyValue`: the key space and its history.
+    /// Maps each revision to a `mvccpb.KeyValue`. This is the key space with its history.
     pub const KEY: &str = "key";
-    /// Lease id → `leasepb.Lease`.
+    /// Maps the id of a lease to its `leasepb.Lease`.
     pub const LEASE: &str = "lease";
-    /// Member id → member JSON.
+    /// Maps the id of a member to its description in JSON.
     pub const MEMBERS: &str = "members";
-    /// Member id → `removed`.
+    /// Maps the id of each removed member to the text `removed`.
     pub const MEMBERS_REMOVED: &str = "members_removed";
-    /// Consistent index, term, conf state, versions, compaction marks.
+    /// Holds the consistent index, term, conf state, storage version and compaction marks.
     pub const META: &str = "meta";
 
     /// All ten buckets. They exist after the first start of a server.
@@ -54,7 +55,7 @@ pub mod bucket {
         [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META];
 }
 
-/// Keys of the settings in buckets `meta`, `cluster` and `auth`, from 3.4 to 3.7.
+/// The keys of the settings in the buckets `meta`, `cluster` and `auth`, from etcd 3.4 to 3.7.
 pub const SETTINGS: [&str; 10] = [
     meta::CONSISTENT_INDEX,
     meta::TERM,
@@ -95,17 +96,17 @@ impl<'a> Store<'a> {
         Self { db }
     }
 
-    /// The underlying bbolt file.
+    /// Returns the underlying bbolt file.
     pub fn db(&self) -> &Db<'a> {
         &self.db
     }
 
-    /// Bucket `name`, or `None` if the file does not have it.
+    /// Returns the bucket `name`, or `None` if the file does not have it.
     ///
     /// # Errors
-    /// If a page on the path is damaged. Also if the bucket does not exist and the root bucket contains a plain value:
-    /// then the root page belongs to another bucket, as in a copy made while a server was writing, and the real buckets
-    /// are unknown.
+    /// If a page on the path is damaged. Also if the bucket does not exist and the root bucket
+    /// contains a plain value: then the root page belongs to another bucket, as in a copy made
+    /// while a server was writing, and the real buckets are unknown.
     pub fn bucket(&self, name: &str) -> Result<Option<Bucket<'a>>, bolt::Error> {
         let root = self.db.root();
         let found = root.bucket(name.as_bytes())?;
@@ -123,7 +124,7 @@ impl<'a> Store<'a> {
         Ok(found)
     }
 
-    /// The value of `key` in bucket `name`.
+    /// Returns the value of `key` in the bucket `name`.
     ///
     /// # Errors
     /// If a page on the path is damaged.
@@ -131,19 +132,20 @@ impl<'a> Store<'a> {
         self.bucket(name)?.map_or(Ok(None), |bucket| bucket.get(key.as_bytes()))
     }
 
-    /// The page that contains `place`; for a record or a revision, its leaf page. Returns `None` for the whole file or
-    /// a whole bucket, for a place that does not exist, and if a page on the path is damaged.
+    /// Returns the page that contains `place`, which is a leaf for a record or a revision. Returns
+    /// `None` for the whole file or a whole bucket, for a place that does not exist, and if a page
+    /// on the path is damaged.
     pub fn page_of(&self, place: &Place) -> Option<PageId> {
-        let record = |name: &str, key: &[u8]| {
+        let leaf_of = |name: &str, key: &[u8]| {
             let bucket = self.bucket(name).ok().flatten()?;
             Some(bucket.item(key).ok().flatten()?.page)
         };
         match place {
-            Place::Record { bucket, key } if !key.is_empty() => record(bucket, key),
+            Place::Record { bucket, key } if !key.is_empty() => leaf_of(bucket, key),
             Place::Revision { main, sub } => {
                 let revision = Revision { main: *main, sub: *sub };
                 [false, true].into_iter().find_map(|tombstone| {
-                    record(bucket::KEY, &RecordKey { revision, tombstone }.encode())
+                    leaf_of(bucket::KEY, &RecordKey { revision, tombstone }.encode())
                 })
             }
             other => other.page(self.db.page_size()).map(PageId),

@@ -11,22 +11,25 @@ use crate::{
 };
 
 /// Maximum number of top-level buckets to examine. etcd has ten.
-const BUCKETS: usize = 4096;
+const MAX_BUCKETS: usize = 4096;
 /// Maximum number of elements to examine in a bucket.
-const ELEMENTS: usize = 64;
+const MAX_ELEMENTS: usize = 64;
 /// This many buckets with etcd's names are not a coincidence, even if they are empty or unreadable.
-const ENOUGH: usize = 3;
-/// How many bucket names to keep for messages, and the maximum length of each in bytes.
-const SHOWN: (usize, usize) = (4, 64);
+const CONCLUSIVE_BUCKETS: usize = 3;
+/// Maximum number of bucket names to keep for messages.
+const MAX_SHOWN_NAMES: usize = 4;
+/// Maximum length of such a name in bytes.
+const MAX_NAME_BYTES: usize = 64;
 
 /// The program that a bbolt file belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// etcd, even if the file is damaged.
+    /// The file is etcd's, although it may be damaged.
     Etcd,
-    /// Unknown, because there are no buckets. A server leaves such a file if it is killed before its first commit.
+    /// The program is unknown, because there are no buckets. A server leaves such a file if it is
+    /// killed before its first commit.
     Unknown,
-    /// Another program.
+    /// The file belongs to another program.
     Other(NotEtcd),
 }
 
@@ -69,23 +72,25 @@ enum Content {
 
 /// Determines which program `db` belongs to, from the content of its buckets.
 ///
-/// No other code makes this decision. A damaged file counts as etcd's unless all of its top-level buckets are readable
-/// and belong to another program.
+/// No other code makes this decision. A damaged file counts as etcd's unless all of its top-level
+/// buckets are readable and belong to another program.
 pub fn program(db: &Db<'_>) -> Program {
-    let (mut unreadable, mut foreign, mut damaged, mut has_pair) = (0, Vec::new(), false, false);
-    for item in db.root().items().take(BUCKETS) {
+    let (mut unreadable, mut foreign, mut damaged, mut has_plain_value) =
+        (0, Vec::new(), false, false);
+    for item in db.root().items().take(MAX_BUCKETS) {
         let Ok(item) = item else {
             damaged = true;
             break;
         };
         let name = bucket::ALL.into_iter().find(|name| name.as_bytes() == item.key);
         let content = match name {
-            // bbolt does not allow plain values among the top-level buckets, so this page belongs to another bucket.
+            // bbolt does not allow plain values among the top-level buckets, so this page belongs
+            // to another bucket.
             _ if !item.is_bucket() => {
-                has_pair = true;
+                has_plain_value = true;
                 continue;
             }
-            Some(name) => content(db, name, &item),
+            Some(name) => classify_bucket(db, name, &item),
             None => Content::Foreign,
         };
         match content {
@@ -94,26 +99,31 @@ pub fn program(db: &Db<'_>) -> Program {
             Content::Foreign => foreign.push(item.key),
         }
     }
-    if damaged || unreadable >= ENOUGH || (unreadable > 0 || has_pair) && foreign.is_empty() {
+
+    if damaged
+        || unreadable >= CONCLUSIVE_BUCKETS
+        || (unreadable > 0 || has_plain_value) && foreign.is_empty()
+    {
         return Program::Etcd;
     }
     if foreign.is_empty() {
         return Program::Unknown;
     }
-    let (most, len) = SHOWN;
-    let cut = |name: &&[u8]| name.get(..len).unwrap_or(name).to_vec();
-    let buckets = foreign.iter().take(most).map(cut).collect();
-    Program::Other(NotEtcd { buckets, more: foreign.len() > most })
+
+    let truncate = |name: &&[u8]| name.get(..MAX_NAME_BYTES).unwrap_or(name).to_vec();
+    let buckets = foreign.iter().take(MAX_SHOWN_NAMES).map(truncate).collect();
+    Program::Other(NotEtcd { buckets, more: foreign.len() > MAX_SHOWN_NAMES })
 }
 
-/// Examines the content of a bucket. etcd's bucket names are common words that other programs use too.
-fn content(db: &Db<'_>, name: &str, item: &Item<'_>) -> Content {
+/// Classifies a bucket by its first elements. Its name proves little, because etcd's bucket names
+/// are common words that other programs use too.
+fn classify_bucket(db: &Db<'_>, name: &str, item: &Item<'_>) -> Content {
     let Ok(found) = Bucket::from_item(*db, item) else { return Content::Unreadable };
-    let mut elements = found.items().take(ELEMENTS).peekable();
+    let mut elements = found.items().take(MAX_ELEMENTS).peekable();
     if !matches!(elements.peek(), Some(Ok(_))) {
         return Content::Unreadable;
     }
-    if elements.flatten().any(|element| !element.is_bucket() && is_own(name, &element)) {
+    if elements.flatten().any(|element| !element.is_bucket() && is_etcd_record(name, &element)) {
         Content::Etcd
     } else {
         Content::Foreign
@@ -121,7 +131,7 @@ fn content(db: &Db<'_>, name: &str, item: &Item<'_>) -> Content {
 }
 
 /// Whether `element` is a record that only etcd writes into this bucket.
-fn is_own(name: &str, element: &Item<'_>) -> bool {
+fn is_etcd_record(name: &str, element: &Item<'_>) -> bool {
     let Item { key, value, .. } = element;
     match name {
         bucket::KEY => RecordKey::parse(key).is_ok(),

@@ -1,4 +1,4 @@
-//! The mark of a redacted copy. `docs/marks.md` describes it.
+//! Recognises a redacted copy by its mark, which `docs/marks.md` describes.
 
 use super::Store;
 use crate::{
@@ -7,8 +7,8 @@ use crate::{
     formats::bolt::Db,
 };
 
-/// The sequence number of the root bucket. It is part of the meta pages, etcd does not use it, and
-/// `save`, `convert`, `compact` and `restore` keep it.
+/// The sequence number of the root bucket in a redacted copy. It is part of the meta pages, etcd
+/// does not use it, and `save`, `convert`, `compact` and `restore` keep it.
 pub(crate) const MARK: u64 = u64::from_le_bytes(*b"REDACTED");
 
 /// Whether the file that begins with `head` has the mark.
@@ -21,7 +21,7 @@ pub(crate) fn is_redacted(store: &Store<'_>) -> bool {
     store.db().meta().sequence == MARK
 }
 
-/// Says that the data is redacted. `subject` names it.
+/// Returns a finding that says that the data is redacted. `subject` names the data in the message.
 pub(crate) fn finding(severity: Severity, subject: &str) -> Finding {
     let message = format!("{subject} is a redacted copy without the real values, not a backup");
     Finding::new(severity, Code::Redacted, Place::File, message)

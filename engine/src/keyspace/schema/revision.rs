@@ -1,16 +1,17 @@
-//! Revisions and their encoding as keys of the `key` bucket.
+//! Encodes and decodes revisions, which are the keys of the bucket `key`.
 
 use std::fmt;
 
 use crate::base::raw::Raw;
 
-/// Length of an encoded revision in bytes: main u64 BE, `_`, sub u64 BE.
+/// The length of an encoded revision in bytes. It consists of the main revision, `_` and the sub
+/// revision, and both numbers are big-endian.
 pub const REVISION_LEN: usize = 17;
 /// The byte after the revision in the key of a deletion.
 pub const TOMBSTONE: u8 = b't';
 const SEPARATOR: u8 = b'_';
-const SEPARATOR_AT: usize = 8;
-const SUB_AT: usize = 9;
+const SEPARATOR_OFFSET: usize = 8;
+const SUB_OFFSET: usize = 9;
 
 /// A revision: `main` counts write transactions, `sub` counts the changes within a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,7 +59,7 @@ impl Revision {
     /// Encodes this revision as 17 bytes.
     pub fn encode(self) -> [u8; REVISION_LEN] {
         let mut bytes = [0; REVISION_LEN];
-        let (main, rest) = bytes.split_at_mut(SEPARATOR_AT);
+        let (main, rest) = bytes.split_at_mut(SEPARATOR_OFFSET);
         main.copy_from_slice(&self.main.to_be_bytes());
         if let Some((separator, sub)) = rest.split_first_mut() {
             *separator = SEPARATOR;
@@ -74,7 +75,7 @@ impl RecordKey {
         self.with_bytes(<[u8]>::to_vec)
     }
 
-    /// Lends the same bytes without allocating them.
+    /// Passes the encoded key to `read`, without allocating.
     pub(crate) fn with_bytes<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
         let mut bytes = [TOMBSTONE; REVISION_LEN + 1];
         bytes[..REVISION_LEN].copy_from_slice(&self.revision.encode());
@@ -93,11 +94,13 @@ impl RecordKey {
             Some([mark]) => return Err(KeyError::Mark(*mark)),
             _ => return Err(KeyError::Length(key.len())),
         };
+
         let raw = Raw::new(key);
         let field =
             |offset| raw.u64_be(offset).map(u64::cast_signed).ok_or(KeyError::Length(key.len()));
-        let revision = Revision { main: field(0)?, sub: field(SUB_AT)? };
-        match key.get(SEPARATOR_AT) {
+        let revision = Revision { main: field(0)?, sub: field(SUB_OFFSET)? };
+
+        match key.get(SEPARATOR_OFFSET) {
             Some(&SEPARATOR) => {}
             other => return Err(KeyError::Separator(other.copied().unwrap_or_default())),
         }

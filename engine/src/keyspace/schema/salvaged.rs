@@ -1,4 +1,5 @@
-//! The record that says what salvaged data lacks. `docs/marks.md` describes its format.
+//! Reads and writes the record that says what salvaged data lacks. `docs/marks.md` describes its
+//! format.
 
 use std::ops::RangeInclusive;
 
@@ -17,10 +18,13 @@ use crate::{
 /// The key of the record in the bucket `meta`.
 pub(crate) const KEY: &str = "etcdsnapSalvage";
 
-/// Further ranges are merged with their neighbours, so that the record stays small.
+/// The maximum number of ranges in a list. Beyond that, neighbours are merged, so that the record
+/// stays small.
 const MAX_RANGES: usize = 1024;
+/// The maximum number of ranges that a message names.
 const MAX_LISTED_RANGES: usize = 5;
-/// How many restores in a row may have bumped the revision.
+/// How many of the last records are searched for a write. Each restore may have appended the empty
+/// record of a revision bump.
 const MAX_BUMPS: usize = 8;
 
 /// Ranges of main revisions, each with its first and its last one.
@@ -28,7 +32,8 @@ const MAX_BUMPS: usize = 8;
 pub(crate) struct RevisionRanges(Vec<(i64, i64)>);
 
 impl RevisionRanges {
-    /// Adds `ranges`, and keeps the list sorted and without overlaps.
+    /// Adds `ranges`, and keeps the list sorted and without overlaps. If there are more than
+    /// [`MAX_RANGES`], it merges ever more distant neighbours, and so covers additional revisions.
     pub fn add(&mut self, ranges: impl IntoIterator<Item = RangeInclusive<i64>>) {
         let added = ranges.into_iter().map(RangeInclusive::into_inner);
         self.0.extend(added.filter(|(first, last)| first <= last));
@@ -94,7 +99,8 @@ impl SalvageRecord {
     pub fn read(store: &Store<'_>) -> Option<Self> {
         let mut record: Self =
             serde_json::from_slice(store.value(bucket::META, KEY).ok()??).ok()?;
-        // The file may have been edited.
+
+        // The file may have been edited, so sort and merge the ranges.
         record.missing.add([]);
         record.unverified.add([]);
 
@@ -108,6 +114,7 @@ impl SalvageRecord {
             .is_ok_and(|(meta, _)| meta.consistent_index != self.consistent_index)
     }
 
+    /// Whether a client has written to `store` since the salvage. A revision bump does not count.
     fn has_later_write(&self, store: &Store<'_>) -> Result<bool, bolt::Error> {
         let Some(keys) = store.bucket(bucket::KEY)? else { return Ok(false) };
         let is_later_write = |item: &Item<'_>| {
@@ -140,7 +147,8 @@ impl SalvageRecord {
         self.incomplete_buckets.dedup();
     }
 
-    /// The pages that store this record in `db`, whose latest revision is `revision`.
+    /// Returns the patch that stores this record in `db`, whose latest revision is `revision`. It
+    /// first fills in the fields that describe the state of `db`.
     pub fn store_in(mut self, db: &Db<'_>, revision: i64) -> Result<Patched, PatchError> {
         let store = Store::new(*db);
         let (meta, _) = MetaRecords::read(&store)?;
@@ -166,7 +174,7 @@ impl SalvageRecord {
         patch.finish()
     }
 
-    /// Says what the data lacks. `subject` names it.
+    /// Returns a finding that says what the data lacks. `subject` names the data in the message.
     pub fn finding(&self, severity: Severity, subject: &str) -> Finding {
         let mut gaps = Vec::new();
         if !self.missing.is_empty() {
@@ -186,6 +194,7 @@ impl SalvageRecord {
         Finding::new(severity, Code::PartialSalvage, Place::File, message)
     }
 
+    /// Lists `ranges` for a message. A range that ends after the latest revision has an open end.
     fn describe(&self, ranges: &RevisionRanges) -> String {
         let texts = ranges.0.iter().map(|&(first, last)| {
             if last > self.revision {
@@ -202,7 +211,8 @@ impl SalvageRecord {
     }
 }
 
-/// Every restore writes members without client URLs, and etcd publishes its own before it serves.
+/// Whether no etcd has served from this restored db yet. Every restore writes members without
+/// client URLs, and etcd publishes its own before it serves.
 fn is_restored_but_not_started(store: &Store<'_>) -> bool {
     members::members(store)
         .is_ok_and(|listed| listed.records.iter().all(|member| member.client_urls.is_empty()))

@@ -1,7 +1,8 @@
-//! Which etcd releases start on which data, as tested with real servers.
+//! Says which etcd releases start on which data, as tested with real servers.
 //!
-//! Each release line is represented by the patch release that was tested. The conformance tests verify this table
-//! against these servers, with data written by each of them, both restored and unchanged.
+//! Each release line is represented by the patch release that was tested. The conformance tests
+//! verify this table against these servers, with data written by each of them, both restored and
+//! unchanged.
 
 use std::fmt;
 
@@ -27,7 +28,7 @@ impl Server {
     /// All tested releases, the oldest first.
     pub const ALL: [Server; 4] = [Server::V3_4, Server::V3_5, Server::V3_6, Server::V3_7];
 
-    /// The version number.
+    /// Returns the version number, such as `3.5.35`.
     pub fn version(self) -> &'static str {
         match self {
             Server::V3_4 => "3.4.23",
@@ -37,14 +38,15 @@ impl Server {
         }
     }
 
-    /// The tested release of the same line as `version`, such as `3.5`, `v3.5.21` or `3.5.21-0`.
+    /// Returns the tested release of the same line as `version`, such as `3.5`, `v3.5.21` or
+    /// `3.5.21-0`.
     pub fn of_version(version: &str) -> Option<Server> {
         let mut numbers = version.strip_prefix('v').unwrap_or(version).split(['.', '-']);
         let line = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
         Self::ALL.into_iter().find(|server| server.line() == line)
     }
 
-    /// Major and minor version.
+    /// Returns the major and the minor version.
     pub(crate) fn line(self) -> (u64, u64) {
         match self {
             Server::V3_4 => (3, 4),
@@ -54,8 +56,8 @@ impl Server {
         }
     }
 
-    /// Whether this release starts on a data dir that was restored from a db with these settings. A restore writes a
-    /// new log, and for releases up to 3.5 no cluster version.
+    /// Checks that this release starts on a data dir that was restored from a db with these
+    /// settings. A restore writes a new log, and for releases up to 3.5 no cluster version.
     ///
     /// # Errors
     /// The reason why it does not start.
@@ -67,20 +69,21 @@ impl Server {
         }
     }
 
-    /// Says why it is an unsupported downgrade to run this release on a db with these settings, even if it starts. Only a
-    /// downgrade that the cluster has begun is supported.
+    /// Says why it is an unsupported downgrade to run this release on a db with these settings,
+    /// even if it starts. Only a downgrade that the cluster has begun is supported.
     pub(crate) fn unsupported_downgrade(self, meta: &MetaRecords) -> Option<String> {
         let target = meta.downgrade.as_ref().and_then(Downgrade::target);
         let versions = [target, meta.cluster_version.as_deref(), meta.storage_version.as_deref()];
         // The first cluster version is 3.0, until the leader has asked all members.
-        let data =
+        let from =
             versions.into_iter().flatten().filter_map(Version::parse).find(|it| it.minor > 0)?;
-        let is_older = self.line() < (data.major, data.minor);
-        is_older.then(|| format!("a downgrade from {}.{} is not supported", data.major, data.minor))
+
+        let is_older = self.line() < (from.major, from.minor);
+        is_older.then(|| format!("a downgrade from {}.{} is not supported", from.major, from.minor))
     }
 
-    /// Whether this release, which must be 3.6 or later, starts on a db with these settings. Source: etcd
-    /// `server/storage/schema/schema.go`, `server/etcdserver/version/downgrade.go`.
+    /// Checks that this release, which must be 3.6 or later, starts on a db with these settings.
+    /// Source: etcd `server/storage/schema/schema.go`, `server/etcdserver/version/downgrade.go`.
     ///
     /// # Errors
     /// The reason why it does not start.
@@ -94,13 +97,12 @@ impl Server {
         self.accepts(meta.cluster_version.as_deref(), None)
     }
 
-    /// Whether this release can join a cluster of version `cluster`. `downgrade` is the downgrade that it knows of. Up
-    /// to 3.5, a downgrade in progress decides alone; later releases ignore it here. Source: etcd
-    /// `membership/downgrade.go` of 3.5.
+    /// Checks that this release can join a cluster of version `cluster`. `downgrade` is the
+    /// downgrade that it knows of. Up to 3.5, a downgrade in progress decides alone; later releases
+    /// ignore it here. Source: etcd `membership/downgrade.go` of 3.5.
     ///
     /// # Errors
     /// The reason why it cannot join.
-    /// What keeps it from taking part.
     pub fn accepts(
         self,
         cluster: Option<&str>,
@@ -108,13 +110,14 @@ impl Server {
     ) -> Result<(), Obstacle> {
         let target = downgrade.and_then(Downgrade::target);
         if let (Server::V3_5, Some(target)) = (self, target) {
-            let own = Version { major: 3, minor: 5, patch: 0 };
-            return if Version::parse(target) == Some(own) {
+            let own_version = Version { major: 3, minor: 5, patch: 0 };
+            return if Version::parse(target) == Some(own_version) {
                 Ok(())
             } else {
                 Err(Obstacle::Downgrade(target.to_owned()))
             };
         }
+
         match cluster.and_then(Version::parse) {
             Some(version) if (version.major, version.minor) > self.line() => {
                 Err(Obstacle::ClusterVersion(cluster.unwrap_or_default().to_owned()))
@@ -168,7 +171,8 @@ pub enum Obstacle {
     NoSegment(u64),
 }
 
-/// The release that wrote a db with these settings, such as `3.8`, if that is newer than all tested ones.
+/// Returns the release that wrote a db with these settings, such as `3.8`, if that is newer than
+/// all tested ones.
 pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
     let versions = [meta.storage_version.as_deref(), meta.cluster_version.as_deref()];
     let lines =
@@ -180,7 +184,8 @@ pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
         .then(|| format!("{major}.{minor}"))
 }
 
-/// Lists the releases that do not start: `3.5.35 (reason)`, separated by commas. `None` if all of them start.
+/// Lists the releases that do not start, as `3.5.35 (reason)` and separated by commas. Returns
+/// `None` if all of them start.
 pub fn refusing(
     starts: impl IntoIterator<Item = (Server, Result<(), Obstacle>)>,
 ) -> Option<String> {

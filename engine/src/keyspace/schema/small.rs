@@ -1,4 +1,4 @@
-//! Buckets `lease` and `alarm`.
+//! Reads the buckets `lease` and `alarm`.
 
 use super::{Listed, RecordError, Store, bucket};
 use crate::{
@@ -7,6 +7,7 @@ use crate::{
     formats::pb::{etcdserverpb::AlarmMember, leasepb::Lease},
 };
 
+/// Decodes a protobuf `value`. `message` is the name of its type, for the error.
 pub(super) fn decode<M: prost::Message + Default>(
     message: &'static str,
     value: &[u8],
@@ -14,17 +15,18 @@ pub(super) fn decode<M: prost::Message + Default>(
     M::decode(value).map_err(|error| RecordError::Message { message, reason: error.to_string() })
 }
 
-/// All leases, sorted by id.
+/// Returns all leases, sorted by id.
 ///
 /// # Errors
 /// If a page is damaged.
 pub fn leases(store: &Store<'_>) -> Result<Listed<Lease>, bolt::Error> {
     store.list(bucket::LEASE, |item| {
-        let wrong = RecordError::Length { len: item.key.len(), expected: 8 };
+        let wrong_length = RecordError::Length { len: item.key.len(), expected: 8 };
         if item.key.len() != 8 {
-            return Err(wrong);
+            return Err(wrong_length);
         }
-        let id = Raw::new(item.key).u64_be(0).ok_or(wrong)?.cast_signed();
+
+        let id = Raw::new(item.key).u64_be(0).ok_or(wrong_length)?.cast_signed();
         let lease: Lease = decode("leasepb.Lease", item.value)?;
         if lease.id != id {
             return Err(RecordError::KeyDiffers {
@@ -36,7 +38,7 @@ pub fn leases(store: &Store<'_>) -> Result<Listed<Lease>, bolt::Error> {
     })
 }
 
-/// All active alarms.
+/// Returns all active alarms.
 ///
 /// # Errors
 /// If a page is damaged.
