@@ -1,10 +1,10 @@
-//! Verifies a new database while it is being written. Reads page by page in the order of the file, and at the end knows
-//! whether the database is sound and what it contains.
+//! Verifies a new database while it is being written. A [`Follower`] reads the pages in the order
+//! of the file, and at the end knows whether the database is sound and what it contains.
 //!
-//! [`bolt::write`](crate::bolt::write) writes children before their parents, one tree after the other, and the root
-//! bucket last. So each page can be verified when it arrives: the children of a branch must be the oldest pages of a
-//! level that have no parent yet. At the end, only the root page remains. Only pages without a parent are kept in
-//! memory.
+//! [`bolt::write`](crate::bolt::write) writes children before their parents, one tree after the
+//! other, and the root bucket last. So each page can be verified when it arrives: the children of a
+//! branch must be the oldest pages of a level that have no parent yet. At the end, only the root
+//! page remains. Only pages without a parent are kept in memory.
 
 use crate::{
     base::{
@@ -68,23 +68,26 @@ pub enum FollowError {
 /// A tree that has no parent yet.
 struct Tree {
     page: PageId,
+    /// Its lowest key.
     first: Vec<u8>,
+    /// Its highest key.
     last: Vec<u8>,
     /// Its contribution to the status hash if it is part of a normal bucket.
-    inside: Sum,
-    /// Its contribution if it is part of the root bucket: the names and the contents of its buckets.
-    top: Sum,
+    content_sum: Sum,
+    /// Its contribution if it is part of the root bucket: the names and the contents of its
+    /// buckets.
+    root_sum: Sum,
 }
 
 /// Verifies a database while it is being written; see the [module](self).
 pub(super) struct Follower {
     page_size: u64,
-    /// The next page.
+    /// The id of the next page.
     next: u64,
     /// The offset of the next byte.
     offset: u64,
     /// The beginning of an incomplete page.
-    begun: Vec<u8>,
+    partial_page: Vec<u8>,
     /// The trees without a parent, by height and then in page order.
     levels: Vec<Vec<Tree>>,
     metas: Vec<u8>,
@@ -96,19 +99,21 @@ impl Follower {
     /// Creates a verifier for a file with pages of `page_size` bytes.
     pub(super) fn new(page_size: u32) -> Self {
         let page_size = u64::from(page_size);
+        // The two meta pages are passed separately.
         let (next, offset) = (2, 2 * page_size);
         Self {
             page_size,
             next,
             offset,
-            begun: Vec::new(),
+            partial_page: Vec::new(),
             levels: Vec::new(),
             metas: Vec::new(),
             freelist: None,
         }
     }
 
-    /// Accepts the bytes at `offset`. They must continue the previous ones, or be the metas at offset 0.
+    /// Accepts the bytes at `offset`. They must continue the previous ones, or be the metas at
+    /// offset 0.
     pub(super) fn feed(&mut self, offset: u64, mut bytes: &[u8]) -> Result<(), FollowError> {
         if offset == 0 {
             self.metas = bytes.to_vec();
@@ -118,37 +123,43 @@ impl Follower {
             return Err(FollowError::Offset { expected: self.offset, found: offset });
         }
         self.offset += bytes.len() as u64;
+
         while !bytes.is_empty() {
-            if self.begun.is_empty()
-                && let Some(len) = self.len_of(bytes)
+            if self.partial_page.is_empty()
+                && let Some(len) = self.page_len(bytes)
                 && let Some((page, rest)) = bytes.split_at_checked(len)
             {
-                self.page(page)?;
+                self.check_page(page)?;
                 bytes = rest;
                 continue;
             }
+
             // Complete the header first, because it contains the length of the page.
-            let wanted =
-                self.len_of(&self.begun).unwrap_or(layout::PAGE_HEADER).max(self.begun.len() + 1);
-            let (more, rest) = bytes.split_at(bytes.len().min(wanted - self.begun.len()));
-            self.begun.extend_from_slice(more);
+            let wanted_len = self
+                .page_len(&self.partial_page)
+                .unwrap_or(layout::PAGE_HEADER)
+                .max(self.partial_page.len() + 1);
+            let (more, rest) =
+                bytes.split_at(bytes.len().min(wanted_len - self.partial_page.len()));
+            self.partial_page.extend_from_slice(more);
             bytes = rest;
-            if self.len_of(&self.begun).is_some_and(|len| len == self.begun.len()) {
-                let page = std::mem::take(&mut self.begun);
-                self.page(&page)?;
+            if self.page_len(&self.partial_page).is_some_and(|len| len == self.partial_page.len()) {
+                let page = std::mem::take(&mut self.partial_page);
+                self.check_page(&page)?;
             }
         }
         Ok(())
     }
 
     /// The length of the page whose header is at the start of `bytes`.
-    fn len_of(&self, bytes: &[u8]) -> Option<usize> {
+    fn page_len(&self, bytes: &[u8]) -> Option<usize> {
         let header = PageHeader::parse(Raw::new(bytes))?;
         let pages = 1 + u64::from(header.overflow);
         usize::try_from(pages.checked_mul(self.page_size)?).ok()
     }
 
-    fn page(&mut self, bytes: &[u8]) -> Result<(), FollowError> {
+    /// Checks the next page of the file. `bytes` includes its overflow pages.
+    fn check_page(&mut self, bytes: &[u8]) -> Result<(), FollowError> {
         let id = PageId(self.next);
         let page = Page::alone(id, bytes)?;
         self.next += page.physical();
@@ -158,45 +169,52 @@ impl Follower {
             self.freelist = Some(id);
             return Ok(());
         }
+
         match page.node()? {
-            Node::Leaf(leaf) => self.leaf(id, &leaf),
-            Node::Branch(branch) => self.branch(id, &branch),
+            Node::Leaf(leaf) => self.check_leaf(id, &leaf),
+            Node::Branch(branch) => self.check_branch(id, &branch),
         }
     }
 
-    fn leaf(&mut self, id: PageId, leaf: &Leaf<'_>) -> Result<(), FollowError> {
-        let disorder = FollowError::Elements { page: id };
+    /// Checks the layout and the key order of a leaf, and adds it as a tree of height 0. The trees
+    /// of the buckets that it refers to are consumed.
+    fn check_leaf(&mut self, id: PageId, leaf: &Leaf<'_>) -> Result<(), FollowError> {
+        let invalid_elements = FollowError::Elements { page: id };
         if leaf.unpacked().is_some() {
-            return Err(disorder);
+            return Err(invalid_elements);
         }
-        let (mut inside, mut top) = (Sum::default(), Sum::default());
-        inside.add_leaf(leaf)?;
+
+        let (mut content_sum, mut root_sum) = (Sum::default(), Sum::default());
+        content_sum.add_leaf(leaf)?;
         let (mut first, mut last): (Option<&[u8]>, &[u8]) = (None, &[]);
         for item in leaf.items() {
             let item = item?;
             // This also refuses empty keys, because an empty key is never greater than another one.
             if !is_less(last, item.key) || item.flags & !layout::LEAF_FLAG_BUCKET != 0 {
-                return Err(disorder);
+                return Err(invalid_elements);
             }
             first = first.or(Some(item.key));
             last = item.key;
             if item.is_bucket() {
-                top.crc.update(item.key);
-                top.join(&self.bucket(id, root_of(&item)?.0)?);
+                root_sum.crc.update(item.key);
+                root_sum.join(&self.take_bucket(id, root_of(&item)?.0)?);
             }
         }
+
         let first = first.unwrap_or_default().to_vec();
-        self.push(0, Tree { page: id, first, last: last.to_vec(), inside, top });
+        self.push(0, Tree { page: id, first, last: last.to_vec(), content_sum, root_sum });
         Ok(())
     }
 
-    /// The content of a nested bucket that page `id` refers to.
-    fn bucket(&mut self, id: PageId, root: Root<'_>) -> Result<Sum, FollowError> {
+    /// Returns the hash of a bucket that page `id` refers to. Its tree then has a parent, and is
+    /// removed. An inline bucket has no tree, so it is checked here.
+    fn take_bucket(&mut self, id: PageId, root: Root<'_>) -> Result<Sum, FollowError> {
         match root {
             Root::Page(child) => {
-                let (level, at) = self.find(child).ok_or(FollowError::Child { page: id, child })?;
-                let tree = self.levels.get_mut(level).map(|trees| trees.remove(at));
-                tree.map(|tree| tree.inside).ok_or(FollowError::Child { page: id, child })
+                let (level, index) =
+                    self.find(child).ok_or(FollowError::Child { page: id, child })?;
+                let tree = self.levels.get_mut(level).map(|trees| trees.remove(index));
+                tree.map(|tree| tree.content_sum).ok_or(FollowError::Child { page: id, child })
             }
             Root::Inline(leaf) => {
                 let mut sum = Sum::default();
@@ -217,20 +235,25 @@ impl Follower {
         }
     }
 
-    fn branch(&mut self, id: PageId, branch: &Branch<'_>) -> Result<(), FollowError> {
+    /// Checks that the children of a branch are consecutive trees of one level, with ascending
+    /// keys. Replaces them with one tree on the next level.
+    fn check_branch(&mut self, id: PageId, branch: &Branch<'_>) -> Result<(), FollowError> {
         if branch.unpacked().is_some() {
             return Err(FollowError::Elements { page: id });
         }
+
         let first = branch.child_page(0)?;
-        let (level, at) = self.find(first).ok_or(FollowError::Child { page: id, child: first })?;
+        let (level, index) =
+            self.find(first).ok_or(FollowError::Child { page: id, child: first })?;
         let trees = self.levels.get_mut(level).map(std::mem::take).unwrap_or_default();
         let mut trees = trees.into_iter();
-        let mut left: Vec<Tree> = trees.by_ref().take(at).collect();
+        let mut unclaimed: Vec<Tree> = trees.by_ref().take(index).collect();
+
         let mut joined: Option<Tree> = None;
         for child in branch.children() {
             let child = child?;
-            let wrong = FollowError::Child { page: id, child: child.page };
-            let tree = trees.next().filter(|tree| tree.page == child.page).ok_or(wrong)?;
+            let wrong_child = FollowError::Child { page: id, child: child.page };
+            let tree = trees.next().filter(|tree| tree.page == child.page).ok_or(wrong_child)?;
             if tree.first != child.key {
                 return Err(FollowError::Elements { page: id });
             }
@@ -241,14 +264,15 @@ impl Follower {
                         return Err(FollowError::Elements { page: id });
                     }
                     joined.last = tree.last;
-                    joined.inside.join(&tree.inside);
-                    joined.top.join(&tree.top);
+                    joined.content_sum.join(&tree.content_sum);
+                    joined.root_sum.join(&tree.root_sum);
                 }
             }
         }
-        left.extend(trees);
-        if let Some(place) = self.levels.get_mut(level) {
-            *place = left;
+
+        unclaimed.extend(trees);
+        if let Some(level_trees) = self.levels.get_mut(level) {
+            *level_trees = unclaimed;
         }
         if let Some(tree) = joined {
             self.push(level + 1, tree);
@@ -266,14 +290,15 @@ impl Follower {
         }
     }
 
-    /// The position of the tree with root `page` in `levels`.
+    /// Returns the level and the index of the tree whose root is `page`.
     fn find(&self, page: PageId) -> Option<(usize, usize)> {
         self.levels.iter().enumerate().find_map(|(level, trees)| {
-            trees.binary_search_by_key(&page, |tree| tree.page).ok().map(|at| (level, at))
+            trees.binary_search_by_key(&page, |tree| tree.page).ok().map(|index| (level, index))
         })
     }
 
-    /// The content of the whole database. Call this after all data has arrived.
+    /// Returns the status hash of the whole database, after checking that the meta pages describe
+    /// the one remaining tree. Call this after all data has arrived.
     pub(super) fn finish(&self) -> Result<Sum, FollowError> {
         let metas = Db::from_bytes(&self.metas, Limits::default())?;
         let meta = metas.meta();
@@ -281,10 +306,10 @@ impl Follower {
         let root = trees.next().filter(|tree| tree.page == meta.root);
         match (root, trees.next()) {
             (Some(root), None)
-                if self.begun.is_empty()
+                if self.partial_page.is_empty()
                     && (meta.high_water_mark.0, meta.freelist) == (self.next, self.freelist) =>
             {
-                Ok(root.top)
+                Ok(root.root_sum)
             }
             _ => Err(FollowError::Metas {
                 root: meta.root,

@@ -1,9 +1,10 @@
-//! Rewrites a database: only live pages, filled completely, and only the wanted records.
+//! Rewrites a database so that it has no free pages, its pages are full, and it has only the wanted
+//! records.
 //!
-//! Everything that is not removed or replaced is copied, including buckets that etcd does not know. The new file is
-//! verified while it is being written: its page tree is checked and its content compared with the source. On request it
-//! is read back from disk for this. To change only a few records, use [`Patch`](crate::bolt::patch::Patch), which
-//! copies the existing pages.
+//! Everything that is not removed or replaced is copied, including buckets that etcd does not know.
+//! The new file is verified while it is being written: its page tree is checked and its content
+//! compared with the source. On request it is read back from disk for this. To change only a few
+//! records, use [`Patch`](crate::bolt::patch::Patch), which copies the existing pages.
 
 mod filling;
 mod follow;
@@ -22,7 +23,7 @@ pub(crate) use self::{
     filling::LeafPageFiller,
     layout::{Complete, Layout},
 };
-use self::{follow::Follower, layout::Placing};
+use self::{follow::Follower, layout::Placer};
 use crate::{
     base::collections::CollectTree,
     base::large_file::{Bulk, ReadBack, Route},
@@ -40,10 +41,10 @@ use crate::{
     keyspace::status_hash::{LeafSelection, Sum},
 };
 
-/// Receives the bytes of a file.
+/// A callback that receives the bytes of the new file in order.
 pub type Seen = Box<dyn FnMut(&[u8]) + Send>;
 
-/// All records of a bucket.
+/// All keys and values of a bucket.
 pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Why a database could not be rewritten.
@@ -94,7 +95,7 @@ pub enum Error {
 bolt::from_read_error!(Error);
 
 impl Error {
-    /// Whether the input is damaged.
+    /// Returns whether the input is damaged.
     pub fn is_damage(&self) -> bool {
         match self {
             Error::Bolt(error) => error.is_damage(),
@@ -130,14 +131,16 @@ pub struct Rewritten {
 pub struct Rewrite<'a> {
     db: Db<'a>,
     cut: Option<Cut<'a>>,
+    /// The new content of the replaced buckets, by their names.
     replaced: BTreeMap<Vec<u8>, Records>,
+    /// The records to add at the end of the bucket `key`.
     appended: Records,
     /// Whether a server opens the new file next.
     is_for_server: bool,
 }
 
 impl<'a> Rewrite<'a> {
-    /// Keeps everything in `db`.
+    /// Creates a plan that keeps everything in `db`.
     pub fn new(db: Db<'a>) -> Self {
         Self {
             db,
@@ -148,18 +151,20 @@ impl<'a> Rewrite<'a> {
         }
     }
 
-    /// Shortens the start of a server: the new file stores a freelist, and stays in the page cache if it fits. The
-    /// records of a cut are packed tightly, because the server waits for the disk.
+    /// Shortens the start of a server: the new file stores a freelist, and stays in the page cache
+    /// if it fits. The records of a cut are packed tightly, because the server waits for the disk.
     pub(crate) fn optimized_for_etcd_startup(self) -> Self {
         Self { is_for_server: true, ..self }
     }
 
-    /// Whether the source is abridged. Only [`Rewrite::write_all_but_key_leaves`] can then write the new file.
+    /// Whether the source is [abridged](mvcc::abridged). Only [`Rewrite::write_all_but_key_leaves`]
+    /// can then write the new file.
     pub(crate) fn has_compressed_values(&self) -> bool {
         self.db.has_compressed_values()
     }
 
-    /// Keeps what `cut` selects from `db`, and adjusts leases and compaction marks.
+    /// Creates a plan that keeps what `cut` selects from `db`, and adjusts leases and compaction
+    /// marks.
     ///
     /// # Errors
     /// If a page is damaged.
@@ -172,6 +177,7 @@ impl<'a> Rewrite<'a> {
             }
             rewrite.replace(bucket::META, records);
         }
+
         if cut.summary().leases_dropped > 0 {
             let mut records = rewrite.records(bucket::LEASE)?;
             records.retain(|key, _| {
@@ -180,16 +186,18 @@ impl<'a> Rewrite<'a> {
             });
             rewrite.replace(bucket::LEASE, records);
         }
+
         rewrite.cut = Some(cut);
         Ok(rewrite)
     }
 
-    /// The selection of records, if there is one.
+    /// Returns the selection of records, if there is one.
     pub fn cut(&self) -> Option<&Cut<'a>> {
         self.cut.as_ref()
     }
 
-    /// All records that bucket `name` will contain. Only for small buckets, so not for `key`.
+    /// Returns a copy of all records that the bucket `name` will contain. Use it only for small
+    /// buckets, and not for `key`.
     ///
     /// # Errors
     /// If a page is damaged.
@@ -219,30 +227,34 @@ impl<'a> Rewrite<'a> {
     /// # Errors
     /// If the database cannot be read.
     pub fn measure(&self, progress: &dyn Progress) -> Result<Rewritten, Error> {
-        let (unsealed, Written { removed, .. }) = self.pass(Discard, true, None, progress)?;
+        let (unsealed, Written { removed, .. }) =
+            self.write_pages(Discard, true, None, progress)?;
         Ok(Rewritten { size_bytes: unsealed.summary().size_bytes, records_removed: removed })
     }
 
-    /// An upper limit for the size of the new database in bytes: the size of the old one plus what may be added.
+    /// Returns an upper limit for the size of the new database in bytes: the size of the old one
+    /// plus what may be added.
     pub fn bound(&self) -> u64 {
-        const ADDED: u64 = 1 << 20;
-        self.db.original_bytes().unwrap_or(self.db.size_bytes()).saturating_add(ADDED)
+        const MAX_ADDED_BYTES: u64 = 1 << 20;
+        self.db.original_bytes().unwrap_or(self.db.size_bytes()).saturating_add(MAX_ADDED_BYTES)
     }
 
-    /// The two meta pages of the new database. Computing them requires a pass over the old one.
+    /// Returns the two meta pages of the new database. Computing them requires a pass over the old
+    /// one.
     ///
     /// # Errors
     /// If the database cannot be read.
     pub fn metas(&self, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
-        let (unsealed, _) = self.pass(Discard, true, None, progress)?;
+        let (unsealed, _) = self.write_pages(Discard, true, None, progress)?;
         Ok(unsealed.metas(self.txid())?.concat())
     }
 
-    /// Writes the database to the empty `file`, and verifies its pages and its content. The caller may append to the
-    /// returned writer. It must then finish the writer, sync the file and read it back.
+    /// Writes the database to the empty `file`, and verifies its pages and its content. The caller
+    /// may append to the returned writer. It must then finish the writer, sync the file and read it
+    /// back.
     ///
-    /// `seen` receives the whole file from the first byte to the last. This requires another pass over the source,
-    /// because the metas at the start depend on everything that follows.
+    /// `seen` receives the whole file from the first byte to the last. This requires another pass
+    /// over the source, because the metas at the start depend on everything that follows.
     ///
     /// # Errors
     /// If the database cannot be read, writing fails, or the written data differs from the source.
@@ -253,6 +265,7 @@ impl<'a> Rewrite<'a> {
         seen: Option<Seen>,
         progress: &dyn Progress,
     ) -> Result<(Rewritten, Bulk<'f>), Error> {
+        // The metas are normally written last, but an append-only file must begin with them.
         let metas_come_first = os::is_append_only(file).map_err(Error::Sync)?;
         let needs_metas = metas_come_first || seen.is_some();
         let metas = needs_metas.then(|| self.metas(progress)).transpose()?;
@@ -260,10 +273,12 @@ impl<'a> Rewrite<'a> {
         if let (Some(seen), Some(metas)) = (&mut seen, &metas) {
             seen(metas);
         }
+
+        // The follower checks the pages as they are written.
         let follower = Arc::new(Mutex::new(Some(Follower::new(self.db.meta().page_size))));
-        let following = Arc::clone(&follower);
+        let shared_follower = Arc::clone(&follower);
         let reader = Box::new(move |offset, bytes: &[u8]| {
-            let mut follower = following.lock().map_err(|_| io::ErrorKind::Other)?;
+            let mut follower = shared_follower.lock().map_err(|_| io::ErrorKind::Other)?;
             // What the caller appends is not a part of the database.
             let Some(follower) = follower.as_mut() else { return Ok(()) };
             if let Some(seen) = &mut seen
@@ -271,9 +286,11 @@ impl<'a> Rewrite<'a> {
             {
                 seen(bytes);
             }
-            let fed = follower.feed(offset, bytes);
-            fed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
+            let checked = follower.feed(offset, bytes);
+            checked
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, Error::Damaged(error)))
         });
+
         let route = if self.is_for_server { Route::to_reader(self.bound()) } else { Route::Direct };
         let mut bulk = Bulk::begin(route, file, self.bound(), Some(read_back), Some(reader))
             .map_err(Error::Sync)?;
@@ -284,15 +301,18 @@ impl<'a> Rewrite<'a> {
         let Summary { size_bytes, .. } = unsealed.summary();
         progress.begin("sync", size_bytes);
         file.sync_data().map_err(Error::Sync)?;
-        if metas
-            .is_some_and(|metas| unsealed.metas(self.txid()).is_ok_and(|own| own.concat() != metas))
-        {
+
+        if metas.is_some_and(|metas| {
+            unsealed.metas(self.txid()).is_ok_and(|written| written.concat() != metas)
+        }) {
             return Err(Error::Changed);
         }
         if !metas_come_first {
             unsealed.seal(self.txid())?;
         }
         bulk.flush().map_err(Error::Sync)?;
+
+        // Compare the status hash of the written pages with that of the source.
         let follower = follower.lock().unwrap_or_else(PoisonError::into_inner).take();
         let found = follower.ok_or(Error::Changed)?.finish()?;
         let (expected, found) = (sum.crc.value(), found.crc.value());
@@ -303,13 +323,14 @@ impl<'a> Rewrite<'a> {
         Ok((Rewritten { size_bytes, records_removed: removed }, bulk))
     }
 
-    /// The transaction id of the new file. It is that of the source, limited to valid values.
+    /// Returns the transaction id of the new file. It is that of the source, limited to valid
+    /// values.
     pub fn txid(&self) -> TxId {
         TxId(self.db.meta().txid.0.clamp(1, u64::MAX - 1))
     }
 
     /// The names of all buckets in the new database, in order.
-    fn names(&self) -> Result<Vec<Cow<'a, [u8]>>, Error> {
+    fn bucket_names(&self) -> Result<Vec<Cow<'a, [u8]>>, Error> {
         let mut names: BTreeMap<Cow<'a, [u8]>, ()> =
             self.replaced.keys().map(|name| (Cow::Owned(name.clone()), ())).collect_map();
         for item in self.db.root().items() {
@@ -328,18 +349,22 @@ impl<'a> Rewrite<'a> {
         out: W,
         progress: &dyn Progress,
     ) -> Result<(Unsealed<W>, Written), Error> {
-        self.pass(out, false, None, progress)
+        self.write_pages(out, false, None, progress)
     }
 
-    fn pass<W: Write + Seek>(
+    /// Writes all buckets to `out`, and leaves the meta pages to the caller. With `sizes_only`, it
+    /// only measures them. With a `placer`, it only reserves room for the records of the bucket
+    /// `key`.
+    fn write_pages<W: Write + Seek>(
         &self,
         out: W,
         sizes_only: bool,
-        mut placing: Option<&mut Placing<'_>>,
+        mut placer: Option<&mut Placer<'_>>,
         progress: &dyn Progress,
     ) -> Result<(Unsealed<W>, Written), Error> {
         let stage = if sizes_only { "measure" } else { "write" };
         progress.begin(stage, self.db.bytes_in_file());
+
         let options = Options {
             page_size: PageSize::new(self.db.meta().page_size)?,
             root_fill: Fill::FULL,
@@ -349,36 +374,43 @@ impl<'a> Rewrite<'a> {
             ..Options::default()
         };
         let mut writer = Writer::new(out, options)?;
-        let mut written = Written { summing: !sizes_only, ..Written::default() };
-        for name in self.names()? {
+        let mut written = Written { is_hashing: !sizes_only, ..Written::default() };
+
+        for name in self.bucket_names()? {
             let old = self.db.root().bucket(&name)?;
-            let mut options = options_of(old.as_ref());
-            if self.is_for_server && self.cut.is_some() && is_key(&name) {
+            let mut options = bucket_options(old.as_ref());
+            if self.is_for_server && self.cut.is_some() && is_key_bucket(&name) {
                 options.fill = Fill::TIGHT;
             }
             let mut new = writer.bucket(&name, options)?;
+
             written.sum.crc.update(&name);
             match (self.replaced.get(name.as_ref()), &old, &self.cut) {
                 (Some(records), ..) => written.put_all(&mut new, records)?,
                 (None, Some(old), cut)
-                    if is_key(&name) && (cut.is_some() || self.has_compressed_values()) =>
+                    if is_key_bucket(&name) && (cut.is_some() || self.has_compressed_values()) =>
                 {
-                    written.put_kept(&mut new, old, self, placing.as_deref_mut(), progress)?;
+                    written.put_kept(&mut new, old, self, placer.as_deref_mut(), progress)?;
                 }
-                (None, Some(old), _) => copy(&mut new, old, Some(&mut written), 0, progress)?,
+                (None, Some(old), _) => {
+                    copy_bucket(&mut new, old, Some(&mut written), 0, progress)?
+                }
                 (None, None, _) => {}
             }
-            match (is_key(&name), &mut placing) {
-                (true, Some(placing)) => {
-                    self.appended.iter().try_for_each(|(key, it)| placing.put(&mut new, key, it))?
-                }
+
+            match (is_key_bucket(&name), &mut placer) {
+                (true, Some(placer)) => self
+                    .appended
+                    .iter()
+                    .try_for_each(|(key, value)| placer.put(&mut new, key, value))?,
                 (true, None) => written.put_all(&mut new, &self.appended)?,
                 (false, _) => {}
             }
             new.close()?;
         }
-        if let Some(placing) = placing {
-            placing.layout.leaves = writer.take_reserved();
+
+        if let Some(placer) = placer {
+            placer.layout.leaves = writer.take_reserved();
         }
         Ok((writer.finish()?, written))
     }
@@ -390,18 +422,19 @@ pub(crate) struct Written {
     /// Number of records in bucket `key` that were removed.
     pub(crate) removed: u64,
     /// Whether to compute the status hash.
-    summing: bool,
+    is_hashing: bool,
     /// The expected status hash, computed from the source and not from the written data.
     pub(crate) sum: Sum,
 }
 
 impl Written {
     fn add(&mut self, key: &[u8], value: &[u8]) {
-        if self.summing {
+        if self.is_hashing {
             self.sum.add(key, value);
         }
     }
 
+    /// Writes all `records` to the bucket `new`, and adds them to the status hash.
     fn put_all<W: Write>(
         &mut self,
         new: &mut BucketWriter<'_, W>,
@@ -413,12 +446,14 @@ impl Written {
         })
     }
 
+    /// Copies the records of the bucket `key` that the cut of `rewrite` keeps, and counts the
+    /// others. Runs of unchanged records are hashed in one piece.
     fn put_kept<W: Write + Seek>(
         &mut self,
         new: &mut BucketWriter<'_, W>,
         old: &Bucket<'_>,
         rewrite: &Rewrite<'_>,
-        mut placing: Option<&mut Placing<'_>>,
+        mut placer: Option<&mut Placer<'_>>,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         for leaf in old.leaves() {
@@ -429,15 +464,15 @@ impl Written {
             for item in leaf.items() {
                 let item = item?;
                 let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
-                match (decision.unwrap_or(Decision::Keep(item.value.into())), &mut placing) {
-                    (Decision::Keep(record), Some(placing)) => {
-                        placing.put_abridged(new, &item, &record)?
+                match (decision.unwrap_or(Decision::Keep(item.value.into())), &mut placer) {
+                    (Decision::Keep(record), Some(placer)) => {
+                        placer.put_abridged(new, &item, &record)?
                     }
-                    // Only the length is wanted.
+                    // An abridged source is only measured here, so zeros stand in for the record.
                     (Decision::Keep(record), None) if rewrite.has_compressed_values() => {
                         new.put(item.key, &vec![0; ValueEncoding::Locator.record_bytes(&record)])?
                     }
-                    (Decision::Keep(Cow::Borrowed(value)), None) if self.summing => {
+                    (Decision::Keep(Cow::Borrowed(value)), None) if self.is_hashing => {
                         unchanged.select(&item, &mut self.sum);
                         new.put(item.key, value)?;
                     }
@@ -459,17 +494,18 @@ impl Written {
     }
 }
 
-fn is_key(name: &[u8]) -> bool {
+fn is_key_bucket(name: &[u8]) -> bool {
     name == bucket::KEY.as_bytes()
 }
 
-fn options_of(old: Option<&Bucket<'_>>) -> BucketOptions {
+/// Returns the options for the copy of a bucket: full pages, and the same sequence number.
+fn bucket_options(old: Option<&Bucket<'_>>) -> BucketOptions {
     BucketOptions { fill: Fill::FULL, sequence: old.map_or(0, Bucket::sequence) }
 }
 
-/// Copies a bucket with its nested buckets. Only buckets that etcd does not know contain nested buckets, and their
-/// content is not part of the status hash.
-fn copy<W: Write>(
+/// Copies a bucket with its nested buckets. Only buckets that etcd does not know contain nested
+/// buckets, and their content is not part of the status hash.
+fn copy_bucket<W: Write>(
     new: &mut BucketWriter<'_, W>,
     old: &Bucket<'_>,
     mut written: Option<&mut Written>,
@@ -481,7 +517,7 @@ fn copy<W: Write>(
         let leaf = leaf?;
         progress.go_on()?;
         if let Some(written) = &mut written
-            && written.summing
+            && written.is_hashing
         {
             written.sum.add_leaf(&leaf)?;
         }
@@ -495,8 +531,8 @@ fn copy<W: Write>(
                 return Err(bolt::Error::TooDeep { page: item.page, limit }.into());
             }
             let nested = Bucket::from_item(*old.db(), &item)?;
-            let mut inner = new.bucket(item.key, options_of(Some(&nested)))?;
-            copy(&mut inner, &nested, None, depth + 1, progress)?;
+            let mut inner = new.bucket(item.key, bucket_options(Some(&nested)))?;
+            copy_bucket(&mut inner, &nested, None, depth + 1, progress)?;
             inner.close()?;
         }
         progress.advance(leaf.len_bytes());
