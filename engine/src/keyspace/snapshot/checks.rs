@@ -13,8 +13,8 @@ use crate::{
 /// One of the checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. A member also has `wal` and `snap`, and a
-    /// compressed file `archive`.
+    /// A stable name: `trailer`, `pages`, `keyspace`, `records` or `members`. A member also has
+    /// `wal` and `snap`, and a compressed file `archive`.
     pub name: &'static str,
     /// Whether no damage was found. [`Verification::status`] also tells whether the check ran.
     pub sound: bool,
@@ -37,12 +37,13 @@ pub enum CheckStatus {
     Skipped,
 }
 
-/// The statuses that [`Check::sound`] cannot express, by the name of the check. Callers may construct a [`Check`], so it
-/// cannot get another field.
+/// The statuses that [`Check::sound`] cannot express, by the name of the check. Callers may
+/// construct a [`Check`], so it cannot get another field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Statuses(BTreeMap<&'static str, CheckStatus>);
 
 impl Statuses {
+    /// Returns the recorded status of `check`, or else the one that [`Check::sound`] implies.
     pub fn of(&self, check: &Check) -> CheckStatus {
         let plain = if check.sound { CheckStatus::Passed } else { CheckStatus::Failed };
         self.0.get(check.name).copied().unwrap_or(plain)
@@ -59,23 +60,24 @@ pub struct Verification {
     pub findings: Vec<Finding>,
     /// Number of live keys, or `None` if the key space could not be read completely.
     pub live_keys: Option<u64>,
-    /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a digest.
+    /// SHA-256 of the whole file including its digest, or `None` unless the file ends with a
+    /// digest.
     pub file_digest: Option<Digest>,
     pub(crate) statuses: Statuses,
-    /// How `file_digest` came about, unless the database is abridged.
+    /// The hasher that computed `file_digest`, unless the database is abridged.
     pub(crate) file_hasher: Option<Sha256Hasher>,
     /// All pages that are not free, if the scan has found them on its way.
     pub(crate) used_pages: Option<PageSet>,
 }
 
 impl Verification {
-    /// Whether no damage was found.
+    /// Returns whether no damage was found.
     pub fn is_sound(&self) -> bool {
         !self.findings.iter().any(|finding| finding.severity == Severity::Damage)
     }
 
-    /// Whether at most the headers of meta pages are damaged. Servers and restores ignore these headers, and every copy
-    /// has correct ones.
+    /// Returns whether at most the headers of meta pages are damaged. Servers and restores ignore
+    /// these headers, and every copy has correct ones.
     pub fn is_usable(&self) -> bool {
         !self.findings.iter().any(|finding| finding.hinders(Purpose::Serving))
     }
@@ -103,6 +105,7 @@ impl Verification {
         if let Some(check) = self.checks.iter_mut().rfind(|check| check.name == name) {
             *check = Check { name, sound, detail };
         }
+
         self.statuses.0.remove(name);
         if sound && has(Severity::Warning) {
             self.set_status(name, CheckStatus::Warning);
@@ -125,7 +128,8 @@ impl Verification {
         self.set_status(name, CheckStatus::Skipped);
     }
 
-    /// Adds the checks of the records, if damage to the pages keeps them from running.
+    /// Adds the checks of the records as skipped, because damage to the pages keeps them from
+    /// running.
     pub(crate) fn skip_record_checks(&mut self, why: &str) {
         for name in RECORD_CHECKS {
             self.checks.push(Check { name, sound: false, detail: format!("not checked: {why}") });
@@ -144,7 +148,7 @@ impl Verification {
         self.add_findings_outside_checks(other.findings);
     }
 
-    /// The findings, grouped by cause.
+    /// Returns the findings, grouped by cause.
     pub fn causes(&self) -> Vec<Cause<'_>> {
         finding::causes(&self.findings)
     }

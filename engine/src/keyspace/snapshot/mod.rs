@@ -1,8 +1,8 @@
 //! Reads, verifies and writes etcd's snapshot files.
 //!
-//! A snapshot is a database followed by its SHA-256. The format has no magic number and no version: it consists of
-//! `high water mark × page size` bytes of database and 32 bytes of digest. A db file that was copied from a data dir
-//! has no digest, so only its structure can be verified.
+//! A snapshot is a database followed by its SHA-256. The format has no magic number and no version:
+//! it consists of `high water mark × page size` bytes of database and 32 bytes of digest. A db file
+//! that was copied from a data dir has no digest, so only its structure can be verified.
 
 mod causes;
 mod checks;

@@ -1,4 +1,4 @@
-//! The snapshot that an abridged database stands for.
+//! Describes the snapshot that an [abridged](crate::keyspace::mvcc::abridged) database stands for.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use crate::{
     formats::bolt::{self, Db, meta::Meta},
 };
 
-/// What a verification reports about a snapshot whose pages are known to be regular. Its records are those of the abridged one.
+/// The facts about a snapshot that a verification cannot learn from the abridged database, which
+/// has the same records. The pages of the snapshot are known to be regular.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FullSnapshotFacts<'a> {
     pub meta: Meta,
@@ -21,7 +22,8 @@ pub(crate) struct FullSnapshotFacts<'a> {
 }
 
 impl FullSnapshotFacts<'_> {
-    /// Moves the findings about the buckets of the `abridged` database to their places in the snapshot.
+    /// Moves the findings about the buckets of the `abridged` database to their places in the
+    /// snapshot.
     pub(super) fn relocate(
         &self,
         abridged: &Db<'_>,
@@ -31,6 +33,7 @@ impl FullSnapshotFacts<'_> {
         for (item, place) in abridged.root().items().zip(self.buckets) {
             places.insert(item.map(|item| (item.page.0, item.index))?, place);
         }
+
         for finding in findings {
             if let Place::Element { page, index } = finding.place
                 && let Some(place) = places.get(&(page, index))

@@ -36,7 +36,8 @@ pub fn status(db: &Db<'_>, progress: &dyn Progress) -> Result<Status, Error> {
     status_and_index(db, progress).map(|(status, _)| status)
 }
 
-/// Like [`status`]. Also returns the index that counted the keys.
+/// Like [`status`]. It also returns the index that counted the keys, which is built in the same
+/// pass as the hash.
 pub(crate) fn status_and_index<'a>(
     db: &Db<'a>,
     progress: &dyn Progress,
@@ -45,6 +46,7 @@ pub(crate) fn status_and_index<'a>(
     let space = KeySpace::open(&store)?;
     let (meta, _) = MetaRecords::read(&store)?;
     progress.begin("status", db.bytes_in_file());
+
     let (mut sum, mut keys) = (Sum::default(), KeyIndex::build(None, 0, progress)?);
     for item in db.root().items() {
         let item = item?;
@@ -54,13 +56,14 @@ pub(crate) fn status_and_index<'a>(
         let bucket = Bucket::from_item(*db, &item)?;
         if item.key == bucket::KEY.as_bytes() {
             sum.crc.update(item.key);
-            let (index, of_keys) = KeyIndex::build_summed(&bucket, progress)?;
-            sum.join(&of_keys);
+            let (index, key_bucket_sum) = KeyIndex::build_summed(&bucket, progress)?;
+            sum.join(&key_bucket_sum);
             keys = index;
         } else {
             sum.join(&bucket_sum(item.key, &bucket, progress)?);
         }
     }
+
     let status = Status {
         hash: sum.crc.value(),
         revision: space.last_record(),

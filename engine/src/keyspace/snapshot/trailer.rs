@@ -1,4 +1,4 @@
-//! The trailer of a snapshot: 32 bytes of SHA-256 after the database.
+//! Finds the trailer of a snapshot, which is the 32 bytes of SHA-256 after the database.
 
 use super::FullSnapshotFacts;
 use crate::{
@@ -16,16 +16,17 @@ use crate::{
 
 /// Length of a trailer in bytes.
 pub(crate) const TRAILER: usize = 32;
-/// etcd assumes a trailer if the length of the file modulo this number is [`TRAILER`]. All page sizes are multiples of
-/// it.
+/// etcd assumes a trailer if the length of the file modulo this number is [`TRAILER`]. All page
+/// sizes are multiples of it.
 const MODULUS: usize = 512;
 
 /// What follows the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trailer {
-    /// A digest.
+    /// A digest follows the database.
     Present(Digest),
-    /// Nothing. The file is a db file, or a snapshot that was truncated exactly before its digest.
+    /// Nothing follows the database. The file is a db file, or a snapshot that was truncated
+    /// exactly before its digest.
     Absent,
     /// The length fits neither a db file nor a snapshot: the file was truncated or extended.
     Odd {
@@ -39,39 +40,43 @@ pub enum Trailer {
 pub struct Image<'a> {
     database: &'a [u8],
     trailer: Trailer,
+    /// The number of extra bytes at the end of the file.
     behind: u64,
+    /// The length of a truncated digest.
     digest_part: Option<usize>,
     /// The digest of the file, if a verification is not to check it.
     skipped_digest: Option<Digest>,
     /// The part of the database that is already hashed.
     pub(super) hashed: Option<&'a Sha256Hasher>,
-    /// What a compressed snapshot says about its SHA-256.
+    /// The intermediate states of the SHA-256 that a compressed snapshot stores.
     pub(super) hints: &'a Sha256IntermediateStates,
-    /// Set if the database is abridged.
+    /// The snapshot that the database stands for, if it is abridged.
     pub(super) original: Option<FullSnapshotFacts<'a>>,
 }
 
 impl<'a> Image<'a> {
     /// Splits the bytes of a db file or snapshot.
     ///
-    /// A server writes the digest at high water mark × page size, and nothing after it. That place is checked first,
-    /// because block devices, tapes and `dd conv=sync` append bytes. If nothing indicates a digest there, this does the
-    /// same as etcd: if the length of the file modulo 512 is 32, the last 32 bytes are the digest.
+    /// A server writes the digest at high water mark × page size, and nothing after it. That place
+    /// is checked first, because block devices, tapes and `dd conv=sync` append bytes. If nothing
+    /// indicates a digest there, this does the same as etcd: if the length of the file modulo 512
+    /// is 32, the last 32 bytes are the digest.
     pub fn split(bytes: &'a [u8]) -> Self {
-        Self::at_mark(bytes).unwrap_or_else(|| Self::by_length(bytes))
+        Self::split_at_mark(bytes).unwrap_or_else(|| Self::split_by_length(bytes))
     }
 
-    /// Splits a member's db, which only has a digest if it is a copy of a snapshot. In a data dir, the database is followed by space that
-    /// bbolt has allocated, which contains zeros or old pages. Other bytes at the end do not matter to a server.
+    /// Splits a member's db, which only has a digest if it is a copy of a snapshot. In a data dir,
+    /// the database is followed by space that bbolt has allocated, which contains zeros or old
+    /// pages. Other bytes at the end do not matter to a server.
     pub fn of_member(bytes: &'a [u8]) -> Self {
-        let split = Self::by_length(bytes);
+        let split = Self::split_by_length(bytes);
         match split.trailer {
             Trailer::Odd { extra } => {
                 Self { trailer: Trailer::Absent, behind: extra as u64, ..split }
             }
             // A db that has lost a part of its unused space can have the length of a snapshot.
             Trailer::Present(_)
-                if Self::at_mark(bytes).is_none() && split.has_space_after_mark() =>
+                if Self::split_at_mark(bytes).is_none() && split.has_space_after_mark() =>
             {
                 Self { trailer: Trailer::Absent, behind: TRAILER as u64, ..split }
             }
@@ -79,6 +84,7 @@ impl<'a> Image<'a> {
         }
     }
 
+    /// Whether the database is followed by allocated space after its high water mark.
     fn has_space_after_mark(&self) -> bool {
         self.db(Limits::default()).is_ok_and(|db| db.size_bytes() < self.database.len() as u64)
     }
@@ -97,11 +103,13 @@ impl<'a> Image<'a> {
         }
     }
 
-    /// The database alone, for a caller that checks the digest itself or was told not to.
+    /// Returns the database without its trailer, for a caller that checks the digest itself or was
+    /// told not to check it.
     pub(crate) fn skipping_checksum(self) -> Self {
         Self { skipped_digest: self.stored_digest(), ..Self::without_trailer(self.database) }
     }
 
+    /// Returns the digest in the file, even if its check is skipped.
     fn stored_digest(&self) -> Option<Digest> {
         match self.trailer {
             Trailer::Present(digest) => Some(digest),
@@ -109,12 +117,12 @@ impl<'a> Image<'a> {
         }
     }
 
-    /// Whether the file has a digest, and that is right. This hashes the whole database.
+    /// Whether the file has a digest that matches. This hashes the whole database.
     pub(super) fn has_right_checksum(&self) -> bool {
         self.stored_digest().is_some_and(|stored| stored == self.digest())
     }
 
-    /// A `database` that stands for the snapshot `original`.
+    /// Creates the image of an abridged `database`, which stands for the snapshot `original`.
     pub(crate) fn with_values_left_compressed(
         database: &'a [u8],
         original: FullSnapshotFacts<'a>,
@@ -122,31 +130,33 @@ impl<'a> Image<'a> {
         Self { original: Some(original), ..Self::without_trailer(database) }
     }
 
-    /// Spares a verification the part of the file that is already `hashed`.
+    /// Lets a verification continue from the prefix that is already `hashed`. A prefix that is
+    /// longer than the database is ignored.
     pub(crate) fn with_hashed_prefix(self, hashed: Option<&'a Sha256Hasher>) -> Self {
         let hashed = hashed.filter(|hashed| hashed.len_bytes() <= self.database.len() as u64);
         Self { hashed, ..self }
     }
 
-    /// Lets all threads compute the digest.
+    /// Adds intermediate states of the SHA-256, with which all threads can compute the digest.
     pub(crate) fn with_sha256_checkpoints(self, hints: &'a Sha256IntermediateStates) -> Self {
         Self { hints, ..self }
     }
 
-    fn by_length(bytes: &'a [u8]) -> Self {
+    /// Splits as etcd does: the last 32 bytes are the digest if the length modulo 512 is 32.
+    fn split_by_length(bytes: &'a [u8]) -> Self {
         let extra = bytes.len() % MODULUS;
-        let alone = Self::without_trailer(bytes);
+        let db_only = Self::without_trailer(bytes);
         match bytes.split_last_chunk::<TRAILER>() {
             Some((database, digest)) if extra == TRAILER => {
-                Self { database, trailer: Trailer::Present(Digest(*digest)), ..alone }
+                Self { database, trailer: Trailer::Present(Digest(*digest)), ..db_only }
             }
-            _ if extra == 0 => alone,
-            _ => Self { trailer: Trailer::Odd { extra }, ..alone },
+            _ if extra == 0 => db_only,
+            _ => Self { trailer: Trailer::Odd { extra }, ..db_only },
         }
     }
 
     /// Finds the digest at the high water mark. Returns `None` if nothing proves that it is one.
-    fn at_mark(bytes: &'a [u8]) -> Option<Self> {
+    fn split_at_mark(bytes: &'a [u8]) -> Option<Self> {
         let metas = meta::choose(Raw::new(bytes)).ok()?;
         let (database, rest) =
             bytes.split_at_checked(usize::try_from(metas.active.size_bytes()).ok()?)?;
@@ -155,6 +165,7 @@ impl<'a> Image<'a> {
             let digest_part = Some(rest.len());
             return Some(Self { trailer, digest_part, ..Self::without_trailer(bytes) });
         }
+
         let (digest, behind) = rest.split_first_chunk::<TRAILER>()?;
         let digest = Digest(*digest);
         (behind.is_empty() || is_digest(digest, database, behind, &metas)).then_some(Self {
@@ -169,36 +180,36 @@ impl<'a> Image<'a> {
         })
     }
 
-    /// The bytes of the database.
+    /// Returns the bytes of the database.
     pub fn database(&self) -> &'a [u8] {
         self.database
     }
 
-    /// What follows the database.
+    /// Returns what follows the database.
     pub fn trailer(&self) -> Trailer {
         self.trailer
     }
 
-    /// Number of extra bytes after the digest, or after the last page of a member's db.
+    /// Returns the number of extra bytes after the digest, or after the last page of a member's db.
     pub fn behind(&self) -> u64 {
         self.behind
     }
 
-    /// How many bytes of the digest exist, if the file ends in the middle of it.
+    /// Returns how many bytes of the digest exist, if the file ends in the middle of it.
     pub fn digest_part(&self) -> Option<usize> {
         self.digest_part
     }
 
-    /// Whether the file is a snapshot: it has at least part of a digest.
+    /// Returns whether the file is a snapshot, which means that it has at least part of a digest.
     pub fn is_snapshot(&self) -> bool {
         matches!(self.trailer, Trailer::Present(_)) || self.digest_part.is_some()
     }
 
-    /// The SHA-256 of the database, whatever the trailer says.
+    /// Computes the SHA-256 of the database, whatever the trailer says.
     pub(crate) fn digest(&self) -> Digest {
-        let mut hashed = Sha256Hasher::default();
-        hashed.add_using_checkpoints(self.database, self.hints);
-        hashed.digest()
+        let mut hasher = Sha256Hasher::default();
+        hasher.add_using_checkpoints(self.database, self.hints);
+        hasher.digest()
     }
 
     /// Opens the database.
@@ -211,26 +222,33 @@ impl<'a> Image<'a> {
     }
 }
 
-/// Whether `digest`, which is between `database` and `behind`, is really a digest, even a wrong one.
+/// Whether `digest`, which is between `database` and `behind`, is really a digest, even a wrong
+/// one.
 ///
-/// Without a digest, bbolt leaves zeros after a database, or pages of a commit that was interrupted by a crash. The
-/// first of these pages carries the id of the high water mark. Anything else needs proof. One proof is a matching
-/// SHA-256. Otherwise the metas must show that the file was not opened for writing since it was created, and one of
-/// these must hold: its length is impossible for a db, the active meta is on the wrong page for a db, or all bytes
-/// after the digest are equal.
+/// Without a digest, bbolt leaves zeros after a database, or pages of a commit that was interrupted
+/// by a crash. The first of these pages carries the id of the high water mark. Anything else needs
+/// proof. One proof is a matching SHA-256. Otherwise the metas must show that the file was not
+/// opened for writing since it was created, and one of these must hold: its length is impossible
+/// for a db, the active meta is on the wrong page for a db, or all bytes after the digest are
+/// equal.
 fn is_digest(digest: Digest, database: &[u8], behind: &[u8], metas: &Metas) -> bool {
     let header = PageHeader::parse(Raw::new(&digest.0));
     let is_page = header.is_some_and(|header| {
         header.id == metas.active.high_water_mark.0 && header.flags.is_known()
     });
-    if is_page || is_blank(&digest.0) {
+    if is_page || has_low_entropy(&digest.0) {
         return false;
     }
+
     if is_untouched(metas) {
-        // bbolt writes transaction T to page T modulo 2, and the length of a db is a multiple of the page size.
+        // bbolt writes transaction T to page T modulo 2, and the length of a db is a multiple of
+        // the page size.
         let wrong_slot = metas.active.txid.0 % 2 != u64::from(metas.active.slot);
-        let rest = (TRAILER + behind.len()) % metas.active.page_size as usize;
-        if wrong_slot || rest != 0 || behind.iter().all(|byte| behind.first() == Some(byte)) {
+        let partial_page_bytes = (TRAILER + behind.len()) % metas.active.page_size as usize;
+        if wrong_slot
+            || partial_page_bytes != 0
+            || behind.iter().all(|byte| behind.first() == Some(byte))
+        {
             return true;
         }
     }
@@ -238,19 +256,20 @@ fn is_digest(digest: Digest, database: &[u8], behind: &[u8], metas: &Metas) -> b
 }
 
 /// Whether the bytes have too few different values for a digest.
-fn is_blank(bytes: &[u8]) -> bool {
-    const FEW: usize = 12;
-    let mut known = Vec::with_capacity(FEW);
+fn has_low_entropy(bytes: &[u8]) -> bool {
+    const MIN_DISTINCT_BYTES: usize = 12;
+    let mut distinct = Vec::with_capacity(MIN_DISTINCT_BYTES);
     !bytes.iter().any(|byte| {
-        if !known.contains(byte) {
-            known.push(*byte);
+        if !distinct.contains(byte) {
+            distinct.push(*byte);
         }
-        known.len() == FEW
+        distinct.len() == MIN_DISTINCT_BYTES
     })
 }
 
-/// Whether both metas have the same content, for transactions T and T − 1. This is how a snapshot is created, and the
-/// next commit changes it. A server can leave the same state when it stops, if there was nothing to write.
+/// Whether both metas have the same content, for transactions T and T − 1. This is how a snapshot
+/// is created, and the next commit changes it. A server can leave the same state when it stops, if
+/// there was nothing to write.
 pub(super) fn is_untouched(metas: &Metas) -> bool {
     match metas.slots {
         [Ok(zero), Ok(one)] => {

@@ -6,7 +6,7 @@ use super::{
     causes,
     checks::{CheckStatus, Verification},
     marks, repairs,
-    trailer::{self, Image, Trailer},
+    trailer::{self, Image, TRAILER, Trailer},
 };
 use crate::{
     base::collections::CollectTree,
@@ -27,6 +27,13 @@ use crate::{
     },
     keyspace::schema::{MetaRecords, Store, auth, bucket, compacted, members, small},
 };
+
+/// How many bytes one thread hashes between two reports of progress.
+const HASH_STEP_BYTES: usize = 4 << 20;
+/// If all threads can hash, a step has this many bytes for each of them, up to
+/// [`MAX_STEP_THREADS`].
+const STEP_BYTES_PER_THREAD: usize = 16 << 20;
+const MAX_STEP_THREADS: usize = 64;
 
 /// Verifies a db file or snapshot. Checks the digest and the structure in parallel.
 ///
@@ -58,35 +65,41 @@ pub(crate) fn verify_with_read_passes(
     let db = image.db(limits)?;
     let meta = image.original.map_or(*db.meta(), |original| original.meta);
     let (others, sequential) = Others::with_sequential(passes);
+
     let digests = move || match image.trailer() {
-        Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
+        Trailer::Present(stored) => compute_digests(image, stored, &sequential, progress).map(Some),
         Trailer::Absent | Trailer::Odd { .. } => Ok(None),
     };
-    let structure = || structure(image, &db, &meta, &others, storage, progress);
-    // The scan may wait for the digest. That is safe because `join` begins its first task at once. A digest on all threads comes
-    // first instead, because its thread could pick up the scan, and then wait for itself.
+    let structure = || check_structure(image, &db, &meta, &others, storage, progress);
+    // The scan may wait for the digest. That is safe because `join` begins its first task at once.
+    // A digest on all threads comes first instead, because its thread could pick up the scan, and
+    // then wait for itself.
     let (digests, structure) = match image.hints.is_empty() {
         true => parallel::join(digests, structure),
         false => (digests(), structure()),
     };
-    let ((mut digest, hashed), mut structure) = (digests?.unzip(), structure?);
-    let mut file_digest = hashed.as_ref().map(Sha256Hasher::digest);
+    let ((mut digest, hasher), mut structure) = (digests?.unzip(), structure?);
+
+    let mut file_digest = hasher.as_ref().map(Sha256Hasher::digest);
+    // For an abridged database, the result must describe the snapshot that it stands for.
     if let Some(original) = image.original {
         original.relocate(&db, &mut structure.findings)?;
         (digest, file_digest) = original.digest.zip(original.file_digest).unzip();
         structure.used_pages = None;
     }
+
     let mut verification = Verification::default();
-    let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
+    let (detail, findings) = check_trailer(image, &db, digest, structure.is_sound());
     let is_skipped = findings.iter().any(|finding| finding.code == Code::NoTrailer);
     verification.add("trailer", detail, findings);
     if is_skipped {
         verification.set_status("trailer", CheckStatus::Skipped);
     }
+
     verification.live_keys = structure.live_keys;
     verification.used_pages = structure.used_pages.take();
     verification.append(structure);
-    verification.file_hasher = hashed.filter(|_| image.behind() == 0);
+    verification.file_hasher = hasher.filter(|_| image.behind() == 0);
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
 }
@@ -98,37 +111,42 @@ pub(crate) fn has_right_digest(
 ) -> Result<bool, Interrupted> {
     let Trailer::Present(stored) = image.trailer() else { return Ok(true) };
     progress.begin("verify", image.database().len() as u64);
-    let (_, alone) = Others::with_sequential(Passes::Several);
-    Ok(digests(image, stored, &alone, progress)?.0 == stored)
+    let (_, sequential) = Others::with_sequential(Passes::Several);
+    Ok(compute_digests(image, stored, &sequential, progress)?.0 == stored)
 }
 
-/// SHA-256 of the database, without and with the `trailer` after it.
-fn digests(
+/// Returns the SHA-256 of the database, and a hasher that also contains the `trailer` after it. A
+/// prefix that is already hashed is not read again.
+fn compute_digests(
     image: &Image<'_>,
     trailer: Digest,
     sequential: &Sequential,
     progress: &dyn Progress,
 ) -> Result<(Digest, Sha256Hasher), Interrupted> {
     let step_bytes = if image.hints.is_empty() {
-        4 << 20
+        HASH_STEP_BYTES
     } else {
-        (16 << 20) * rayon::current_num_threads().min(64)
+        STEP_BYTES_PER_THREAD * rayon::current_num_threads().min(MAX_STEP_THREADS)
     };
-    let mut hashed = image.hashed.cloned().unwrap_or_default();
-    progress.advance(hashed.len_bytes());
-    let rest = image.database().get(hashed.len_bytes() as usize..).unwrap_or_default();
+
+    let mut hasher = image.hashed.cloned().unwrap_or_default();
+    progress.advance(hasher.len_bytes());
+    let rest = image.database().get(hasher.len_bytes() as usize..).unwrap_or_default();
     for step in rest.chunks(step_bytes) {
         progress.go_on()?;
-        hashed.add_using_checkpoints(step, image.hints);
-        sequential.reached(hashed.len_bytes());
+        hasher.add_using_checkpoints(step, image.hints);
+        sequential.reached(hasher.len_bytes());
         progress.advance(step.len() as u64);
     }
-    let of_database = hashed.digest();
-    hashed.add(&trailer.0);
-    Ok((of_database, hashed))
+
+    let database_digest = hasher.digest();
+    hasher.add(&trailer.0);
+    Ok((database_digest, hasher))
 }
 
-fn trailer(
+/// Compares the trailer with the computed `digest`, and checks the length of the file. Returns the
+/// detail text and the findings of the check `trailer`.
+fn check_trailer(
     image: &Image<'_>,
     db: &Db<'_>,
     digest: Option<Digest>,
@@ -136,16 +154,17 @@ fn trailer(
 ) -> (String, Vec<Finding>) {
     let place = Place::Offset(db.original_bytes().unwrap_or(image.database().len() as u64));
     let stored = image.original.and_then(|it| it.digest).map_or(image.trailer(), Trailer::Present);
-    let behind = (image.behind() > 0).then(|| {
+    let trailing_bytes = (image.behind() > 0).then(|| {
         let message = format!(
             "{} the SHA-256 checksum. Trailing bytes can be added when a file is copied from a block device or tape, or with `dd conv=sync`. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
             counted(image.behind(), "byte follows", "bytes follow")
         );
-        Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
+        Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(TRAILER as u64)), message)
     });
+
     match (stored, digest) {
         (Trailer::Present(stored), Some(computed)) if stored == computed => {
-            let mut findings: Vec<Finding> = behind.into_iter().collect();
+            let mut findings: Vec<Finding> = trailing_bytes.into_iter().collect();
             let surplus = (image.database().len() as u64).saturating_sub(db.size_bytes());
             if surplus > 0 {
                 let bytes = counted(surplus, "extra byte is", "extra bytes are");
@@ -172,7 +191,10 @@ fn trailer(
                 message.push_str(". The meta pages show that the snapshot was opened for writing after it was saved");
             }
             let differs = Finding::damage(Code::Digest, place, message);
-            ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
+            (
+                "sha256 differs".to_owned(),
+                [Some(differs), trailing_bytes].into_iter().flatten().collect(),
+            )
         }
         (Trailer::Absent, _) => {
             let message = "no SHA-256 checksum: this is a db file, or a snapshot whose checksum was cut off. The structure is checked, but a changed value can only be detected by comparing the db with a WAL";
@@ -214,16 +236,16 @@ fn trailer(
     }
 }
 
-/// Findings of the page check which show that records overlap, or can hide it. In that case, the records are not
-/// checked, because no server wrote them in this form.
-const SHARING: [Code; 3] = [Code::MultipleReferences, Code::Unpacked, Code::MoreFindings];
+/// Findings of the page check which show that records overlap, or can hide it. In that case, the
+/// records are not checked, because no server wrote them in this form.
+const OVERLAP_CODES: [Code; 3] = [Code::MultipleReferences, Code::Unpacked, Code::MoreFindings];
 
 /// Which records are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// The records of all buckets except the key space.
+    /// The records of all buckets except the key space are checked.
     Small,
-    /// All records, including the history of the key space.
+    /// All records are checked, including the history of the key space.
     All,
 }
 
@@ -237,7 +259,7 @@ pub fn verify_records(
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Interrupted> {
     let mut verification = Verification::default();
-    of_records(&mut verification, db, depth, ScanStorage::default(), progress)?;
+    check_records(&mut verification, db, depth, ScanStorage::default(), progress)?;
     Ok(verification.findings)
 }
 
@@ -248,8 +270,11 @@ pub(crate) fn pages_detail(meta: &Meta) -> String {
     format!("{pages} of {} bytes, {freelist}", meta.page_size)
 }
 
-/// All checks except the digest. `meta` describes the pages.
-fn structure(
+/// Runs all checks except that of the digest. `meta` describes the pages.
+///
+/// It first tries to check pages and records in one pass. If a page is not as bbolt writes it, the
+/// full page check runs, and the records are checked afterwards.
+fn check_structure(
     image: &Image<'_>,
     db: &Db<'_>,
     meta: &Meta,
@@ -259,9 +284,10 @@ fn structure(
 ) -> Result<Verification, ReadError> {
     let detail = pages_detail(meta);
     let mut verification = Verification::default();
+
     let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {
         let mut records = Verification::default();
-        of_records(&mut records, db, Depth::All, storage, progress).map(|()| records)
+        check_records(&mut records, db, Depth::All, storage, progress).map(|()| records)
     });
     if let Some(Regular { result, mut findings, used, has_emptied_leaf, .. }) = regular {
         let records = result?;
@@ -273,19 +299,21 @@ fn structure(
         verification.append(records);
         return Ok(verification);
     }
+
     let mut findings = check::check(db, progress)?;
     repairs::accept_repairs(image, db, &mut findings);
     verification.add("pages", detail, findings);
-    if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
+    if verification.findings.iter().any(|finding| OVERLAP_CODES.contains(&finding.code)) {
         verification.skip_record_checks("pages or elements overlap");
         return Ok(verification);
     }
-    of_records(&mut verification, db, Depth::All, storage, progress)?;
+    check_records(&mut verification, db, Depth::All, storage, progress)?;
     Ok(verification)
 }
 
-/// Adds the checks of the records, after those of the pages.
-fn of_records(
+/// Adds the checks of the records to `verification`, which has the result of the page check. If
+/// that found damage, the key space is scanned in order and not in parallel.
+fn check_records(
     verification: &mut Verification,
     db: &Db<'_>,
     depth: Depth,
@@ -293,34 +321,36 @@ fn of_records(
     progress: &dyn Progress,
 ) -> Result<(), Interrupted> {
     let scan = if verification.is_sound() { Scan::Parallel } else { Scan::InOrder };
-    let in_tree = causes::in_tree(&verification.findings).cloned();
+    let tree_damage = causes::tree_damage(&verification.findings).cloned();
     let store = Store::new(*db);
-    part(verification, "records", &in_tree, || records(&store))?;
+
+    run_check(verification, "records", &tree_damage, || check_small_buckets(&store))?;
     if depth == Depth::All {
-        let leases = causes::in_leases(&verification.findings).cloned();
+        let lease_damage = causes::lease_damage(&verification.findings).cloned();
         let earlier = verification.findings.clone();
         let mut live_keys = None;
-        part(verification, "keyspace", &in_tree, || {
+        run_check(verification, "keyspace", &tree_damage, || {
             let (detail, mut findings) =
-                key_space(&store, scan, storage, progress, &mut live_keys)?;
-            causes::link_history(&mut findings, leases.as_ref());
+                check_key_space(&store, scan, storage, progress, &mut live_keys)?;
+            causes::link_history(&mut findings, lease_damage.as_ref());
             repairs::accept_removed_records(&earlier, &mut findings);
             Ok((detail, findings))
         })?;
         verification.live_keys = live_keys;
     }
-    part(verification, "members", &in_tree, || membership(&store))
+    run_check(verification, "members", &tree_damage, || check_membership(&store))
 }
 
-/// Runs a check and adds its result. If damage stops the check, that becomes a finding, and the other checks still run.
-/// If the page tree is damaged at `in_tree`, all damage is a consequence of that.
-fn part(
+/// Runs a check and adds its result. If damage stops the check, that becomes a finding, and the
+/// other checks still run. If the page tree is damaged at `tree_damage`, all damage is a
+/// consequence of that.
+fn run_check(
     verification: &mut Verification,
     name: &'static str,
-    in_tree: &Option<Place>,
-    look: impl FnOnce() -> Result<(String, Vec<Finding>), mvcc::Error>,
+    tree_damage: &Option<Place>,
+    check: impl FnOnce() -> Result<(String, Vec<Finding>), mvcc::Error>,
 ) -> Result<(), Interrupted> {
-    let (detail, mut findings) = match look() {
+    let (detail, mut findings) = match check() {
         Ok(found) => found,
         Err(mvcc::Error::Interrupted(interrupted)) => return Err(interrupted),
         Err(error) => {
@@ -337,7 +367,8 @@ fn part(
             (format!("not finished: {reason}"), vec![finding])
         }
     };
-    if let Some(place) = in_tree {
+
+    if let Some(place) = tree_damage {
         causes::link_all(&mut findings, place);
     }
     verification.add(name, detail, findings);
@@ -345,11 +376,12 @@ fn part(
 }
 
 /// Checks which buckets exist, and that all records of the small buckets can be decoded.
-fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
-    let mut findings = buckets(store)?;
-    let (meta, of_meta) = MetaRecords::read(store)?;
-    findings.extend(of_meta);
-    findings.extend(marks::plausible(&meta));
+fn check_small_buckets(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
+    let mut findings = check_bucket_names(store)?;
+    let (meta, meta_findings) = MetaRecords::read(store)?;
+    findings.extend(meta_findings);
+    findings.extend(marks::check_plausible(&meta));
+
     let leases = small::leases(store)?;
     let alarms = small::alarms(store)?;
     let users = auth::users(store)?;
@@ -361,11 +393,14 @@ fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
         counted(users.records.len() as u64, "user", "users"),
         counted(roles.records.len() as u64, "role", "roles")
     );
-    let known: BTreeSet<&[u8]> =
+
+    let role_names: BTreeSet<&[u8]> =
         roles.records.iter().map(|role| role.name.as_slice()).collect_set();
     for user in &users.records {
-        for role in
-            user.roles.iter().filter(|role| *role != b"root" && !known.contains(role.as_slice()))
+        for role in user
+            .roles
+            .iter()
+            .filter(|role| *role != b"root" && !role_names.contains(role.as_slice()))
         {
             let place = Place::Record { bucket: bucket::AUTH_USERS, key: user.name.clone() };
             let message = format!(
@@ -376,6 +411,7 @@ fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
             findings.push(Finding::warning(Code::RoleMissing, place, message));
         }
     }
+
     for alarm in &alarms.records {
         let message =
             format!("alarm {:?} of member {:x} is active", alarm.alarm(), alarm.member_id);
@@ -385,6 +421,7 @@ fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
             message,
         ));
     }
+
     findings.extend(leases.findings);
     findings.extend(alarms.findings);
     findings.extend(users.findings);
@@ -393,7 +430,9 @@ fn records(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
     Ok((detail, findings))
 }
 
-fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
+/// Reports unknown and missing buckets, and plain values among them. A missing bucket is only
+/// damage if it is `key` or `meta`, and the db has records.
+fn check_bucket_names(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
     let mut present = BTreeSet::new();
     for item in store.db().root().items() {
@@ -412,10 +451,11 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
         }
         present.insert(name);
     }
-    let bare = is_bare(store)?;
+
+    let is_empty = has_no_records(store)?;
     for name in bucket::ALL.iter().filter(|name| !present.contains(**name)) {
         let message = format!("bucket {name:?} is missing");
-        findings.push(if !bare && [bucket::KEY, bucket::META].contains(name) {
+        findings.push(if !is_empty && [bucket::KEY, bucket::META].contains(name) {
             Finding::damage(
                 Code::BucketMissing,
                 Place::File,
@@ -433,7 +473,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
 }
 
 /// Whether no bucket contains a record. A server that never joined its cluster leaves such a db.
-fn is_bare(store: &Store<'_>) -> Result<bool, bolt::Error> {
+fn has_no_records(store: &Store<'_>) -> Result<bool, bolt::Error> {
     for name in bucket::ALL {
         if let Some(bucket) = store.bucket(name)?
             && bucket.items().next().transpose()?.is_some()
@@ -444,7 +484,9 @@ fn is_bare(store: &Store<'_>) -> Result<bool, bolt::Error> {
     Ok(true)
 }
 
-fn key_space(
+/// Checks the history of all keys against etcd's rules and the compaction marks. Stores the number
+/// of live keys in `live_keys`.
+fn check_key_space(
     store: &Store<'_>,
     scan: Scan,
     storage: ScanStorage<'_>,
@@ -454,21 +496,23 @@ fn key_space(
     let space = KeySpace::open(store)?;
     let leases: HashSet<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
     progress.begin("key space", store.db().bytes_in_file());
-    let most = store.db().limits().max_findings;
-    let judged = rules::judge_with(&space, &leases, most, scan, storage, progress)?;
-    // The empty record of a bump is no key that a client can read.
-    let is_bumped = judged.findings.iter().any(|finding| finding.code == Code::BumpedRevision);
-    let keys = *live_keys.insert(judged.live_keys.saturating_sub(is_bumped.into()));
+    let max_findings = store.db().limits().max_findings;
+    let judgement = rules::judge_with(&space, &leases, max_findings, scan, storage, progress)?;
+
+    // The empty record of a revision bump is not a key that a client can read.
+    let is_bumped = judgement.findings.iter().any(|finding| finding.code == Code::BumpedRevision);
+    let keys = *live_keys.insert(judgement.live_keys.saturating_sub(is_bumped.into()));
     let detail = format!(
         "{}, {}, revision {}, {}",
-        counted(judged.records, "record", "records"),
+        counted(judgement.records, "record", "records"),
         counted(keys, "live key", "live keys"),
         space.last_record(),
         compacted(space.compact_revision())
     );
-    let at_mark = marks::record_at_mark(store, &space, &judged, progress)?;
-    let mut findings = judged.findings;
-    findings.extend(at_mark);
+
+    let mark_finding = marks::check_record_at_mark(store, &space, &judgement, progress)?;
+    let mut findings = judgement.findings;
+    findings.extend(mark_finding);
     if space.last_record() > 0 && space.last_record() < space.compact_revision() {
         // This is normal: the compaction removed the deletions at the end of the history.
         let message = format!(
@@ -485,34 +529,38 @@ fn key_space(
     Ok((detail, findings))
 }
 
-fn membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
+/// Compares the bucket `members` with the removed members and with raft's conf state.
+fn check_membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> {
     let members = members::members(store)?;
     let removed = members::removed(store)?;
     let mut findings = members.findings;
     findings.extend(removed.findings);
+
     let place = |key: String| Place::Record { bucket: bucket::MEMBERS, key: key.into_bytes() };
     for member in members.records.iter().filter(|member| removed.records.contains(&member.id)) {
         let message = format!("member {} was removed but is still listed", member.id);
         findings.push(Finding::warning(Code::ZombieMember, place(member.id.to_string()), message));
     }
+
     let (meta, _) = MetaRecords::read(store)?;
     if let Some(conf) = meta.conf_state {
-        let raft: BTreeSet<u64> =
+        let raft_ids: BTreeSet<u64> =
             [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next]
                 .into_iter()
                 .flatten()
                 .copied()
                 .collect_set();
-        let db: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect_set();
-        if raft != db {
+        let db_ids: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect_set();
+        if raft_ids != db_ids {
             let message = format!(
                 "the db lists members {}, but its conf state lists {}; this is normal after a restore",
-                hex_list(&db),
-                hex_list(&raft)
+                hex_list(&db_ids),
+                hex_list(&raft_ids)
             );
             findings.push(Finding::note(Code::ConfState, place(String::new()), message));
         }
     }
+
     let listed = counted(members.records.len() as u64, "member", "members");
     Ok((format!("{listed}, {} removed", removed.records.len()), findings))
 }
