@@ -1,8 +1,9 @@
-//! Selects part of a key space: a past revision, a compacted history, or only some keys. Decides for each record
-//! whether it stays.
+//! Selects part of a key space: a past revision, a compacted history, or only some keys. Decides
+//! for each record whether it stays.
 //!
-//! Whenever records are dropped, the history is marked as compacted, as a server does it. So a client that watches from
-//! an older revision gets an error instead of silently missing the dropped records.
+//! Whenever records are dropped, the history is marked as compacted, as a server does it. So a
+//! client that watches from an older revision gets an error instead of silently missing the dropped
+//! records.
 
 use std::{borrow::Cow, collections::BTreeMap, marker::PhantomData};
 
@@ -30,21 +31,23 @@ pub struct Prefixes {
 }
 
 impl Prefixes {
-    /// Whether all keys are selected.
+    /// Returns whether there are no prefixes, so that all keys are selected.
     pub fn is_empty(&self) -> bool {
         self.keep.is_empty() && self.drop.is_empty()
     }
 
-    /// Whether `key` is selected.
+    /// Returns whether `key` is selected.
     pub fn chooses(&self, key: &[u8]) -> bool {
-        let begins = |prefix: &Vec<u8>| key.starts_with(prefix);
-        (self.keep.is_empty() || self.keep.iter().any(begins)) && !self.drop.iter().any(begins)
+        let is_prefix = |prefix: &Vec<u8>| key.starts_with(prefix);
+        (self.keep.is_empty() || self.keep.iter().any(is_prefix))
+            && !self.drop.iter().any(is_prefix)
     }
 
-    /// The prefixes that matched no key, probably because of a typing mistake. `seen` says which ones matched.
-    fn without_keys(&self, seen: &[bool]) -> Vec<Vec<u8>> {
-        let all = self.keep.iter().chain(&self.drop);
-        all.zip(seen).filter(|(_, seen)| !**seen).map(|(prefix, _)| prefix.clone()).collect()
+    /// Returns the prefixes that matched no key, probably because of a typing mistake. `seen` has a
+    /// flag for each prefix, first for those to keep and then for those to drop.
+    fn unmatched(&self, seen: &[bool]) -> Vec<Vec<u8>> {
+        let prefixes = self.keep.iter().chain(&self.drop);
+        prefixes.zip(seen).filter(|(_, seen)| !**seen).map(|(prefix, _)| prefix.clone()).collect()
     }
 }
 
@@ -72,7 +75,7 @@ pub struct Part {
 }
 
 impl Part {
-    /// All keys at the newest revision.
+    /// Selects all keys at the newest revision.
     pub(crate) fn all_keys_at_newest_revision() -> Self {
         Self { revision: None, keys: Prefixes::default(), orphans: LeaseOrphans::Keep }
     }
@@ -97,7 +100,8 @@ fn key_name<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error>
 fn hex<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&format_args!("{id:x}"))
 }
-/// A selected part of a key space.
+
+/// A selected part of a key space, which decides for each record whether a rewrite keeps it.
 #[derive(Debug)]
 pub struct Cut<'a> {
     revision: i64,
@@ -164,8 +168,9 @@ impl<'a> Cut<'a> {
         })
     }
 
-    /// Like [`Cut::live`] for all keys, but without a scan. A verification of `space` has filled
-    /// `obsolete`, counted the `live_keys`, and found all their leases.
+    /// Like [`Cut::keeping_live_records`] for all keys, but without a scan. A verification of
+    /// `space` has filled `obsolete`, counted the `live_keys`, and found all their leases. Returns
+    /// `None` if two keys had the same fingerprint.
     pub(crate) fn from_verification(
         space: &KeySpace<'a>,
         obsolete: NonCurrentRecordSet,
@@ -207,20 +212,23 @@ impl<'a> Cut<'a> {
         part: &Part,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        Self::of(store, space, (part, false), progress)
+        Self::select(store, space, (part, false), progress)
     }
 
-    /// Like [`Cut::part`], for a caller that raises the revision: keeps what a server's compaction to the raised one keeps.
+    /// Like [`Cut::part`], for a caller that bumps the revision. It keeps only the newest record of
+    /// each live key, as a server's compaction to the bumped revision would.
     pub(crate) fn keeping_live_records(
         store: &Store<'a>,
         space: &KeySpace<'a>,
         part: &Part,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        Self::of(store, space, (part, true), progress)
+        Self::select(store, space, (part, true), progress)
     }
 
-    fn of(
+    /// Indexes `space` at the revision of `part`, and decides whether the cut needs a compaction.
+    /// `is_raised` says that the caller bumps the revision.
+    fn select(
         store: &Store<'a>,
         space: &KeySpace<'a>,
         (part, is_raised): (&Part, bool),
@@ -240,23 +248,30 @@ impl<'a> Cut<'a> {
             orphans: part.orphans,
             ..Self::up_to(revision)
         };
-        cut.look_at_live(store, &index)?;
+        cut.summarize_live_keys(store, &index)?;
 
-        let orphans = !cut.summary.orphans.is_empty();
+        let has_orphans = !cut.summary.orphans.is_empty();
         // Dropping keys requires a compaction; see the module.
-        let drops =
-            is_raised || !cut.keys.is_empty() || (orphans && cut.orphans == LeaseOrphans::DropKeys);
+        let drops = is_raised
+            || !cut.keys.is_empty()
+            || (has_orphans && cut.orphans == LeaseOrphans::DropKeys);
         cut.compaction = drops.then_some(revision);
-        let detaches = orphans && cut.orphans == LeaseOrphans::Detach;
+        let detaches = has_orphans && cut.orphans == LeaseOrphans::Detach;
         cut.obsolete = (drops || detaches).then_some(obsolete);
         cut.drops_only_obsolete = is_raised
             && revision == space.current_revision()
             && cut.keys.is_empty()
-            && (!orphans || cut.orphans == LeaseOrphans::Keep);
+            && (!has_orphans || cut.orphans == LeaseOrphans::Keep);
         Ok(cut)
     }
 
-    fn look_at_live(&mut self, store: &Store<'a>, index: &KeyIndex<'a>) -> Result<(), Error> {
+    /// Fills in the summary, and counts the kept and dropped keys of each lease. Without prefixes,
+    /// only the keys with a lease need to be read.
+    fn summarize_live_keys(
+        &mut self,
+        store: &Store<'a>,
+        index: &KeyIndex<'a>,
+    ) -> Result<(), Error> {
         self.leases =
             small::leases(store)?.records.iter().map(|lease| (lease.id, (0, 0))).collect_map();
         let mut seen = vec![false; self.keys.keep.len() + self.keys.drop.len()];
@@ -264,13 +279,15 @@ impl<'a> Cut<'a> {
         // The record that a bump leaves behind has no key.
         let live = index.client_visible_key_count()?;
         let (mut summary, mut leases) = (CutSummary::default(), std::mem::take(&mut self.leases));
-        let matters = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
-        index.for_each(matters, &mut |record| {
+
+        let needs_reading = |place: RecordRef| place.is_leased() || !self.keys.is_empty();
+        index.for_each(needs_reading, &mut |record| {
             let (key, lease) = (record.kv.key, record.kv.lease);
             let prefixes = self.keys.keep.iter().chain(&self.keys.drop);
             for (seen, prefix) in seen.iter_mut().zip(prefixes) {
                 *seen |= key.starts_with(prefix);
             }
+
             let chosen = self.keys.chooses(key);
             summary.keys_dropped += u64::from(!chosen && !key.is_empty());
             if chosen {
@@ -278,21 +295,26 @@ impl<'a> Cut<'a> {
                     *kept |= key.starts_with(prefix);
                 }
             }
+
             match leases.get_mut(&lease) {
                 _ if lease == 0 => {}
-                Some((stay, go)) => *(if chosen { stay } else { go }) += 1,
+                Some((kept_keys, dropped_keys)) => {
+                    *(if chosen { kept_keys } else { dropped_keys }) += 1
+                }
                 None if chosen => summary.orphans.push(Orphan { key: key.to_vec(), lease }),
                 None => {}
             }
         })?;
+
         summary.orphans.stable_sort();
-        summary.idle_prefixes = self.keys.without_keys(&seen);
+        summary.idle_prefixes = self.keys.unmatched(&seen);
         let barren = self.keys.keep.iter().zip(kept).filter(|(_, kept)| !kept);
         summary.barren_prefixes = barren.map(|(prefix, _)| prefix.clone()).collect();
         if self.orphans == LeaseOrphans::DropKeys {
             summary.keys_dropped += summary.orphans.len() as u64;
         }
         summary.keys_kept = Some(live.saturating_sub(summary.keys_dropped));
+
         self.leases = leases;
         summary.leases_dropped =
             self.leases.keys().filter(|id| !self.keeps_lease(**id)).count() as u64;
@@ -300,22 +322,23 @@ impl<'a> Cut<'a> {
         Ok(())
     }
 
-    /// The selected revision. It becomes the revision of the new store.
+    /// Returns the selected revision. It becomes the revision of the new store.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The compaction mark to write, or `None` to leave the marks unchanged.
+    /// Returns the compaction mark to write, or `None` to leave the marks unchanged.
     pub fn compaction(&self) -> Option<Revision> {
         self.compaction.map(|main| Revision { main, sub: 0 })
     }
 
-    /// The effect on keys and leases.
+    /// Returns the effect on keys and leases.
     pub fn summary(&self) -> &CutSummary {
         &self.summary
     }
 
-    /// Whether lease `id` is kept. A lease is dropped if it had keys and all of them are dropped.
+    /// Returns whether lease `id` is kept. A lease is dropped if it had keys and all of them are
+    /// dropped.
     pub fn keeps_lease(&self, id: i64) -> bool {
         !matches!(self.leases.get(&id), Some((0, 1..)))
     }
@@ -333,32 +356,39 @@ impl<'a> Cut<'a> {
         }
     }
 
+    /// Decides from the revision, the key and the lease of the record, in that order.
     fn decide_by_content(&self, item: &Item<'a>) -> Result<Decision<'a>, Error> {
         let key = Record::key_of(item)?;
         let main = key.revision.main;
-        let stays = Decision::Keep(Cow::Borrowed(item.value));
+        let unchanged = Decision::Keep(Cow::Borrowed(item.value));
         if main > self.revision {
             return Ok(Decision::Drop);
         }
-        let Some(obsolete) = &self.obsolete else { return Ok(stays) };
+        let Some(obsolete) = &self.obsolete else { return Ok(unchanged) };
+
         let record = Record::decode(item)?;
         if !self.keys.chooses(record.kv.key) {
             return Ok(Decision::Drop);
         }
-        let newest = !obsolete.contains(item);
-        if self.is_raised && !newest {
+
+        let is_current = !obsolete.contains(item);
+        if self.is_raised && !is_current {
             return Ok(Decision::Drop);
         }
         if self.compaction.is_some_and(|compaction| {
-            // Like servers since 3.4.34 and 3.5.16, keep a deletion at the compacted revision itself.
-            main < compaction && !newest || main == compaction && !newest && !key.tombstone
+            // Like servers since 3.4.34 and 3.5.16, keep a deletion at the compacted revision
+            // itself.
+            main < compaction && !is_current || main == compaction && !is_current && !key.tombstone
         }) {
             return Ok(Decision::Drop);
         }
-        let lost = |lease: i64| lease != 0 && !self.leases.contains_key(&lease);
+
+        let is_orphaned = |lease: i64| lease != 0 && !self.leases.contains_key(&lease);
         match self.orphans {
-            LeaseOrphans::DropKeys if newest && lost(record.kv.lease) => Ok(Decision::Drop),
-            LeaseOrphans::Detach if newest && lost(record.kv.lease) => {
+            LeaseOrphans::DropKeys if is_current && is_orphaned(record.kv.lease) => {
+                Ok(Decision::Drop)
+            }
+            LeaseOrphans::Detach if is_current && is_orphaned(record.kv.lease) => {
                 let kv = record.kv;
                 let detached = KeyValue {
                     key: kv.key.to_vec(),
@@ -370,7 +400,7 @@ impl<'a> Cut<'a> {
                 };
                 Ok(Decision::Keep(Cow::Owned(detached.encode_to_vec())))
             }
-            _ => Ok(stays),
+            _ => Ok(unchanged),
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Compares two key spaces: of two files, or at two revisions of one file.
 //!
-//! The first one is indexed. While the second one is indexed, each of its newest records is compared with that of the
-//! first. The indexes alone then show which keys the second one lacks. Keys and values stay in the file: memory use is
-//! that of two indexes plus 24 bytes for each different key.
+//! The first one is indexed. While the second one is indexed, each of its newest records is
+//! compared with that of the first. The indexes alone then show which keys the second one lacks.
+//! Keys and values stay in the file: memory use is that of two indexes plus 24 bytes for each
+//! different key.
 
 use rayon::prelude::*;
 
 use super::{
-    Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_equal, is_readable_by_clients,
+    Error, KeyIndex, KeySpace, Record, has_prefix, index::MarkedPart, is_equal,
+    is_readable_by_clients,
 };
 use crate::{
     base::{progress::Progress, source::prefetch_all},
@@ -26,7 +28,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// A stable name for scripts.
+    /// Returns a stable name for scripts.
     pub fn as_str(self) -> &'static str {
         match self {
             Change::Added => "added",
@@ -92,51 +94,62 @@ impl<'a> Diff<'a> {
         prefix: &[u8],
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let first_at = before.space.readable(before.revision)?;
-        let second_at = after.space.readable(after.revision)?;
+        let first_revision = before.space.readable(before.revision)?;
+        let second_revision = after.space.readable(after.revision)?;
         let size = |side: &Side<'_, 'a>| {
             side.space.bucket().map_or(0, |bucket| bucket.db().bytes_in_file())
         };
         progress.begin("index", size(&before).saturating_add(size(&after)));
-        let first = KeyIndex::build(before.space.bucket(), first_at, progress)?;
-        let read = |part: &Marked<'_, 'a>| compare(part, &first, prefix);
+
+        let first = KeyIndex::build(before.space.bucket(), first_revision, progress)?;
+        let read = |part: &MarkedPart<'_, 'a>| compare(part, &first, prefix);
         let bucket = after.space.bucket();
         let (second, parts) =
-            KeyIndex::build_backwards(bucket, second_at, Some(&first), progress, read)?;
-        let mut found = Found::default();
-        parts.into_iter().for_each(|part| found.join(part));
+            KeyIndex::build_backwards(bucket, second_revision, Some(&first), progress, read)?;
+        let mut changes = Changes::default();
+        parts.into_iter().for_each(|part| changes.join(part));
+
+        // The scan of the second key space has found the added and changed keys, but not the
+        // removed ones.
         let missing = first.missing_in(&second).map(|record| Ok::<_, Error>(record?.kv.key));
         for key in missing.collect::<Result<Vec<&'a [u8]>, _>>()? {
             if is_readable_by_clients(key) && has_prefix(key, prefix) {
-                found.note(key, Change::Removed);
+                changes.add(key, Change::Removed);
             }
         }
-        found.keys.par_sort_unstable();
-        let Found { counts, keys } = found;
-        Ok(Self { before: first, after: second, revisions: (first_at, second_at), counts, keys })
+
+        changes.keys.par_sort_unstable();
+        let Changes { counts, keys } = changes;
+        Ok(Self {
+            before: first,
+            after: second,
+            revisions: (first_revision, second_revision),
+            counts,
+            keys,
+        })
     }
 
-    /// The number of keys of each kind.
+    /// Returns the number of keys of each kind.
     pub fn counts(&self) -> &DiffCounts {
         &self.counts
     }
 
-    /// Whether the key spaces are equal.
+    /// Returns whether the key spaces are equal.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// The two revisions that were compared.
+    /// Returns the two revisions that were compared.
     pub fn revisions(&self) -> (i64, i64) {
         self.revisions
     }
 
-    /// The keys that differ, in key order.
+    /// Returns the keys that differ, in key order.
     pub fn differences(&self) -> impl Iterator<Item = Result<Difference<'a>, Error>> + '_ {
         self.keys.iter().map(|(key, change)| self.difference(key, *change))
     }
 
-    /// The names of the keys that differ, in key order.
+    /// Returns the names of the keys that differ, in key order.
     #[cfg(feature = "kube")]
     pub(crate) fn keys(&self) -> &[(&'a [u8], Change)] {
         &self.keys
@@ -153,21 +166,22 @@ impl<'a> Diff<'a> {
         Ok(Difference { key, change, before, after })
     }
 
-    /// All keys of both key spaces, in order; those of the first, then those of the second.
+    /// Returns the sorted keys of the first key space, and those of the second.
     #[cfg(feature = "kube")]
     pub(crate) fn all_keys(&self) -> Result<[Vec<&'a [u8]>; 2], Error> {
         Ok([self.before.sorted_keys()?, self.after.sorted_keys()?])
     }
 }
 
+/// The differences that were found so far.
 #[derive(Default)]
-struct Found<'a> {
+struct Changes<'a> {
     counts: DiffCounts,
     keys: Vec<(&'a [u8], Change)>,
 }
 
-impl<'a> Found<'a> {
-    fn note(&mut self, key: &'a [u8], change: Change) {
+impl<'a> Changes<'a> {
+    fn add(&mut self, key: &'a [u8], change: Change) {
         *match change {
             Change::Added => &mut self.counts.added,
             Change::Changed => &mut self.counts.changed,
@@ -176,7 +190,7 @@ impl<'a> Found<'a> {
         self.keys.push((key, change));
     }
 
-    fn join(&mut self, other: Found<'a>) {
+    fn join(&mut self, other: Changes<'a>) {
         self.counts.added += other.counts.added;
         self.counts.changed += other.counts.changed;
         self.counts.removed += other.counts.removed;
@@ -185,45 +199,51 @@ impl<'a> Found<'a> {
     }
 }
 
-/// Whether two records are equal. A record that is the same in both, because both are in one file, is not read.
-fn is_same<'a>(was: &Record<'a>, is: &Record<'a>) -> bool {
-    let rest = |record: &Record<'a>| KeyValueRef { value: &[], ..record.kv };
-    std::ptr::eq(was.kv.key, is.kv.key)
-        || (rest(was) == rest(is) && is_equal(was.kv.value, is.kv.value))
+/// Whether two records are equal. If both are the same bytes of one file, their values are not
+/// read.
+fn is_same<'a>(before: &Record<'a>, after: &Record<'a>) -> bool {
+    let without_value = |record: &Record<'a>| KeyValueRef { value: &[], ..record.kv };
+    std::ptr::eq(before.kv.key, after.kv.key)
+        || (without_value(before) == without_value(after)
+            && is_equal(before.kv.value, after.kv.value))
 }
 
-/// Compares the live records below `prefix` in a `part` of the second key space with those of the `first`.
+/// Compares the live records below `prefix` in a `part` of the second key space with those of the
+/// `first`.
 fn compare<'a>(
-    part: &Marked<'_, 'a>,
+    part: &MarkedPart<'_, 'a>,
     first: &KeyIndex<'a>,
     prefix: &[u8],
-) -> Result<Found<'a>, Error> {
+) -> Result<Changes<'a>, Error> {
     /// How many records ahead both key spaces are requested from memory.
-    const AHEAD: usize = 2;
-    let mut found = Found::default();
+    const PREFETCH_DISTANCE: usize = 2;
+    let mut changes = Changes::default();
     let live = part.items().filter_map(|it| it.map(|(item, live)| Some((item, live?))).transpose());
-    let mut all = Vec::new();
-    for one in live {
-        let (item, live) = one?;
+    let mut selected = Vec::new();
+    for entry in live {
+        let (item, live) = entry?;
         if prefix.is_empty() || has_prefix(Record::decode(&item)?.kv.key, prefix) {
-            all.push((item, live));
+            selected.push((item, live));
         }
     }
-    for (at, &(item, live)) in all.iter().enumerate() {
-        let [soon, later] = [AHEAD, 4 * AHEAD].map(|ahead| all.get(at + ahead));
+
+    for (index, &(item, live)) in selected.iter().enumerate() {
+        let [soon, later] =
+            [PREFETCH_DISTANCE, 4 * PREFETCH_DISTANCE].map(|ahead| selected.get(index + ahead));
         soon.inspect(|(item, _)| prefetch_all(item.value));
         first.prefetch_other(soon.map(|it| it.1), later.map(|it| it.1));
+
         let record = Record::decode(&item)?;
         if !is_readable_by_clients(record.kv.key) {
             continue;
         }
         match first.get_other(record.kv.key, live)? {
-            None => found.note(record.kv.key, Change::Added),
-            Some(was) if is_same(&was, &record) => found.counts.equal += 1,
-            Some(_) => found.note(record.kv.key, Change::Changed),
+            None => changes.add(record.kv.key, Change::Added),
+            Some(before) if is_same(&before, &record) => changes.counts.equal += 1,
+            Some(_) => changes.add(record.kv.key, Change::Changed),
         }
     }
-    Ok(found)
+    Ok(changes)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Computes etcd's HashKV, in parallel.
 
-use super::{Error, KeyIndex, KeySpace, Record, ValueEncoding, abridged, index::Marked};
+use super::{Error, KeyIndex, KeySpace, Record, ValueEncoding, abridged, index::MarkedPart};
 use crate::{
     base::{crc32c::Crc32c, progress::Progress},
     formats::bolt::{Db, Item},
@@ -20,7 +20,8 @@ pub struct HashKv {
 
 /// Computes HashKV at `revision`. `None` and 0 mean the newest revision.
 ///
-/// Source: `kvHasher` of etcd 3.5.16 and later. Earlier patch releases only give a different result if no key is live.
+/// Source: `kvHasher` of etcd 3.5.16 and later. Earlier patch releases only give a different result
+/// if no key is live.
 ///
 /// # Errors
 /// If the revision is compacted or in the future, or if a page or record is damaged.
@@ -36,9 +37,11 @@ pub fn hash_kv(
         progress.begin("hashkv", bucket.db().bytes_in_file());
         let scan = |is_any_key_live| {
             let selection = Selection { revision, compact_revision, is_any_key_live };
-            let read = |part: &Marked<'_, '_>| selection.crc(bucket.db(), part);
+            let read = |part: &MarkedPart<'_, '_>| selection.crc(bucket.db(), part);
             KeyIndex::build_backwards(Some(bucket), revision, None, progress, read)
         };
+
+        // Which records count depends on whether any key is live, and only the scan shows that.
         let (index, mut pieces) = scan(true)?;
         if index.live_keys() == 0 && compact_revision >= 0 {
             (_, pieces) = scan(false)?;
@@ -56,28 +59,34 @@ struct Selection {
 }
 
 impl Selection {
-    fn crc(&self, db: &Db<'_>, part: &Marked<'_, '_>) -> Result<Crc32c, Error> {
-        let mut run = Run { file: db.bytes(), crc: Crc32c::new(), pending: 0..0 };
+    /// Computes the checksum of the included records of `part`.
+    fn crc(&self, db: &Db<'_>, part: &MarkedPart<'_, '_>) -> Result<Crc32c, Error> {
+        let mut hasher = RunHasher { file: db.bytes(), crc: Crc32c::new(), pending: 0..0 };
         for item in part.items() {
             let (item, live) = item?;
-            if !self.counts(Record::key_of(&item)?, live.is_some()) {
+            if !self.includes(Record::key_of(&item)?, live.is_some()) {
                 continue;
             }
             match ValueEncoding::of(db) {
-                ValueEncoding::Bytes => run.add(db.offset_of(item.key), &item),
-                ValueEncoding::Locator => abridged::add_to(&mut run.crc, item.key, item.value)
-                    .ok_or_else(abridged::missing_checksums_error)?,
+                ValueEncoding::Bytes => hasher.add(db.offset_of(item.key), &item),
+                ValueEncoding::Locator => {
+                    abridged::add_to_crc(&mut hasher.crc, item.key, item.value)
+                        .ok_or_else(abridged::missing_checksums_error)?
+                }
             }
         }
-        Ok(run.finish())
+        Ok(hasher.finish())
     }
 
-    fn counts(&self, key: RecordKey, is_live: bool) -> bool {
+    /// Whether etcd hashes the record with this `key`. `is_live` says that it is the newest record
+    /// of a live key.
+    fn includes(&self, key: RecordKey, is_live: bool) -> bool {
         let main = key.revision.main;
         if main > self.compact_revision {
             return main <= self.revision;
         }
-        // etcd only skips the records that a compaction would have removed if at least one key is live.
+        // etcd only skips the records that a compaction would have removed if at least one key is
+        // live.
         if self.is_any_key_live {
             is_live
         } else {
@@ -87,13 +96,16 @@ impl Selection {
 }
 
 /// Hashes adjacent keys and values as one block instead of one by one.
-struct Run<'a> {
+struct RunHasher<'a> {
     file: &'a [u8],
     crc: Crc32c,
+    /// The bytes of `file` that were added, but are not hashed yet.
     pending: std::ops::Range<usize>,
 }
 
-impl Run<'_> {
+impl RunHasher<'_> {
+    /// Adds the key and the value of `item`. `offset` is the position of its key in the file, if it
+    /// is there.
     fn add(&mut self, offset: Option<u64>, item: &Item<'_>) {
         let len = item.key.len() + item.value.len();
         match offset.and_then(|offset| usize::try_from(offset).ok()) {

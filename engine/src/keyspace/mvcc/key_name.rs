@@ -1,19 +1,20 @@
-//! A key in an answer.
+//! Serialises a key, which need not be valid UTF-8, for the answer of a job.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
-/// A key as bytes. In JSON it is always written as `keyBase64`, and also as `key` if it is valid UTF-8.
+/// A key as bytes. In JSON it is always written as `keyBase64`, and also as `key` if it is valid
+/// UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyName(pub Vec<u8>);
 
 impl KeyName {
-    /// The key as text, or `None` if it is not valid UTF-8.
+    /// Returns the key as text, or `None` if it is not valid UTF-8.
     pub fn text(&self) -> Option<&str> {
         std::str::from_utf8(&self.0).ok()
     }
 
-    /// The key in base64.
+    /// Returns the key in base64.
     pub fn base64(&self) -> String {
         STANDARD.encode(&self.0)
     }

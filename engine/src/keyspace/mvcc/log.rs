@@ -1,14 +1,14 @@
 //! Reads changes in revision order: all of them, or the history of one key.
 
-use super::{Error, KeySpace, Record, Scan, index::cut};
+use super::{Error, KeySpace, Record, Scan, index::split_bucket};
 use crate::base::parallel;
 use crate::{base::progress::Progress, formats::bolt::walk::Subtree, keyspace::schema::RecordKey};
 
 /// A range of revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Span {
-    /// The first revision. `None` means every record in the file. Below the compaction mark, these are only the newest
-    /// records of keys that existed at the mark.
+    /// The first revision. `None` means every record in the file. Below the compaction mark, these
+    /// are only the newest records of keys that existed at the mark.
     pub from: Option<i64>,
     /// The last revision, or `None` for the newest.
     pub to: Option<i64>,
@@ -22,9 +22,10 @@ pub(crate) struct Revisions {
 }
 
 impl Span {
+    /// Resolves both ends of the range, and checks that `space` still has them.
     fn revisions(&self, space: &KeySpace<'_>) -> Result<Revisions, Error> {
-        // Like a watch, refuse to start before the compaction mark, because changes would be missing. 0 is not a real
-        // revision.
+        // Like a watch, refuse to start before the compaction mark, because changes would be
+        // missing. 0 is not a real revision.
         let from = match self.from {
             Some(from) if from < space.compact_revision().max(1) => {
                 return Err(Error::Compacted {
@@ -40,13 +41,15 @@ impl Span {
     }
 }
 
-/// Reads the changes of `space` in the range `span`, in revision order. Several threads call `read` for parts of the
-/// range; `take` then receives the results one by one, in order.
+/// Reads the changes of `space` in the range `span`, in revision order. Several threads call `read`
+/// for parts of the range; `take` then receives the results one by one, in order.
 ///
-/// Pages without matching changes are skipped. At any time, parts of at most a few dozen megabytes are in progress.
+/// Pages without matching changes are skipped. At any time, parts of at most a few dozen megabytes
+/// are in progress.
 ///
 /// # Errors
-/// If a revision is compacted or in the future, if a page or record is damaged, or if `take` returns an error.
+/// If a revision is compacted or in the future, if a page or record is damaged, or if `take`
+/// returns an error.
 pub fn changes<'a, T: Send, E: From<Error>>(
     space: &KeySpace<'a>,
     span: &Span,
@@ -66,25 +69,26 @@ pub(crate) fn scan<'a, T: Send, E: From<Error>>(
     mut take: impl FnMut(T) -> Result<(), E>,
 ) -> Result<(), E> {
     let Some(bucket) = space.bucket() else { return Ok(()) };
-    let (parts, wave) = cut(bucket, Scan::Parallel);
-    let parts = within(&parts, revisions)?;
-    let share = bucket.db().bytes_in_file() / parts.len().max(1) as u64;
-    progress.begin("read", share * parts.len() as u64);
-    for wave in parts.chunks(wave) {
-        let made: Vec<Result<T, Error>> = parallel::map(wave, |part| {
-            let made = read(&mut records(part, revisions, progress));
-            progress.advance(share);
-            made
+    let (parts, parts_per_wave) = split_bucket(bucket, Scan::Parallel);
+    let parts = parts_in_range(&parts, revisions)?;
+    let bytes_per_part = bucket.db().bytes_in_file() / parts.len().max(1) as u64;
+    progress.begin("read", bytes_per_part * parts.len() as u64);
+
+    for wave in parts.chunks(parts_per_wave) {
+        let results: Vec<Result<T, Error>> = parallel::map(wave, |part| {
+            let result = read(&mut records(part, revisions, progress));
+            progress.advance(bytes_per_part);
+            result
         });
-        for made in made {
-            take(made?)?;
+        for result in results {
+            take(result?)?;
         }
     }
     Ok(())
 }
 
-/// The parts that can contain records in this range. `parts` must be in key order.
-fn within<'p, 'a>(
+/// Returns the parts that can contain records in this range. `parts` must be in key order.
+fn parts_in_range<'p, 'a>(
     parts: &'p [Subtree<'a>],
     revisions: Revisions,
 ) -> Result<&'p [Subtree<'a>], Error> {
@@ -95,6 +99,8 @@ fn within<'p, 'a>(
             None => Ok(false),
         }
     };
+
+    // Search for the first part that begins after the range.
     let mut end = parts.len();
     let (mut low, mut high) = (0, parts.len());
     while low < high {
@@ -106,6 +112,8 @@ fn within<'p, 'a>(
             low = middle + 1;
         }
     }
+
+    // Search for the first part that does not begin before the range.
     let (mut low, mut high) = (0, end);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -116,40 +124,43 @@ fn within<'p, 'a>(
             low = middle + 1;
         }
     }
+
     // The part before the first one that starts in the range may also contain matching records.
     Ok(parts.get(low.saturating_sub(1)..end).unwrap_or_default())
 }
 
-/// The records of a part that are in this range.
+/// Returns the records of `part` that are in this range. It checks for an interruption once per
+/// page.
 fn records<'a>(
     part: &Subtree<'a>,
     revisions: Revisions,
     progress: &dyn Progress,
 ) -> impl Iterator<Item = Result<Record<'a>, Error>> {
-    let mut page = None;
+    let mut last_page = None;
     part.items().filter_map(move |item| {
         let item = match item {
             Ok(item) => item,
             Err(error) => return Some(Err(error.into())),
         };
-        if page.replace(item.page) != Some(item.page)
+        if last_page.replace(item.page) != Some(item.page)
             && let Err(interrupted) = progress.go_on()
         {
             return Some(Err(interrupted.into()));
         }
-        let outside = |key: &RecordKey| {
+
+        let is_outside = |key: &RecordKey| {
             key.revision.main < revisions.from || key.revision.main > revisions.to
         };
         // Compare the key before the value is decoded.
-        if !item.is_bucket() && RecordKey::parse(item.key).as_ref().is_ok_and(outside) {
+        if !item.is_bucket() && RecordKey::parse(item.key).as_ref().is_ok_and(is_outside) {
             return None;
         }
         Some(Record::decode(&item))
     })
 }
 
-/// All remaining records of `key` up to revision `to`, in revision order. `None` means the newest revision. Includes
-/// deletions, and records below the compaction mark.
+/// Returns all remaining records of `key` up to revision `to`, in revision order. `None` means the
+/// newest revision. Includes deletions, and records below the compaction mark.
 ///
 /// # Errors
 /// If `to` is compacted or in the future, or if a page or record is damaged.

@@ -3,7 +3,7 @@
 //! Unlike [`rules`](super::rules), this reads only the revisions and builds no index, so that every
 //! query can afford it.
 
-use super::{Error, KeySpace, Record, Scan, index::cut, rules::has_gap};
+use super::{Error, KeySpace, Record, Scan, index::split_bucket, rules::has_gap};
 use crate::{
     base::finding::{Code, Finding, Place},
     base::{parallel, progress::Progress},
@@ -30,7 +30,7 @@ pub(crate) fn find_missing_records(
     // bbolt removes a leaf with its last element, unless that leaf is the root.
     let is_emptied =
         |leaf: &Leaf<'_>| leaf.was_emptied() || (leaf.count() == 0 && leaf.page() != root);
-    let parts = cut(bucket, Scan::Parallel).0;
+    let parts = split_bucket(bucket, Scan::Parallel).0;
     let runs = parallel::try_map(&parts, |part| Run::read(part, compact, &is_emptied, progress))?;
 
     let mut last = None;
@@ -47,7 +47,8 @@ pub(crate) fn find_missing_records(
     Ok(None)
 }
 
-/// etcd creates bucket `key` before it writes anything to bucket `meta`.
+/// Decides whether a missing bucket `key` was lost, or has never existed. etcd creates it before it
+/// writes anything to the bucket `meta`.
 fn find_lost_bucket(store: &Store<'_>) -> Result<Option<Finding>, Error> {
     let has_settings = match store.bucket(bucket::META)? {
         Some(meta) => meta.last()?.is_some(),
@@ -68,6 +69,7 @@ struct Run {
 }
 
 impl Run {
+    /// Reads the revisions of `part`, and stops at the first gap or emptied leaf.
     fn read(
         part: &Subtree<'_>,
         compact: i64,
@@ -100,6 +102,7 @@ impl Run {
     }
 }
 
+/// Returns a finding if records are missing between two adjacent ones.
 fn gap(previous: Revision, next: Revision, compact: i64) -> Option<Finding> {
     has_gap(previous, next, compact).then(|| {
         let message =
@@ -108,6 +111,7 @@ fn gap(previous: Revision, next: Revision, compact: i64) -> Option<Finding> {
     })
 }
 
+/// Returns a finding if records are missing before the `first` one of the bucket.
 fn gap_at_start(first: Revision, compact: i64) -> Option<Finding> {
     // Revision 1 is the empty store, and has no record.
     let before_records = Revision { main: compact.max(1), sub: 0 };

@@ -1,7 +1,13 @@
-//! The key space: what the records of bucket `key` mean together. This module knows nothing about Kubernetes.
+//! Interprets the records of the bucket `key` as a key space with a history. This module knows
+//! nothing about Kubernetes.
 //!
-//! Every record is a change of one key, and records are stored in revision order. [`KeyIndex`] finds the newest record
-//! of each key at a revision. [`hash_kv`] computes etcd's HashKV. The module `rules` verifies the whole history.
+//! Every record is a change of one key, and records are stored in revision order. [`KeyIndex`]
+//! finds the newest record of each key at a revision. [`hash_kv`] computes etcd's HashKV. The
+//! module `rules` verifies the whole history.
+//!
+//! A key is *live* if its newest record is not a deletion. The *compaction mark* is the revision to
+//! which the history is compacted. A restore can *bump* the revision, which appends an empty record
+//! at a much higher revision.
 
 pub(crate) mod abridged;
 mod bump;
@@ -55,7 +61,7 @@ pub struct KeySpace<'a> {
 }
 
 impl<'a> KeySpace<'a> {
-    /// The key space of `store`.
+    /// Opens the key space of `store`.
     ///
     /// # Errors
     /// If the page tree, the last record's key or a compaction mark is damaged.
@@ -66,12 +72,14 @@ impl<'a> KeySpace<'a> {
             Some(item) => Record::key_of(&item)?.revision.main,
             None => 0,
         };
+
         let compact_revision = meta.compact_revision();
         let current_revision = last_record.max(compact_revision).max(1);
         Ok(Self { bucket, compact_revision, current_revision, last_record })
     }
 
-    /// The same records with another compaction mark. None that is later than the mark may have been removed.
+    /// Returns the same records with another compaction mark. All records after that mark must
+    /// still exist.
     pub(crate) fn compacted_to(self, compact_revision: i64) -> Self {
         Self { compact_revision, ..self }
     }
@@ -107,57 +115,63 @@ impl<'a> KeySpace<'a> {
         self.readable(Some(revision))
     }
 
-    /// What its records have in their field `value`.
+    /// Returns whether the records hold their values, or only locators for them.
     pub(crate) fn value_encoding(&self) -> ValueEncoding {
         self.bucket.as_ref().map_or(ValueEncoding::Bytes, |bucket| ValueEncoding::of(bucket.db()))
     }
 
-    /// Bucket `key`, or `None` if the file does not have it.
+    /// Returns the bucket `key`, or `None` if the file does not have it.
     pub fn bucket(&self) -> Option<&Bucket<'a>> {
         self.bucket.as_ref()
     }
 
-    /// The revision to which the history is compacted, or −1 if it was never compacted.
+    /// Returns the revision to which the history is compacted, or −1 if it was never compacted.
     pub fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
 
-    /// The current revision of the store: that of the last record or of the compaction mark, or 1 for an empty store.
+    /// Returns the current revision of the store: that of the last record or of the compaction
+    /// mark, or 1 for an empty store.
     pub fn current_revision(&self) -> i64 {
         self.current_revision
     }
 
-    /// The revision of the last record, or 0 if there is none. `snapshot status` shows this one.
+    /// Returns the revision of the last record, or 0 if there is none. `snapshot status` shows this
+    /// one.
     pub fn last_record(&self) -> i64 {
         self.last_record
     }
 
-    /// The revision to which a restore adds its bump. etcdutl counts from the last record, but a
-    /// compaction may have removed later ones. It is 0 for an empty store, as in `snapshot status`.
+    /// Returns the revision to which a restore adds its bump. etcdutl counts from the last record,
+    /// but a compaction may have removed later ones. It is 0 for an empty store, as in
+    /// `snapshot status`.
     pub(crate) fn revision_to_bump(&self) -> i64 {
         self.last_record.max(self.compact_revision)
     }
 }
 
-/// Whether clients can read `key`. A restore that raises the revision writes an empty key, which they cannot.
+/// Whether clients can read `key`. A restore that raises the revision writes an empty key, which
+/// they cannot.
 pub(crate) fn is_readable_by_clients(key: &[u8]) -> bool {
     !key.is_empty()
 }
 
-/// Like `starts_with`, for loops over all records. Comparing with an empty vector takes some processors a hundred cycles,
-/// because its address is not mapped.
+/// Like `starts_with`, for loops over all records. Comparing with an empty vector takes some
+/// processors a hundred cycles, because its address is not mapped.
 pub(crate) fn has_prefix(key: &[u8], prefix: &[u8]) -> bool {
     prefix.is_empty() || key.starts_with(prefix)
 }
 
-/// Compares 16 bytes at a time. `==` would call `memcmp`, and musl's compares single bytes.
+/// Compares two slices 16 bytes at a time. `==` would call `memcmp`, and that of musl compares
+/// single bytes.
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     let difference =
         |(a, b): (&[u8; 16], &[u8; 16])| u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b);
     // The last word overlaps the one before it.
     let Some(last) = one.last_chunk().zip(other.last_chunk()) else { return one == other };
     let words = one.as_chunks().0.iter().zip(other.as_chunks().0);
-    one.len() == other.len() && words.fold(difference(last), |all, one| all | difference(one)) == 0
+    one.len() == other.len()
+        && words.fold(difference(last), |bits, pair| bits | difference(pair)) == 0
 }
 
 /// How to scan the bucket.
@@ -165,7 +179,7 @@ fn is_equal(one: &[u8], other: &[u8]) -> bool {
 pub enum Scan {
     /// Read parts of the tree in parallel. Only for sound page trees.
     Parallel,
-    /// Read all leaves in order. In a damaged tree, pages can be visited twice and there can be cycles, so a parallel
-    /// scan would depend on the number of threads.
+    /// Read all leaves in order. In a damaged tree, pages can be visited twice and there can be
+    /// cycles, so a parallel scan would depend on the number of threads.
     InOrder,
 }

@@ -9,8 +9,9 @@ use crate::formats::bolt::{Bucket, Db, Item, PageId};
 /// revision. The bits of two intact leaves therefore never overlap.
 const FILE_BYTES_PER_BIT: u64 = 32;
 
-/// A set of records, which a scan fills on several threads. Its bits are in the order of the file,
-/// so a later pass over the leaves neither decodes a record nor looks up its key.
+/// The set of *obsolete* records: deletions and superseded records. A scan fills it on several
+/// threads. Its bits are in the order of the file, so a later pass over the leaves neither decodes
+/// a record nor looks up its key.
 #[derive(Debug, Default)]
 pub(crate) struct NonCurrentRecordSet {
     words: Vec<AtomicU64>,
@@ -62,6 +63,7 @@ impl NonCurrentRecordSet {
         Ok(())
     }
 
+    /// Returns the number of the bit for element `index` of `page`.
     #[inline]
     fn bit_number(&self, page: PageId, index: usize) -> u64 {
         page.0.saturating_mul(self.page_size) / FILE_BYTES_PER_BIT + index as u64

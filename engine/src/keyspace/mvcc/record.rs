@@ -1,4 +1,4 @@
-//! One record of bucket `key`.
+//! Decodes the records of the bucket `key`.
 
 use super::Error;
 use crate::{
@@ -25,6 +25,7 @@ impl<'a> Record<'a> {
         Self::parse(item).map_err(|error| Error::Record { place: place(item), error })
     }
 
+    /// Like [`Record::decode`], but the error does not say where the record is.
     #[inline(always)]
     pub(super) fn parse(item: &Item<'a>) -> Result<Self, RecordError> {
         if item.is_bucket() {
@@ -49,6 +50,7 @@ impl<'a> Record<'a> {
     }
 }
 
+/// Returns the place of `item` for a finding or an error: its revision, or else its raw key.
 pub(super) fn place(item: &Item<'_>) -> Place {
     match RecordKey::parse(item.key) {
         Ok(key) => Place::Revision { main: key.revision.main, sub: key.revision.sub },

@@ -1,14 +1,16 @@
 //! Verifies the history of all keys.
 //!
-//! Above the compaction mark, nothing may be missing: transactions are numbered without gaps, so are the changes within
-//! each transaction, and the records of each key must form valid generations. At and below the mark, a compaction has
-//! removed records, so only their order is checked. Source: etcd `kvstore_txn.go`, `key_index.go`.
+//! Above the compaction mark, nothing may be missing: transactions are numbered without gaps, so
+//! are the changes within each transaction, and the records of each key must form valid
+//! generations. At and below the mark, a compaction has removed records, so only their order is
+//! checked. A *generation* is the life of a key from its creation to its deletion. Source: etcd
+//! `kvstore_txn.go`, `key_index.go`.
 
 use std::{collections::HashSet, fs::File};
 
 use super::{
     Error, KeyIndex, KeySpace, NonCurrentRecordSet, Record, Scan,
-    index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
+    index::{MAX_SLOTS_IN_MEMORY, Observer, RecordRef, Stopped, observe_spilled},
     is_readable_by_clients,
     record::place,
     record_summary::RecordSummary,
@@ -35,13 +37,17 @@ pub struct Judgement {
     pub live_keys: u64,
 }
 
-/// Up to this size in bytes, a database is verified without a scratch file, because the index of all its records uses
-/// less memory than the rest of the work.
+/// Up to this size in bytes, a database is verified without a scratch file, because the index of
+/// all its records uses less memory than the rest of the work.
 pub(crate) const SMALL: u64 = 96 << 20;
 
-/// Verifies every record of `space`. `leases` contains the ids of all existing leases. `scan` must be [`Scan::InOrder`]
-/// unless the page tree is known to be sound. With a `scratch` file, memory use does not grow with the number of keys;
-/// the file is overwritten and takes 28 bytes per record. If it cannot be written, the verification works without it.
+/// The findings are not trimmed before there are this many, however low their limit is.
+const MIN_FINDINGS_TO_TRIM: usize = 64;
+
+/// Verifies every record of `space`. `leases` contains the ids of all existing leases. `scan` must
+/// be [`Scan::InOrder`] unless the page tree is known to be sound. With a `scratch` file, memory
+/// use does not grow with the number of keys; the file is overwritten and takes 28 bytes per
+/// record. If it cannot be written, the verification works without it.
 ///
 /// # Errors
 /// If a page is damaged or the work was interrupted. Damaged records are findings.
@@ -66,12 +72,13 @@ pub fn judge(
 /// Where the scan of a verification may store what it learns.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ScanStorage<'s> {
-    /// See [`judge`].
+    /// The scratch file that [`judge`] describes.
     pub scratch: Option<&'s File>,
     /// Receives the records that a revision bump drops, which saves the restore a second scan.
     pub obsolete_record_collector: Option<&'s NonCurrentRecordSet>,
 }
 
+/// Like [`judge`], but it can also collect the obsolete records in `storage`.
 pub(crate) fn judge_with(
     space: &KeySpace<'_>,
     leases: &HashSet<i64>,
@@ -81,36 +88,40 @@ pub(crate) fn judge_with(
     progress: &dyn Progress,
 ) -> Result<Judgement, Error> {
     let ScanStorage { scratch, obsolete_record_collector: obsolete } = storage;
-    let new = || Rules { obsolete, ..Rules::new(space.compact_revision(), max_findings) };
-    let leased = |rules: &mut Rules, record: &Record<'_>| {
-        lease_of(record, leases).into_iter().for_each(|finding| rules.report(finding));
+    let new_rules = || Rules { obsolete, ..Rules::new(space.compact_revision(), max_findings) };
+    let report_lease = |rules: &mut Rules, record: &Record<'_>| {
+        check_lease(record, leases).into_iter().for_each(|finding| rules.report(finding));
     };
+
     if let (Some(scratch), Some(bucket)) = (scratch, space.bucket())
         && bucket.db().bytes_in_file() > SMALL
     {
-        match watch_spilled(
+        match observe_spilled(
             bucket,
             scan,
-            (scratch, AT_ONCE),
+            (scratch, MAX_SLOTS_IN_MEMORY),
             progress,
-            new,
+            new_rules,
             RecordRef::is_leased,
-            |rules, _, record| leased(rules, record),
+            |rules, _, record| report_lease(rules, record),
         ) {
             Ok((live_keys, rules)) => return Ok(rules.finish(live_keys)),
             Err(Stopped::KeySpace(error)) => return Err(error),
             Err(Stopped::Scratch) => {}
         }
     }
+
+    // Without a usable scratch file, the whole index is kept in memory.
     let (index, mut rules) =
-        KeyIndex::build_watched(space.bucket(), i64::MAX, scan, progress, new)?;
-    index.for_each_leased(|record| leased(&mut rules, record))?;
+        KeyIndex::build_observed(space.bucket(), i64::MAX, scan, progress, new_rules)?;
+    index.for_each_leased(|record| report_lease(&mut rules, record))?;
     Ok(rules.finish(index.live_keys()))
 }
 
 /// Whether records are missing between two adjacent ones, which a compaction to the revision
 /// `compact` cannot have removed.
 pub(super) fn has_gap(previous: Revision, next: Revision, compact: i64) -> bool {
+    // After a compacted record, the next one must begin the revision after the mark.
     let from =
         if previous.main <= compact { Revision { main: compact, sub: i64::MAX } } else { previous };
     let follows = (next.main == from.main && Some(next.sub) == from.sub.checked_add(1))
@@ -118,14 +129,15 @@ pub(super) fn has_gap(previous: Revision, next: Revision, compact: i64) -> bool 
     next.main > compact && !follows
 }
 
-/// Checks the first record of a key in the file.
-fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
+/// Checks the first record of a key in the file. Above the compaction mark, it must create the key.
+fn check_first_record(record: &Record<'_>, compact: i64) -> Option<Finding> {
     let Revision { main, sub } = record.key.revision;
     let place = Place::Revision { main, sub };
     let key = record.kv.key.escape_ascii();
     if main <= compact {
         return None;
     }
+
     if record.key.tombstone {
         let message = format!(
             "key {key} is deleted at {main}/{sub} but has no earlier record: records are missing"
@@ -142,7 +154,8 @@ fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
     None
 }
 
-fn lease_of(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
+/// Returns a warning if a live `record` is attached to a lease that is not among `leases`.
+fn check_lease(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
     if record.kv.lease == 0 || leases.contains(&record.kv.lease) {
         return None;
     }
@@ -156,28 +169,34 @@ fn lease_of(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
     Some(Finding::warning(Code::LeaseMissing, Place::Revision { main, sub }, message))
 }
 
+/// The observer that checks the records of one part or shard, and collects the findings.
 struct Rules<'o> {
     obsolete: Option<&'o NonCurrentRecordSet>,
+    /// The compaction mark, or −1.
     compact: i64,
     max_findings: usize,
     /// The first record that this instance has seen.
-    opening: Option<Revision>,
+    first_seen: Option<Revision>,
     /// The first record above the compaction mark.
     first: Option<Revision>,
     last: Option<Revision>,
     records: u64,
     records_below: u64,
     record_at_mark: bool,
-    /// The number of undecodable elements. The record after one cannot be compared with the record before it.
+    /// The number of undecodable elements. The record after one cannot be compared with the record
+    /// before it.
     undecodable: u64,
     /// The last leaf with an undecodable element, and the place of its first one.
     broken_leaf: Option<(PageId, Place)>,
-    /// The first element without a readable revision since the last record. It explains a gap there.
+    /// The first element without a readable revision since the last record. It explains a gap
+    /// there.
     unplaced: Option<Place>,
     /// The value of `unplaced` at the first record.
-    unplaced_at_opening: Option<Place>,
+    unplaced_before_first: Option<Place>,
     findings: Vec<Finding>,
+    /// The number of findings that exceeded `max_findings`.
     dropped: u64,
+    /// The worst severity among them.
     worst_dropped: Option<Severity>,
 }
 
@@ -187,7 +206,7 @@ impl Rules<'_> {
             obsolete: None,
             compact,
             max_findings,
-            opening: None,
+            first_seen: None,
             first: None,
             last: None,
             records: 0,
@@ -196,7 +215,7 @@ impl Rules<'_> {
             undecodable: 0,
             broken_leaf: None,
             unplaced: None,
-            unplaced_at_opening: None,
+            unplaced_before_first: None,
             findings: Vec::new(),
             dropped: 0,
             worst_dropped: None,
@@ -205,8 +224,8 @@ impl Rules<'_> {
 
     /// Returns the result for a key space with `live_keys` live keys.
     fn finish(mut self, live_keys: u64) -> Judgement {
-        self.beginning();
-        self.keep_first();
+        self.check_history_start();
+        self.trim_findings();
         if let Some(worst) = self.worst_dropped {
             let message = format!("{} more findings in the key space are not listed", self.dropped);
             self.findings.push(Finding::new(worst, Code::MoreFindings, Place::File, message));
@@ -220,19 +239,23 @@ impl Rules<'_> {
         }
     }
 
+    /// Adds a finding. The list is trimmed when it has twice the allowed length, so that it is
+    /// rarely sorted.
     fn report(&mut self, finding: Finding) {
         self.findings.push(finding);
-        if self.findings.len() >= self.max_findings.saturating_mul(2).max(64) {
-            self.keep_first();
+        if self.findings.len() >= self.max_findings.saturating_mul(2).max(MIN_FINDINGS_TO_TRIM) {
+            self.trim_findings();
         }
     }
 
-    /// Keeps only the first findings in sort order. The overall first findings are among the first of every instance,
-    /// so the result does not depend on how the work was split or in which order findings were reported.
-    fn keep_first(&mut self) {
+    /// Keeps only the first findings in sort order. The overall first findings are among the first
+    /// of every instance, so the result does not depend on how the work was split or in which order
+    /// findings were reported.
+    fn trim_findings(&mut self) {
         if self.findings.len() <= self.max_findings {
             return;
         }
+
         finding::sort(&mut self.findings);
         let dropped = self.findings.get(self.max_findings..).unwrap_or_default();
         self.dropped += dropped.len() as u64;
@@ -241,26 +264,31 @@ impl Rules<'_> {
         self.findings.truncate(self.max_findings);
     }
 
-    fn damage(&mut self, code: Code, at: Revision, message: String) {
-        self.report(Finding::damage(code, Place::Revision { main: at.main, sub: at.sub }, message));
+    fn damage(&mut self, code: Code, revision: Revision, message: String) {
+        self.report(Finding::damage(
+            code,
+            Place::Revision { main: revision.main, sub: revision.sub },
+            message,
+        ));
     }
 
-    /// Checks the first record above the compaction mark.
-    fn beginning(&mut self) {
+    /// Checks that no revision is missing before the first record above the compaction mark.
+    fn check_history_start(&mut self) {
         let Some(first) = self.first else { return };
         // The first write of a store has revision 2, unless the store was compacted later.
         let expected = self.compact.saturating_add(1).max(2);
         if self.undecodable == 0 && first.main > expected {
             let message = format!(
                 "the first record{} is {first}, expected {expected}/0: records are missing",
-                self.above_mark()
+                self.mark_suffix()
             );
             self.damage(Code::RevisionGap, first, message);
         }
     }
 
-    /// The words that limit a rule to the history after the last compaction, if there was one.
-    fn above_mark(&self) -> String {
+    /// Returns the words that limit a message to the history after the last compaction, if there
+    /// was one.
+    fn mark_suffix(&self) -> String {
         if self.compact < 0 {
             String::new()
         } else {
@@ -268,12 +296,13 @@ impl Rules<'_> {
         }
     }
 
-    /// Checks two adjacent records. The tree already guarantees their order.
-    fn succession(&mut self, previous: Revision, next: Revision, unplaced: Option<Place>) {
+    /// Reports a gap between two adjacent records. The tree already guarantees their order.
+    /// `unplaced` is an unreadable element between them, which would be the cause.
+    fn check_gap(&mut self, previous: Revision, next: Revision, unplaced: Option<Place>) {
         if has_gap(previous, next, self.compact) {
             let message = format!(
                 "revision {next} follows {previous}{}: records between them are missing",
-                self.above_mark()
+                self.mark_suffix()
             );
             let place = Place::Revision { main: next.main, sub: next.sub };
             let finding = Finding::damage(Code::RevisionGap, place, message);
@@ -281,16 +310,18 @@ impl Rules<'_> {
         }
     }
 
-    /// Processes the next record, even if it cannot be decoded.
-    fn follow(&mut self, revision: Revision) {
+    /// Notes the revision of the next record, even if that cannot be decoded, and checks for a gap
+    /// before it.
+    fn advance_to(&mut self, revision: Revision) {
         let unplaced = self.unplaced.take();
         match self.last {
-            Some(last) => self.succession(last, revision, unplaced),
+            Some(last) => self.check_gap(last, revision, unplaced),
             None => {
-                self.opening = Some(revision);
-                self.unplaced_at_opening = unplaced;
+                self.first_seen = Some(revision);
+                self.unplaced_before_first = unplaced;
             }
         }
+
         if revision.main > self.compact && self.first.is_none() {
             self.first = Some(revision);
         }
@@ -298,7 +329,8 @@ impl Rules<'_> {
         self.last = Some(revision);
     }
 
-    fn fields(&mut self, record: &Record<'_>) {
+    /// Checks that the fields of one record agree with each other and with its revision.
+    fn check_fields(&mut self, record: &Record<'_>) {
         let revision = record.key.revision;
         let kv = &record.kv;
         if revision.main < 1 {
@@ -310,13 +342,14 @@ impl Rules<'_> {
                 ),
             );
         }
+
         if record.key.tombstone {
-            let bare = kv.create_revision == 0
+            let has_only_key = kv.create_revision == 0
                 && kv.mod_revision == 0
                 && kv.version == 0
                 && kv.lease == 0
                 && kv.value.is_empty();
-            if !bare {
+            if !has_only_key {
                 self.damage(
                     Code::Tombstone,
                     revision,
@@ -325,6 +358,7 @@ impl Rules<'_> {
             }
             return;
         }
+
         if *kv == Default::default() {
             // `restore --bump-revision` writes a record with an empty value.
             let message = format!(
@@ -337,6 +371,7 @@ impl Rules<'_> {
             ));
             return;
         }
+
         if kv.key.is_empty() {
             self.damage(Code::Record, revision, format!("record at {revision} has no key"));
         }
@@ -363,10 +398,10 @@ impl Rules<'_> {
     }
 }
 
-impl<'a> Watch<'a> for Rules<'_> {
+impl<'a> Observer<'a> for Rules<'_> {
     type Kept = RecordSummary;
     type Link = ();
-    const SUCCESSIONS: bool = true;
+    const OBSERVES_SUCCESSORS: bool = true;
 
     #[inline]
     fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> RecordSummary {
@@ -378,7 +413,7 @@ impl<'a> Watch<'a> for Rules<'_> {
         RecordSummary::of(record, self.compact)
     }
 
-    fn supersede(
+    fn on_superseded(
         &self,
         bucket: &Bucket<'a>,
         older: RecordRef,
@@ -391,30 +426,34 @@ impl<'a> Watch<'a> for Rules<'_> {
         next.follows(previous)
     }
 
-    fn record(&mut self, record: &Record<'a>) {
+    fn on_record(&mut self, record: &Record<'a>) {
         self.records += 1;
         let revision = record.key.revision;
         self.records_below += u64::from(revision.main <= self.compact);
-        self.follow(revision);
-        self.fields(record);
+        self.advance_to(revision);
+        self.check_fields(record);
     }
 
-    fn first(&mut self, record: &Record<'a>) {
-        if let Some(finding) = first_of_key(record, self.compact) {
+    fn on_first_record(&mut self, record: &Record<'a>) {
+        if let Some(finding) = check_first_record(record, self.compact) {
             self.report(finding);
         }
     }
 
-    fn pair(&mut self, previous: &Record<'a>, next: &Record<'a>) {
+    /// Checks that `next` continues the generation of `previous`, or begins a new one after a
+    /// deletion.
+    fn on_successor(&mut self, previous: &Record<'a>, next: &Record<'a>) {
         let at = next.key.revision;
         let key = next.kv.key.escape_ascii();
         if next.kv.key.is_empty() {
             return;
         }
-        // At or below the mark, the start of a generation or the end of the previous one may have been removed.
+
+        // At or below the mark, the start of a generation or the end of the previous one may have
+        // been removed.
         let regenerated =
             at.main <= self.compact && next.kv.create_revision > previous.key.revision.main;
-        let wrong = match (previous.key.tombstone, next.key.tombstone) {
+        let problem = match (previous.key.tombstone, next.key.tombstone) {
             (true, true) if at.main > self.compact => {
                 Some(format!("key {key} is deleted at {at} but was already deleted at {}", previous.key.revision))
             }
@@ -426,13 +465,13 @@ impl<'a> Watch<'a> for Rules<'_> {
                 )
             }),
             (false, false) => {
-                let created = next.kv.create_revision == previous.kv.create_revision;
-                let counts = if at.main > self.compact {
+                let same_creation = next.kv.create_revision == previous.kv.create_revision;
+                let version_follows = if at.main > self.compact {
                     previous.kv.version.checked_add(1) == Some(next.kv.version)
                 } else {
                     next.kv.version > previous.kv.version
                 };
-                (!(regenerated || created && counts)).then(|| {
+                (!(regenerated || same_creation && version_follows)).then(|| {
                     format!(
                         "key {key} at {at} has version {} and create revision {}, but its previous record has version {} and create revision {} (at {})",
                         next.kv.version,
@@ -444,41 +483,48 @@ impl<'a> Watch<'a> for Rules<'_> {
                 })
             }
         };
-        if let Some(message) = wrong {
+
+        if let Some(message) = problem {
             self.damage(Code::Generation, at, message);
         }
     }
 
-    fn undecodable(&mut self, item: &Item<'a>, error: RecordError) -> Result<(), Error> {
+    /// Reports the element and continues. Further undecodable elements of the same leaf count as
+    /// consequences of its first one.
+    fn on_undecodable(&mut self, item: &Item<'a>, error: RecordError) -> Result<(), Error> {
         self.undecodable += 1;
-        let leaf = self.broken_leaf.take().filter(|(page, _)| *page == item.page);
-        let follows = leaf.map(|(_, first)| first);
+        let same_leaf = self.broken_leaf.take().filter(|(page, _)| *page == item.page);
+        let follows = same_leaf.map(|(_, first)| first);
         let first = follows.clone().unwrap_or_else(|| place(item));
         self.broken_leaf = Some((item.page, first.clone()));
+
         match RecordKey::parse(item.key) {
-            Ok(key) => self.follow(key.revision),
+            Ok(key) => self.advance_to(key.revision),
             Err(_) => {
                 self.unplaced.get_or_insert(first);
             }
         }
+
         let finding = Finding::damage(Code::Undecodable, place(item), error.to_string());
         self.report(Finding { follows, ..finding });
         Ok(())
     }
 
     fn join(&mut self, next: Self) {
+        // Neither instance has checked the boundary between the two.
         let unplaced = self.unplaced.take();
-        if let Some(first) = next.opening {
-            let before = unplaced.or(next.unplaced_at_opening);
+        if let Some(first) = next.first_seen {
+            let before = unplaced.or(next.unplaced_before_first);
             match self.last {
-                Some(last) => self.succession(last, first, before),
-                None => self.unplaced_at_opening = before,
+                Some(last) => self.check_gap(last, first, before),
+                None => self.unplaced_before_first = before,
             }
             self.unplaced = next.unplaced;
         } else {
             self.unplaced = unplaced.or(next.unplaced);
         }
-        self.opening = self.opening.or(next.opening);
+
+        self.first_seen = self.first_seen.or(next.first_seen);
         self.first = self.first.or(next.first);
         self.last = next.last.or(self.last);
         self.records += next.records;
@@ -574,7 +620,7 @@ mod tests {
             let db = Db::from_bytes(&bytes, Default::default()).unwrap();
             let bucket = Store::new(db).bucket(bucket::KEY).unwrap().unwrap();
             let leased = |rules: &mut Rules, record: &Record<'_>| {
-                lease_of(record, &leases).into_iter().for_each(|finding| rules.report(finding));
+                check_lease(record, &leases).into_iter().for_each(|finding| rules.report(finding));
             };
             let sorted = |rules: Rules, live: u64| {
                 let mut judged = rules.finish(live);
@@ -585,7 +631,7 @@ mod tests {
                 let new = || Rules::new(-1, most);
                 let scan = Scan::Parallel;
                 let (index, mut rules) =
-                    KeyIndex::build_watched(Some(&bucket), i64::MAX, scan, &Silent, new).unwrap();
+                    KeyIndex::build_observed(Some(&bucket), i64::MAX, scan, &Silent, new).unwrap();
                 index.for_each_leased(|record| leased(&mut rules, record)).unwrap();
                 let expected = sorted(rules, index.live_keys());
                 assert!(expected.0.len() >= 50, "{} findings", expected.0.len());
@@ -593,7 +639,7 @@ mod tests {
                     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
                     let spilled = pool.build().unwrap().install(|| {
                         let scratch = (&tempfile::tempfile().unwrap(), at_once);
-                        watch_spilled(
+                        observe_spilled(
                             &bucket,
                             scan,
                             scratch,
@@ -616,10 +662,17 @@ mod tests {
         let db = Db::from_bytes(&bytes, Default::default()).unwrap();
         let bucket = Store::new(db).bucket(bucket::KEY).unwrap().unwrap();
         let scratch = File::open("/dev/null").unwrap();
-        let scratch = (&scratch, AT_ONCE);
+        let scratch = (&scratch, MAX_SLOTS_IN_MEMORY);
         let new = || Rules::new(-1, 10);
-        let spilled =
-            watch_spilled(&bucket, Scan::Parallel, scratch, &Silent, new, |_| false, |_, _, _| {});
+        let spilled = observe_spilled(
+            &bucket,
+            Scan::Parallel,
+            scratch,
+            &Silent,
+            new,
+            |_| false,
+            |_, _, _| {},
+        );
         assert!(matches!(spilled, Err(Stopped::Scratch)));
     }
 
@@ -630,7 +683,11 @@ mod tests {
         for compact in [-1, 1, 2] {
             for next in records() {
                 if RecordSummary::of(&next, compact).follows(None) {
-                    assert_eq!(first_of_key(&next, compact), None, "{next:?} at mark {compact}");
+                    assert_eq!(
+                        check_first_record(&next, compact),
+                        None,
+                        "{next:?} at mark {compact}"
+                    );
                     compared[0] += 1;
                 }
                 for previous in records().filter(|p| p.key.revision < next.key.revision) {
@@ -639,7 +696,7 @@ mod tests {
                         continue;
                     }
                     let mut rules = Rules::new(compact, 10);
-                    rules.pair(&previous, &next);
+                    rules.on_successor(&previous, &next);
                     let found = &rules.findings;
                     assert!(
                         found.is_empty(),

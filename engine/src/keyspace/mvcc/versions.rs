@@ -1,8 +1,8 @@
-//! An index of all versions of all keys, for many reads of the same key space at any revision.
+//! Indexes all versions of all keys, for many reads of the same key space at any revision.
 //!
-//! [`KeyIndex`](super::KeyIndex) answers one question and borrows the file. This index owns its memory, so it can be
-//! kept beside the opened file and shared between threads. Keys and values stay in the file. It uses 16 bytes per
-//! version, 8 bytes per key and 16 bytes per leaf page.
+//! [`KeyIndex`](super::KeyIndex) answers one question and borrows the file. This index owns its
+//! memory, so it can be kept beside the opened file and shared between threads. Keys and values
+//! stay in the file. It uses 16 bytes per version, 8 bytes per key and 16 bytes per leaf page.
 
 mod partial;
 
@@ -11,7 +11,7 @@ use std::ops::Range;
 use super::{
     Error, KeySpace, Record, Scan,
     by_key::{self, Keyed},
-    index::{RecordRef, cut, leaf_at},
+    index::{RecordRef, leaf_at, split_bucket},
 };
 use crate::{
     base::parallel,
@@ -32,13 +32,14 @@ pub struct Versions {
     compact_revision: i64,
 }
 
+/// A put or a deletion of a key.
 #[derive(Clone, Copy, Debug, Default)]
 struct Version {
     revision: i64,
     place: RecordRef,
 }
 
-/// A part of the bucket, and where to write what it has.
+/// A part of the bucket, and the slices that receive the keys and versions of its records.
 struct Part<'p, 'a> {
     part: &'p Subtree<'a>,
     /// The number of records before it.
@@ -53,8 +54,8 @@ impl Versions {
         Self::build(space, None, progress)
     }
 
-    /// Indexes the records of `space` up to `revision`; `None` and 0 mean the newest revision. The page tree must be
-    /// sound.
+    /// Indexes the records of `space` up to `revision`; `None` and 0 mean the newest revision. The
+    /// page tree must be sound.
     ///
     /// # Errors
     /// If the revision is compacted or in the future, or if a page or record is damaged.
@@ -64,34 +65,43 @@ impl Versions {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let revision = space.readable(revision)?;
-        let parts = space.bucket().map_or_else(Vec::new, |bucket| cut(bucket, Scan::Parallel).0);
-        let counts: Vec<usize> = parallel::try_map(&parts, count)?;
-        // All parts write into the same two lists, because many small ones would leave gaps in the memory.
-        let all = counts.iter().sum();
-        let (mut keys, mut found) = (vec![Keyed::default(); all], vec![Version::default(); all]);
-        let (mut keys_left, mut found_left) = (keys.as_mut_slice(), found.as_mut_slice());
-        let mut places = Vec::new();
+        let parts =
+            space.bucket().map_or_else(Vec::new, |bucket| split_bucket(bucket, Scan::Parallel).0);
+        let counts: Vec<usize> = parallel::try_map(&parts, count_records)?;
+
+        // All parts write into the same two lists, because many small ones would leave gaps in the
+        // memory.
+        let total = counts.iter().sum();
+        let (mut keys, mut unsorted) =
+            (vec![Keyed::default(); total], vec![Version::default(); total]);
+        let (mut keys_left, mut versions_left) = (keys.as_mut_slice(), unsorted.as_mut_slice());
+        let mut tasks = Vec::new();
         let mut first = 0;
         for (part, count) in parts.iter().zip(counts) {
-            let (own_keys, others) = keys_left.split_at_mut(count);
-            let (own, rest) = found_left.split_at_mut(count);
-            places.push(Part { part, first, keys: own_keys, versions: own });
-            (keys_left, found_left, first) = (others, rest, first.saturating_add(count));
+            let (own_keys, other_keys) = keys_left.split_at_mut(count);
+            let (own_versions, other_versions) = versions_left.split_at_mut(count);
+            tasks.push(Part { part, first, keys: own_keys, versions: own_versions });
+            (keys_left, versions_left, first) =
+                (other_keys, other_versions, first.saturating_add(count));
         }
-        let read = parallel::map_owned(places, |part| part.read(revision, progress));
-        let (mut until, mut leaves) = (0_usize, Vec::new());
-        for part in read {
+
+        let results = parallel::map_owned(tasks, |part| part.read(revision, progress));
+        let (mut indexed_count, mut leaves) = (0_usize, Vec::new());
+        for part in results {
             let (count, pages) = part?;
-            until = until.saturating_add(count);
+            indexed_count = indexed_count.saturating_add(count);
             leaves.extend(pages);
         }
+
         // Records after the revision are at the end.
-        keys.truncate(until);
+        keys.truncate(indexed_count);
         by_key::sort(&mut keys);
-        let first = |(at, item): (usize, &Keyed<'_>)| item.is_first().then_some(at);
-        let mut starts: Vec<usize> = keys.iter().enumerate().filter_map(first).collect();
+
+        let key_start = |(index, item): (usize, &Keyed<'_>)| item.is_first().then_some(index);
+        let mut starts: Vec<usize> = keys.iter().enumerate().filter_map(key_start).collect();
         starts.shrink_to_fit();
-        let version = |item: Keyed<'_>| found.get(item.at).copied().unwrap_or_default();
+
+        let version = |item: Keyed<'_>| unsorted.get(item.position).copied().unwrap_or_default();
         // This reuses the memory of `keys`, which lowers the peak by a fifth.
         let mut versions: Vec<Version> = keys.into_iter().map(version).collect();
         versions.shrink_to_fit();
@@ -99,12 +109,12 @@ impl Versions {
         Ok(Self { versions, starts, leaves, revision, compact_revision })
     }
 
-    /// The newest revision in the index.
+    /// Returns the newest revision in the index.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The revision to which the history is compacted, or −1 if it was never compacted.
+    /// Returns the revision to which the history is compacted, or −1 if it was never compacted.
     pub fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
@@ -125,7 +135,7 @@ impl Versions {
         Ok(revision)
     }
 
-    /// The keys as they were at `revision`. `bucket` must be the one that was indexed.
+    /// Returns the keys as they were at `revision`. `bucket` must be the one that was indexed.
     ///
     /// # Errors
     /// If the revision is compacted or in the future.
@@ -137,8 +147,8 @@ impl Versions {
         Ok(Past { versions: self, bucket, revision: self.readable(revision)? })
     }
 
-    /// All changes from revision `from` on, in order. They are read as you iterate. `bucket` must be the one that was
-    /// indexed.
+    /// Returns all changes from revision `from` on, in order. They are read as you iterate.
+    /// `bucket` must be the one that was indexed.
     pub fn changes<'v, 'a>(
         &'v self,
         bucket: Option<Bucket<'a>>,
@@ -160,15 +170,18 @@ impl Versions {
             Ok(leaf) => Items::Leaf { leaf, next: 0 },
             Err(error) => Items::Error(Some(error.into())),
         });
-        let until = self.revision;
+
+        let last_revision = self.revision;
         items
-            .filter(move |record| record.as_ref().map_or(true, |one| one.key.revision.main >= from))
+            .filter(move |record| {
+                record.as_ref().map_or(true, |record| record.key.revision.main >= from)
+            })
             .take_while(move |record| {
-                record.as_ref().map_or(true, |one| one.key.revision.main <= until)
+                record.as_ref().map_or(true, |record| record.key.revision.main <= last_revision)
             })
     }
 
-    /// The versions of the key at `place`, in the order of keys.
+    /// Returns the versions of the key at `place`, the oldest first.
     fn of_key(&self, place: usize) -> &[Version] {
         let start = self.starts.get(place).copied().unwrap_or(self.versions.len());
         let end = self.starts.get(place.saturating_add(1)).copied().unwrap_or(self.versions.len());
@@ -198,40 +211,42 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-/// The number of records in `part`.
-fn count(part: &Subtree<'_>) -> Result<usize, Error> {
+/// Counts the records in `part`.
+fn count_records(part: &Subtree<'_>) -> Result<usize, Error> {
     part.leaves().try_fold(0_usize, |sum, leaf| Ok(sum.saturating_add(leaf?.count())))
 }
 
 impl Part<'_, '_> {
-    /// Reads the records up to `revision`. Returns their number, and the first revision of each leaf.
+    /// Reads the records up to `revision`. Returns their number, and the first revision of each
+    /// leaf.
     fn read(
         self,
         revision: i64,
         progress: &dyn Progress,
     ) -> Result<(usize, Vec<(i64, PageId)>), Error> {
         let Self { part, first, keys, versions } = self;
-        let mut places = keys.iter_mut().zip(versions).enumerate();
-        let (mut read, mut leaves) = (0, Vec::new());
+        let mut outputs = keys.iter_mut().zip(versions).enumerate();
+        let (mut count, mut leaves) = (0, Vec::new());
         for leaf in part.leaves() {
             let leaf = leaf?;
             progress.go_on()?;
             leaf.prefetch();
-            for (at, item) in leaf.items().enumerate() {
+            for (index, item) in leaf.items().enumerate() {
                 let item = item?;
                 let record = Record::decode(&item)?;
                 let main = record.key.revision.main;
-                let place = places.next().filter(|_| main <= revision);
-                let Some((number, (key, version))) = place else { return Ok((read, leaves)) };
-                if at == 0 {
+                let output = outputs.next().filter(|_| main <= revision);
+                let Some((number, (key, version))) = output else { return Ok((count, leaves)) };
+
+                if index == 0 {
                     leaves.push((main, leaf.page()));
                 }
                 *key = Keyed::new(record.kv.key, first.saturating_add(number));
                 *version = Version { revision: main, place: RecordRef::new(&item, &record) };
-                read = number.saturating_add(1);
+                count = number.saturating_add(1);
             }
         }
-        Ok((read, leaves))
+        Ok((count, leaves))
     }
 }
 
@@ -253,6 +268,9 @@ impl Direction {
 }
 
 /// The keys as they were at a revision.
+///
+/// The *place* of a key is its position in the sorted list of all keys that the index has,
+/// including those that do not exist at this revision.
 #[derive(Clone, Copy, Debug)]
 pub struct Past<'v, 'a> {
     versions: &'v Versions,
@@ -261,8 +279,8 @@ pub struct Past<'v, 'a> {
 }
 
 impl<'a> Past<'_, 'a> {
-    /// The places of all keys from `from` up to the exclusive `end`, in key order. Includes keys that do not exist at
-    /// this revision. `None` means no end.
+    /// Returns the places of all keys from `from` up to the exclusive `end`, in key order. Includes
+    /// keys that do not exist at this revision. `None` means no end.
     ///
     /// # Errors
     /// If a page or record is damaged.
@@ -275,17 +293,18 @@ impl<'a> Past<'_, 'a> {
         Ok(start..end)
     }
 
-    /// The place of `key` alone. Empty if there is no such key at any revision.
+    /// Returns the range with only the place of `key`. It is empty if there is no such key at any
+    /// revision.
     ///
     /// # Errors
     /// If a page or record is damaged.
     pub fn place_of(&self, key: &[u8]) -> Result<Range<usize>, Error> {
         let place = self.place(key)?;
-        let is_there = self.key(place)? == Some(key);
-        Ok(place..place.saturating_add(usize::from(is_there)))
+        let is_indexed = self.key(place)? == Some(key);
+        Ok(place..place.saturating_add(usize::from(is_indexed)))
     }
 
-    /// The number of keys before `wanted`.
+    /// Returns the number of keys before `wanted`. The binary search reads the keys from the file.
     fn place(&self, wanted: &[u8]) -> Result<usize, Error> {
         let (mut low, mut high) = (0, self.versions.starts.len());
         while low < high {
@@ -298,6 +317,7 @@ impl<'a> Past<'_, 'a> {
         Ok(low)
     }
 
+    /// Reads the key at `place` from its oldest record.
     fn key(&self, place: usize) -> Result<Option<&'a [u8]>, Error> {
         let (Some(bucket), Some(version)) = (&self.bucket, self.versions.of_key(place).first())
         else {
@@ -306,7 +326,8 @@ impl<'a> Past<'_, 'a> {
         Ok(Some(version.place.record(bucket)?.kv.key))
     }
 
-    /// The version that is visible at this revision.
+    /// Returns the record that the key at `place` has at this revision, unless the key does not
+    /// exist then.
     fn visible(&self, place: usize) -> Option<RecordRef> {
         let versions = self.versions.of_key(place);
         let after = versions.partition_point(|version| version.revision <= self.revision);
@@ -314,12 +335,13 @@ impl<'a> Past<'_, 'a> {
         (!version.place.is_tombstone()).then_some(version.place)
     }
 
-    /// The number of existing keys at `places`.
+    /// Returns the number of existing keys at `places`.
     pub fn count(&self, places: Range<usize>) -> usize {
         places.filter(|place| self.visible(*place).is_some()).count()
     }
 
-    /// The records of the existing keys at `places`, in key order. They are read as you iterate.
+    /// Returns the records of the existing keys at `places`, in key order. They are read as you
+    /// iterate.
     pub fn records(
         &self,
         mut places: Range<usize>,
@@ -337,9 +359,9 @@ impl<'a> Past<'_, 'a> {
         const PREFETCHED_KEYS: usize = 8;
         let bucket = self.bucket.as_ref()?;
         loop {
-            let soon = direction.nth(&mut places.clone(), PREFETCHED_KEYS);
-            if let Some(soon) = soon.and_then(|place| self.visible(place)) {
-                bucket.db().prefetch(soon.page());
+            let upcoming = direction.nth(&mut places.clone(), PREFETCHED_KEYS);
+            if let Some(upcoming) = upcoming.and_then(|place| self.visible(place)) {
+                bucket.db().prefetch(upcoming.page());
             }
 
             if let Some(version) = self.visible(direction.nth(places, 0)?) {
@@ -348,7 +370,8 @@ impl<'a> Past<'_, 'a> {
         }
     }
 
-    /// The positions of the puts and deletions of `key` up to this revision, the oldest first.
+    /// Returns the positions of the puts and deletions of `key` up to this revision, the oldest
+    /// first.
     pub(crate) fn version_positions(&self, key: &[u8]) -> Result<Range<usize>, Error> {
         let Some(place) = self.place_of(key)?.next() else { return Ok(0..0) };
         let first = self.versions.starts[place];
@@ -356,12 +379,12 @@ impl<'a> Past<'_, 'a> {
         Ok(first..first + versions.partition_point(|version| version.revision <= self.revision))
     }
 
-    /// The record at one of the [`Past::version_positions`].
+    /// Returns the record at one of the [`Past::version_positions`].
     pub(crate) fn version_at(&self, position: usize) -> Option<Result<Record<'a>, Error>> {
         Some(self.versions.versions.get(position)?.place.record(self.bucket.as_ref()?))
     }
 
-    /// The records of the existing keys that are attached to a lease, in key order.
+    /// Returns the records of the existing keys that are attached to a lease, in key order.
     pub fn leased(&self) -> impl Iterator<Item = Result<Record<'a>, Error>> + '_ {
         let visible = (0..self.versions.starts.len()).filter_map(|place| self.visible(place));
         visible.filter(|version| version.is_leased()).filter_map(|version| {
@@ -370,7 +393,7 @@ impl<'a> Past<'_, 'a> {
         })
     }
 
-    /// The record of `key`, or `None` if the key does not exist.
+    /// Returns the record of `key`, or `None` if the key does not exist.
     ///
     /// # Errors
     /// If a page or record is damaged.

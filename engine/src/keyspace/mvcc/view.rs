@@ -1,4 +1,4 @@
-//! The key space at a revision, as a range request would return it.
+//! Shows the key space at a revision, as a range request would return it.
 
 use std::{
     iter::FusedIterator,
@@ -41,12 +41,12 @@ impl<'a> View<'a> {
         Self::at(space, None, progress)
     }
 
-    /// The revision of this view.
+    /// Returns the revision of this view.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The keys with the given prefix, in order.
+    /// Returns the keys with the given prefix, in order.
     pub fn keys(&self, prefix: &[u8]) -> &[&'a [u8]] {
         let start = self.keys.partition_point(|key| *key < prefix);
         let rest = self.keys.get(start..).unwrap_or_default();
@@ -54,41 +54,44 @@ impl<'a> View<'a> {
         rest.get(..end).unwrap_or_default()
     }
 
-    /// All keys, in order.
+    /// Returns all keys, in order.
     pub(crate) fn all_keys(&self) -> &[&'a [u8]] {
         &self.keys
     }
 
-    /// All keys and their records, in order.
+    /// Returns all keys and their records, in order.
     pub(crate) fn all_records(&self) -> Records<'_, 'a> {
         self.records(&self.keys)
     }
 
-    /// The encoded `KeyValue` of each of `keys`, which must be a part of [`View::keys`]. This reads no page.
+    /// Returns the encoded `KeyValue` of each of `keys`, which must be a part of [`View::keys`].
+    /// This reads no page.
     pub fn encoded(&self, keys: &[&[u8]]) -> &[&'a [u8]] {
-        let start = keys.first().map_or(0, |first| self.place(first, false));
+        let start = keys.first().map_or(0, |first| self.count_before(first, false));
         self.records.get(start..start + keys.len()).unwrap_or_default()
     }
 
-    /// The keys in `range` with their records, in order. Records are read one by one, as you iterate.
+    /// Returns the keys in `range` with their records, in order. Records are read one by one, as
+    /// you iterate.
     pub fn range<K: AsRef<[u8]>>(&self, range: impl RangeBounds<K>) -> Records<'_, 'a> {
-        let before = |bound: Bound<&K>, inclusive: bool| match bound {
+        let position_of = |bound: Bound<&K>, is_start: bool| match bound {
             Bound::Unbounded => None,
-            Bound::Included(key) => Some(self.place(key.as_ref(), !inclusive)),
-            Bound::Excluded(key) => Some(self.place(key.as_ref(), inclusive)),
+            Bound::Included(key) => Some(self.count_before(key.as_ref(), !is_start)),
+            Bound::Excluded(key) => Some(self.count_before(key.as_ref(), is_start)),
         };
-        let start = before(range.start_bound(), true).unwrap_or_default();
-        let end = before(range.end_bound(), false).unwrap_or(self.keys.len());
+
+        let start = position_of(range.start_bound(), true).unwrap_or_default();
+        let end = position_of(range.end_bound(), false).unwrap_or(self.keys.len());
         self.records(self.keys.get(start..end).unwrap_or_default())
     }
 
-    /// The keys with the given prefix and their records, in order.
+    /// Returns the keys with the given prefix and their records, in order.
     pub fn prefix(&self, prefix: &[u8]) -> Records<'_, 'a> {
         self.records(self.keys(prefix))
     }
 
-    /// The number of keys before `key`. Counts `key` itself if `included` is set.
-    fn place(&self, key: &[u8], included: bool) -> usize {
+    /// Returns the number of keys before `key`. Counts `key` itself if `included` is set.
+    fn count_before(&self, key: &[u8], included: bool) -> usize {
         self.keys.partition_point(|known| *known < key || included && *known == key)
     }
 
@@ -96,7 +99,7 @@ impl<'a> View<'a> {
         Records { view: self, keys: keys.iter() }
     }
 
-    /// The record of `key`, or `None` if the key does not exist.
+    /// Returns the record of `key`, or `None` if the key does not exist.
     ///
     /// # Errors
     /// If a page or record is damaged.

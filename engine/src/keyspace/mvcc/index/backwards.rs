@@ -1,10 +1,12 @@
 //! Builds an index from the newest record to the oldest.
 //!
-//! In this order, the first record that the index sees of a key is its newest one. So the caller learns which records are
-//! live while their pages are still in the cache, and need not read the file again.
+//! In this order, the first record that the index sees of a key is its newest one. So the caller
+//! learns which records are live while their pages are still in the cache, and need not read the
+//! file again.
 
 use super::{
-    Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, table::AHEAD,
+    Fingerprints, KeyIndex, Observer, Part, RecordRef, SHARDS, Slot, Table, split_bucket,
+    table::PREFETCH_DISTANCE,
 };
 use crate::{
     base::parallel,
@@ -21,14 +23,14 @@ pub(in crate::keyspace::mvcc) struct Live {
 }
 
 /// A part of the bucket, and which of its records are live.
-pub(in crate::keyspace::mvcc) struct Marked<'p, 'a> {
+pub(in crate::keyspace::mvcc) struct MarkedPart<'p, 'a> {
     part: &'p Subtree<'a>,
-    /// By position in the part.
+    /// An entry for each element of the part, which is set if its record is live.
     live: Vec<Option<Live>>,
 }
 
-impl<'a> Marked<'_, 'a> {
-    /// All elements in order, including those after the revision of the index.
+impl<'a> MarkedPart<'_, 'a> {
+    /// Returns all elements in order, including those after the revision of the index.
     pub(in crate::keyspace::mvcc) fn items(
         &self,
     ) -> impl Iterator<Item = Result<(Item<'a>, Option<Live>), Error>> {
@@ -39,16 +41,16 @@ impl<'a> Marked<'_, 'a> {
 /// Numbers the elements of a part. The value is the next number.
 struct Positions(u32);
 
-impl<'a> Watch<'a> for Positions {
+impl<'a> Observer<'a> for Positions {
     type Kept = u32;
     type Link = ();
-    const SUCCESSIONS: bool = false;
+    const OBSERVES_SUCCESSORS: bool = false;
     fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) -> u32 {
         let position = self.0;
         self.0 = position.saturating_add(1);
         position
     }
-    fn beyond(&mut self, _: &Item<'a>) -> Result<(), Error> {
+    fn on_later_item(&mut self, _: &Item<'a>) -> Result<(), Error> {
         self.0 = self.0.saturating_add(1);
         Ok(())
     }
@@ -56,8 +58,9 @@ impl<'a> Watch<'a> for Positions {
 }
 
 impl<'a> KeyIndex<'a> {
-    /// Like [`KeyIndex::build`]. Also calls `read` for each part of the bucket, and returns its results in key order.
-    /// The new index has the same fingerprints as `other`, as [`KeyIndex::missing_in`] requires.
+    /// Like [`KeyIndex::build`]. Also calls `read` for each part of the bucket, and returns its
+    /// results in key order. The new index has the same fingerprints as `other`, as
+    /// [`KeyIndex::missing_in`] requires.
     ///
     /// # Errors
     /// If a page or a record is damaged, and those of `read`.
@@ -66,37 +69,47 @@ impl<'a> KeyIndex<'a> {
         at: i64,
         other: Option<&Self>,
         progress: &dyn Progress,
-        read: impl Fn(&Marked<'_, 'a>) -> Result<T, Error> + Sync,
+        read: impl Fn(&MarkedPart<'_, 'a>) -> Result<T, Error> + Sync,
     ) -> Result<(Self, Vec<T>), Error> {
         let fingerprints = other.map_or_else(Fingerprints::new, |other| other.fingerprints);
         let mut tables = vec![Table::default(); SHARDS];
-        let (parts, wave) = bucket.map_or((Vec::new(), 1), |bucket| cut(bucket, Scan::Parallel));
+        let (parts, parts_per_wave) =
+            bucket.map_or((Vec::new(), 1), |bucket| split_bucket(bucket, Scan::Parallel));
         let mut results = Vec::with_capacity(parts.len());
-        for wave in parts.rchunks(wave) {
-            let found = parallel::try_map(wave, |part| {
+
+        for wave in parts.rchunks(parts_per_wave) {
+            let scanned = parallel::try_map(wave, |part| {
                 Part::read(part, fingerprints, at, Positions(0), progress)
             });
             // Report the first damage in key order, which does not depend on the number of threads.
-            let found =
-                found.map_err(|error| Self::build(bucket, at, progress).err().unwrap_or(error))?;
-            let by_shard: Vec<Vec<_>> =
+            let scanned = scanned
+                .map_err(|error| Self::build(bucket, at, progress).err().unwrap_or(error))?;
+
+            // Each shard inserts its slots, newest first, and returns the live ones of each part.
+            let live_by_shard: Vec<Vec<_>> =
                 parallel::map_owned(tables.iter_mut().enumerate(), |(shard, table)| {
                     let (parts, other) =
-                        (found.iter().rev(), other.and_then(|it| it.shards.get(shard)));
-                    parts.map(|part| take(table, part.slots.of_shard(shard), other)).collect()
+                        (scanned.iter().rev(), other.and_then(|it| it.shards.get(shard)));
+                    parts
+                        .map(|part| insert_newest(table, part.slots.of_shard(shard), other))
+                        .collect()
                 });
-            let marked = wave.iter().zip(&found).rev().enumerate();
-            results.extend(parallel::map_owned(marked, |(number, (part, found))| {
-                let mut live = vec![None; found.watch.0 as usize];
-                for (position, record) in by_shard.iter().filter_map(|it| it.get(number)).flatten()
+
+            // Each part then collects its live records from all shards, and is passed to `read`.
+            let marked = wave.iter().zip(&scanned).rev().enumerate();
+            results.extend(parallel::map_owned(marked, |(number, (part, scanned))| {
+                let mut live = vec![None; scanned.observer.0 as usize];
+                for (position, record) in
+                    live_by_shard.iter().filter_map(|it| it.get(number)).flatten()
                 {
                     live.get_mut(*position).into_iter().for_each(|it| *it = Some(*record));
                 }
-                read(&Marked { part, live })
+                read(&MarkedPart { part, live })
             }));
         }
+
         let results = results.into_iter().rev().collect::<Result<_, _>>()?;
-        Ok((Self::of_tables(bucket, fingerprints, tables), results))
+        Ok((Self::from_tables(bucket, fingerprints, tables), results))
     }
 
     /// Prefetches the page of `later` and the record of `soon`, for [`KeyIndex::get_other`].
@@ -112,7 +125,8 @@ impl<'a> KeyIndex<'a> {
         }
     }
 
-    /// Like [`KeyIndex::get`] for the `key` of a `live` record, if this index was the other one of its build.
+    /// Like [`KeyIndex::get`] for the `key` of a `live` record, but without a lookup. This index
+    /// must be the `other` one of the [`KeyIndex::build_backwards`] that found the record.
     ///
     /// # Errors
     /// If a page or a record is damaged.
@@ -125,20 +139,21 @@ impl<'a> KeyIndex<'a> {
     }
 }
 
-/// Adds those of `slots` to `table` whose key it lacks, beginning with the last. Returns the live ones with their
-/// positions.
-fn take(
+/// Adds those of `slots` to `table` whose key it lacks, beginning with the last. Returns the live
+/// ones with their positions.
+fn insert_newest(
     table: &mut Table<()>,
     slots: &[Slot<u32>],
     other: Option<&Table<()>>,
 ) -> Vec<(usize, Live)> {
-    let look_ahead = |table: &Table<()>, slot: &Slot<u32>| {
+    let prefetch = |table: &Table<()>, slot: &Slot<u32>| {
         other.into_iter().chain([table]).for_each(|table| table.prefetch(slot.fingerprint));
     };
-    let (mut live, mut soon) = (Vec::with_capacity(slots.len()), slots.iter().rev());
-    soon.by_ref().take(AHEAD).for_each(|slot| look_ahead(table, slot));
+    let (mut live, mut upcoming) = (Vec::with_capacity(slots.len()), slots.iter().rev());
+    upcoming.by_ref().take(PREFETCH_DISTANCE).for_each(|slot| prefetch(table, slot));
+
     for slot in slots.iter().rev() {
-        soon.next().inspect(|slot| look_ahead(table, slot));
+        upcoming.next().inspect(|slot| prefetch(table, slot));
         let entry = table.entry(slot.fingerprint);
         if entry.get().is_some() {
             continue;

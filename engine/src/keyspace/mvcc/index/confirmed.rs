@@ -1,17 +1,23 @@
-//! Builds an index in which no two keys share a fingerprint, for callers that drop records by its answers.
+//! Builds an index in which no two keys share a fingerprint, for callers that drop records by its
+//! answers.
 
-use super::{KeyIndex, RecordRef, Watch};
+use super::{KeyIndex, Observer, RecordRef};
 use crate::{
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
     keyspace::mvcc::{Error, NonCurrentRecordSet, Record, Scan},
 };
 
+/// An index whose superseded records were compared by their keys, and not only by their
+/// fingerprints.
 pub(in crate::keyspace::mvcc) struct ConfirmedIndex<'a> {
     pub index: KeyIndex<'a>,
     /// The deletions and the superseded records, up to the indexed revision.
     pub obsolete: NonCurrentRecordSet,
 }
+
+/// How often an index is built before a collision counts as an error.
+const MAX_ATTEMPTS: usize = 2;
 
 impl<'a> ConfirmedIndex<'a> {
     /// Like [`KeyIndex::build`]. After a collision, it begins again with other fingerprints.
@@ -20,23 +26,23 @@ impl<'a> ConfirmedIndex<'a> {
         at: i64,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        for _ in 0..2 {
+        for _ in 0..MAX_ATTEMPTS {
             let obsolete = bucket.map(|it| NonCurrentRecordSet::new(it.db())).unwrap_or_default();
             let (index, _) =
-                KeyIndex::build_watched(bucket, at, Scan::Parallel, progress, || &obsolete)?;
+                KeyIndex::build_observed(bucket, at, Scan::Parallel, progress, || &obsolete)?;
             if !obsolete.has_collision() {
                 return Ok(Self { index, obsolete });
             }
         }
-        // Chance does not give two collisions in a row.
+        // Two collisions in a row do not happen by chance, so the file must be changing.
         Err(Error::Changing)
     }
 }
 
-impl<'a> Watch<'a> for &NonCurrentRecordSet {
+impl<'a> Observer<'a> for &NonCurrentRecordSet {
     type Kept = ();
     type Link = ();
-    const SUCCESSIONS: bool = true;
+    const OBSERVES_SUCCESSORS: bool = true;
 
     fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) {
         if record.key.tombstone {
@@ -44,7 +50,7 @@ impl<'a> Watch<'a> for &NonCurrentRecordSet {
         }
     }
 
-    fn supersede(
+    fn on_superseded(
         &self,
         bucket: &Bucket<'a>,
         older: RecordRef,

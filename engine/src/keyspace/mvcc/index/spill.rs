@@ -1,11 +1,15 @@
 //! Observes successive records with bounded memory, by writing the slots of the index to a file.
 //!
-//! First the slots of each shard are written to the file. Then the shards are processed one after the other, each with
-//! its own table. A shard with many keys is processed in several rounds, each with some of its keys.
+//! First the slots of each shard are written to the file. Then the shards are processed one after
+//! the other, each with its own table. A shard with many keys is processed in several rounds, each
+//! with some of its keys.
 
 use std::{fs::File, io};
 
-use super::{Fingerprints, KeyIndex, Part, RecordRef, SHARDS, Slot, Table, Watch, cut, take};
+use super::{
+    Fingerprints, KeyIndex, Observer, Part, RecordRef, SHARDS, Slot, Table, insert_slots,
+    split_bucket,
+};
 use crate::{
     base::parallel,
     base::{os::FileExt as _, progress::Progress},
@@ -14,16 +18,16 @@ use crate::{
 };
 
 /// Length of a slot in the file, in bytes.
-const SLOT: usize = 28;
+const SLOT_BYTES: usize = 28;
 /// How many slots of a shard are collected before they are written.
-const GATHERED: usize = 2048;
+const SLOTS_PER_RUN: usize = 2048;
 /// How many slots the tables of all threads contain together, which is 25 MB.
-pub(in crate::keyspace::mvcc) const AT_ONCE: usize = 1 << 19;
+pub(in crate::keyspace::mvcc) const MAX_SLOTS_IN_MEMORY: usize = 1 << 19;
 
 /// A table begins with room for at most this many keys, because many records may share a key.
 const MAX_EXPECTED_KEYS: usize = 1 << 16;
 
-/// Data of a watch that can be written to the file.
+/// The data that an observer keeps about a record, if it fits into two words of the file.
 pub(in crate::keyspace::mvcc) trait Words:
     Copy + Default + Send + Sync
 {
@@ -53,72 +57,84 @@ impl From<io::Error> for Stopped {
     }
 }
 
-/// Passes all records and successive records of `bucket` to watches, like an index does. Passes the newest record of
-/// each live key that is `wanted` to `take_live`. Holds `at_once` slots in memory at a time. Returns the number of live keys,
-/// and the joined watch.
-pub(in crate::keyspace::mvcc) fn watch_spilled<'a, W>(
+/// Passes all records and successive records of `bucket` to observers, like an index does. Passes
+/// the newest record of each live key that is `wanted` to `on_live`. Holds `max_slots` slots in
+/// memory at a time. Returns the number of live keys, and the joined observer.
+pub(in crate::keyspace::mvcc) fn observe_spilled<'a, W>(
     bucket: &Bucket<'a>,
     scan: Scan,
-    (scratch, at_once): (&File, usize),
+    (scratch, max_slots): (&File, usize),
     progress: &dyn Progress,
-    watch: impl Fn() -> W + Sync,
+    new_observer: impl Fn() -> W + Sync,
     wanted: fn(RecordRef) -> bool,
-    take_live: impl Fn(&mut W, &Item<'a>, &Record<'a>) + Sync,
+    on_live: impl Fn(&mut W, &Item<'a>, &Record<'a>) + Sync,
 ) -> Result<(u64, W), Stopped>
 where
-    W: Watch<'a, Link = ()>,
+    W: Observer<'a, Link = ()>,
     W::Kept: Words,
 {
     let fingerprints = Fingerprints::new();
-    let mut watched = watch();
+    let mut joined = new_observer();
     let mut spill = Spill::new(scratch);
-    let (parts, wave) = cut(bucket, scan);
-    for wave in parts.chunks(wave) {
-        let read: Vec<Result<Part<W, W::Kept>, Error>> =
-            parallel::map(wave, |part| Part::read(part, fingerprints, i64::MAX, watch(), progress));
+
+    // The first phase reads the bucket, and writes its slots to the file.
+    let (parts, parts_per_wave) = split_bucket(bucket, scan);
+    for wave in parts.chunks(parts_per_wave) {
+        let read: Vec<Result<Part<W, W::Kept>, Error>> = parallel::map(wave, |part| {
+            Part::read(part, fingerprints, i64::MAX, new_observer(), progress)
+        });
         for part in read {
             let part = part?;
-            watched.join(part.watch);
+            joined.join(part.observer);
             spill.add(&part.slots.all)?;
         }
     }
     let runs = spill.finish()?;
-    let at_once = (at_once / rayon::current_num_threads().max(1)).max(1);
+
+    // The second phase indexes each shard, in as many rounds as its slots need to fit in memory.
+    let max_slots = (max_slots / rayon::current_num_threads().max(1)).max(1);
     let shards: Vec<Result<(u64, W), Stopped>> = parallel::map(&runs, |runs| {
-        let (mut watch, mut live) = (watch(), 0);
+        let (mut observer, mut live) = (new_observer(), 0);
         let slots: usize = runs.iter().map(|run| run.slots).sum();
-        let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
+        let rounds = u32::try_from(slots.div_ceil(max_slots)).unwrap_or(u32::MAX);
         for round in 0..rounds {
-            let mut table = Table::with_capacity(slots.min(at_once).min(MAX_EXPECTED_KEYS));
+            let mut table = Table::with_capacity(slots.min(max_slots).min(MAX_EXPECTED_KEYS));
             for run in runs {
                 let mut slots = run.read(scratch)?;
                 // Use other bits of the fingerprint than those that selected the shard.
                 if rounds > 1 {
                     slots.retain(|slot| slot.fingerprint[1] % rounds == round);
                 }
-                take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
+                insert_slots(
+                    bucket,
+                    &mut table,
+                    &mut observer,
+                    slots.iter().map(|slot| (slot, &())),
+                )?;
             }
+
             for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
                 live += 1;
                 if wanted(place) {
                     let item = place.item(bucket)?;
-                    take_live(&mut watch, &item, &Record::decode(&item)?);
+                    on_live(&mut observer, &item, &Record::decode(&item)?);
                 }
             }
         }
-        Ok((live, watch))
+        Ok((live, observer))
     });
+
     let mut live = 0;
     for shard in shards {
-        let (of_shard, watch) = shard?;
-        live += of_shard;
-        watched.join(watch);
+        let (shard_live, observer) = shard?;
+        live += shard_live;
+        joined.join(observer);
     }
-    Ok((live, watched))
+    Ok((live, joined))
 }
 
-/// Counts the live keys, and adds up what `value` gives for each key and its encoded record. If `scratch` can be written,
-/// memory does not grow with the number of keys.
+/// Counts the live keys, and adds up what `value` gives for each key and its encoded record. If
+/// `scratch` can be written, memory does not grow with the number of keys.
 pub(crate) fn sum_live<'a>(
     bucket: Option<&Bucket<'a>>,
     scratch: Option<&File>,
@@ -131,10 +147,10 @@ pub(crate) fn sum_live<'a>(
         let add = |sum: &mut Total, item: &Item<'a>, record: &Record<'a>| {
             sum.0 += u128::from(value(record.kv.key, item.value));
         };
-        match watch_spilled(
+        match observe_spilled(
             bucket,
             Scan::Parallel,
-            (scratch, AT_ONCE),
+            (scratch, MAX_SLOTS_IN_MEMORY),
             progress,
             || Total(0),
             |_| true,
@@ -145,6 +161,7 @@ pub(crate) fn sum_live<'a>(
             Err(Stopped::Scratch) => {}
         }
     }
+
     let index = KeyIndex::build(bucket, KeyIndex::ALL_REVISIONS, progress)?;
     Ok((index.live_keys(), index.sum(|item, record| Ok(value(record.kv.key, item.value)))?))
 }
@@ -152,10 +169,10 @@ pub(crate) fn sum_live<'a>(
 /// The sum of [`sum_live`].
 struct Total(u128);
 
-impl<'a> Watch<'a> for Total {
+impl<'a> Observer<'a> for Total {
     type Kept = ();
     type Link = ();
-    const SUCCESSIONS: bool = false;
+    const OBSERVES_SUCCESSORS: bool = false;
     fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
     fn join(&mut self, next: Self) {
         self.0 += next.0;
@@ -177,63 +194,68 @@ struct Run {
 
 impl Run {
     fn read<K: Words>(&self, file: &File) -> io::Result<Vec<Slot<K>>> {
-        let mut bytes = vec![0; self.slots * SLOT];
+        let mut bytes = vec![0; self.slots * SLOT_BYTES];
         file.read_exact_at(&mut bytes, self.offset)?;
-        Ok(bytes.chunks_exact(SLOT).map(decode).collect())
+        Ok(bytes.chunks_exact(SLOT_BYTES).map(decode).collect())
     }
 }
 
 /// Writes slots to the file.
 struct Spill<'f> {
     file: &'f File,
+    /// The number of bytes written.
     end: u64,
-    gathered: Vec<Vec<u8>>,
+    /// The encoded slots of each shard that are not written yet.
+    buffers: Vec<Vec<u8>>,
+    /// The written runs of each shard.
     runs: Vec<Vec<Run>>,
 }
 
 impl<'f> Spill<'f> {
     fn new(file: &'f File) -> Self {
-        let gathered = (0..SHARDS).map(|_| Vec::new()).collect();
-        Self { file, end: 0, gathered, runs: (0..SHARDS).map(|_| Vec::new()).collect() }
+        let buffers = (0..SHARDS).map(|_| Vec::new()).collect();
+        Self { file, end: 0, buffers, runs: (0..SHARDS).map(|_| Vec::new()).collect() }
     }
 
     fn add<K: Words>(&mut self, slots: &[Slot<K>]) -> io::Result<()> {
         for slot in slots {
             let shard = slot.shard();
-            let Some(gathered) = self.gathered.get_mut(shard) else { continue };
-            encode(slot, gathered);
-            if gathered.len() >= GATHERED * SLOT {
+            let Some(buffer) = self.buffers.get_mut(shard) else { continue };
+            encode(slot, buffer);
+            if buffer.len() >= SLOTS_PER_RUN * SLOT_BYTES {
                 self.write(shard)?;
             }
         }
         Ok(())
     }
 
+    /// Appends the buffered slots of `shard` to the file, as one run.
     fn write(&mut self, shard: usize) -> io::Result<()> {
-        let (Some(gathered), Some(runs)) = (self.gathered.get_mut(shard), self.runs.get_mut(shard))
+        let (Some(buffer), Some(runs)) = (self.buffers.get_mut(shard), self.runs.get_mut(shard))
         else {
             return Ok(());
         };
-        if gathered.is_empty() {
+        if buffer.is_empty() {
             return Ok(());
         }
-        self.file.write_all_at(gathered, self.end)?;
-        runs.push(Run { offset: self.end, slots: gathered.len() / SLOT });
-        self.end += gathered.len() as u64;
-        gathered.clear();
+
+        self.file.write_all_at(buffer, self.end)?;
+        runs.push(Run { offset: self.end, slots: buffer.len() / SLOT_BYTES });
+        self.end += buffer.len() as u64;
+        buffer.clear();
         Ok(())
     }
 
-    /// The positions of the slots of each shard.
+    /// Writes the remaining slots, and returns the runs of each shard.
     fn finish(mut self) -> io::Result<Vec<Vec<Run>>> {
         (0..SHARDS).try_for_each(|shard| self.write(shard))?;
         Ok(self.runs)
     }
 }
 
-fn encode<K: Words>(slot: &Slot<K>, to: &mut Vec<u8>) {
+fn encode<K: Words>(slot: &Slot<K>, out: &mut Vec<u8>) {
     let ([a, b, c], [d, e], [f, g]) = (slot.fingerprint, slot.place, slot.kept.words());
-    to.extend_from_slice([a, b, c, d, e, f, g].map(u32::to_le_bytes).as_flattened());
+    out.extend_from_slice([a, b, c, d, e, f, g].map(u32::to_le_bytes).as_flattened());
 }
 
 fn decode<K: Words>(bytes: &[u8]) -> Slot<K> {

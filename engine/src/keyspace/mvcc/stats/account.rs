@@ -33,7 +33,8 @@ pub struct Account {
 }
 
 impl Account {
-    /// Computes the account from the `total` of bucket `key` and the `totals` of all pages. `page_size` is in bytes.
+    /// Computes the account from the `total` of bucket `key` and the `totals` of all pages.
+    /// `page_size` is in bytes.
     pub fn new(total: &Tally, totals: &Totals, page_size: u64) -> Self {
         let counts = &totals.pages;
         let pages = |count: u64| count.saturating_mul(page_size);

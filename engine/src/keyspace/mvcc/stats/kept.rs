@@ -4,20 +4,21 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use rayon::prelude::*;
 
-use super::{predict::Length, tally::Seen};
+use super::{predict::Length, tally::KeyStats};
 use crate::{
     base::progress::Progress,
     keyspace::mvcc::{Error, KeyIndex, KeySpace, Record},
     keyspace::schema::RecordKey,
 };
 
-/// Whether a compaction to revision `to` keeps this record even if it is not live. As in etcd, that applies to later
-/// records, and to a deletion at revision `to` itself.
+/// Whether a compaction to revision `to` keeps this record even if it is not live. As in etcd, that
+/// applies to later records, and to a deletion at revision `to` itself.
 pub(super) fn always_stays(key: RecordKey, to: i64) -> bool {
     key.revision.main > to || key.revision.main == to && key.tombstone
 }
 
-/// For a compaction to any revision `to`. Reads the bucket again.
+/// Returns the lengths of the records that a compaction to any revision `to` keeps. It reads the
+/// bucket again.
 ///
 /// # Errors
 /// If a page or a record is damaged.
@@ -40,40 +41,49 @@ pub(super) fn from_file(
     Ok(parts.into_iter().flatten())
 }
 
-/// For a compaction to the newest revision, which must be that of `index`. The bucket has `records` records; `deletions`
-/// are the numbers and lengths of those that delete a key at that revision.
+/// Returns the lengths of the records that a compaction to the newest revision keeps, without
+/// reading the file. That revision must be the one of `index`. The bucket has `records` records;
+/// `deletions` are the numbers and lengths of those that delete a key at that revision.
 ///
 /// This is a counting sort, which needs two bits for each record and four bytes for each kept one.
 pub(super) fn from_index(
-    index: &KeyIndex<'_, Seen>,
+    index: &KeyIndex<'_, KeyStats>,
     deletions: &[(u64, Length)],
     records: u64,
 ) -> impl Iterator<Item = Length> + use<> {
-    let each = |call: &(dyn Fn(usize, u64, Length) + Sync)| {
-        let call = |(number, length): (u64, Length)| {
-            call(usize::try_from(number / 64).unwrap_or(usize::MAX), 1 << (number % 64), length);
+    // Visits each kept record with the word and the bit that it has in a bitmap of all records.
+    let for_each_kept = |visit: &(dyn Fn(usize, u64, Length) + Sync)| {
+        let visit = |(number, length): (u64, Length)| {
+            visit(usize::try_from(number / 64).unwrap_or(usize::MAX), 1 << (number % 64), length);
         };
-        deletions.iter().copied().for_each(call);
+        deletions.iter().copied().for_each(visit);
         index.shards().for_each(|shard| {
             let live = shard.filter(|(place, _)| !place.is_tombstone());
-            live.map(|(_, seen)| (seen.number(), seen.length)).for_each(call);
+            live.map(|(_, stats)| (stats.number(), stats.length)).for_each(visit);
         });
     };
+
+    // Set the bit of each kept record.
     let words: Vec<_> = (0..records.div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
-    each(&|word, bit, _| {
+    for_each_kept(&|word, bit, _| {
         words.get(word).inspect(|word| _ = word.fetch_or(bit, Relaxed));
     });
+
+    // Count the set bits before each word.
     let mut kept = 0;
     let count = |word: AtomicU64| {
-        let (before, word) = (kept, word.into_inner());
+        let (kept_before, word) = (kept, word.into_inner());
         kept += word.count_ones() as usize;
-        (before, word)
+        (kept_before, word)
     };
     let words: Vec<_> = words.into_iter().map(count).collect();
+
+    // The position of a record in the result is the number of set bits before its own.
     let lengths: Vec<_> = (0..kept).map(|_| AtomicU32::new(0)).collect();
-    each(&|word, bit, Length(length)| {
-        let rank =
-            |(before, word): &(usize, u64)| before + (word & (bit - 1)).count_ones() as usize;
+    for_each_kept(&|word, bit, Length(length)| {
+        let rank = |(kept_before, word): &(usize, u64)| {
+            kept_before + (word & (bit - 1)).count_ones() as usize
+        };
         let place = words.get(word).and_then(|word| lengths.get(rank(word)));
         place.inspect(|place| place.store(length, Relaxed));
     });

@@ -1,11 +1,12 @@
-//! Shows what takes up the space: bytes by prefix (live and historical), the largest values, the most frequently
-//! written keys, and how much compaction and defragmentation would free.
+//! Shows what takes up the space: bytes by prefix (live and historical), the largest values, the
+//! most frequently written keys, and how much compaction and defragmentation would free.
 //!
-//! One parallel pass over the records builds the key index, sums up by key, and predicts sizes from the lengths of the
-//! records. Only a compaction to an older revision needs a second pass. Memory use for prefixes is bounded,
-//! because at most [`MAX_PREFIXES`] prefixes are distinguished. If there are more at the requested depth, the depth is
-//! reduced for the whole key space until they fit, so the result does not depend on threads or on the order of records.
-//! [`Usage::depth`] contains the final depth.
+//! One parallel pass over the records builds the key index, sums up by key, and predicts sizes from
+//! the lengths of the records. Only a compaction to an older revision needs a second pass. Memory
+//! use for prefixes is bounded, because at most [`MAX_PREFIXES`] prefixes are distinguished. If
+//! there are more at the requested depth, the depth is reduced for the whole key space until they
+//! fit, so the result does not depend on threads or on the order of records. [`Usage::depth`]
+//! contains the final depth.
 
 mod account;
 mod kept;
@@ -26,7 +27,7 @@ use super::{Error, KeyIndex, KeySpace, Scan};
 use crate::base::parallel;
 use crate::{base::progress::Progress, formats::bolt::layout, keyspace::schema::Store};
 use predict::Layout;
-use tally::{Lengths, Tallying};
+use tally::{Lengths, TallyObserver};
 
 /// Maximum number of prefixes.
 pub const MAX_PREFIXES: usize = 1 << 18;
@@ -44,7 +45,8 @@ pub struct Options {
     pub most: usize,
 }
 
-/// A number of records and the bytes that they use on their pages: element, revision, and message with key and value.
+/// A number of records and the bytes that they use on their pages: element, revision, and message
+/// with key and value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Amount {
     /// Number of records.
@@ -54,6 +56,7 @@ pub struct Amount {
 }
 
 impl Amount {
+    /// Returns the amount of one record whose bbolt key and value have these lengths.
     fn of_lengths(key: usize, value: usize) -> Self {
         Self { records: 1, bytes: (layout::ELEMENT + key + value) as u64 }
     }
@@ -78,17 +81,17 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// The total number of bytes.
+    /// Returns the total number of bytes.
     pub fn bytes(&self) -> u64 {
         self.live.bytes + self.superseded.bytes + self.deleted.bytes + self.later.bytes
     }
 
-    /// The total number of records.
+    /// Returns the total number of records.
     pub fn records(&self) -> u64 {
         self.live.records + self.superseded.records + self.deleted.records + self.later.records
     }
 
-    /// Superseded and deleted records.
+    /// Returns the sum of the superseded and the deleted records.
     pub fn history(&self) -> Amount {
         let mut history = self.superseded;
         history.add(self.deleted);
@@ -172,14 +175,17 @@ pub fn usage<'a>(
         Some(revision) => Some(space.compactable(revision)?),
         None => (current > space.compact_revision().max(0)).then_some(current),
     };
+
     let db = store.db();
     progress.begin("index", db.bytes_in_file());
-    let tallying = || Tallying::new(&options.grouping, db, current);
-    let (index, tallying) =
-        KeyIndex::build_watched(space.bucket(), revision, Scan::Parallel, progress, tallying)?;
+    let new_observer = || TallyObserver::new(&options.grouping, db, current);
+    let (index, observer) =
+        KeyIndex::build_observed(space.bucket(), revision, Scan::Parallel, progress, new_observer)?;
     db.before_lookups();
-    let (total, prefixes, depth, Lengths { all, last_deletions, .. }) = tallying.finish(&index);
-    let kept = |to| {
+    let (total, prefixes, depth, Lengths { all, last_deletions, .. }) = observer.finish(&index);
+
+    // For a compaction to the newest revision, the index already has the lengths that are needed.
+    let compacted_layout = |to| {
         let mut layout = Layout::new(db);
         if to == current && revision == current {
             layout.extend(kept::from_index(&index, &last_deletions, all.records()));
@@ -189,10 +195,11 @@ pub fn usage<'a>(
         Ok::<_, Error>((to, layout))
     };
     let (kept, top) = parallel::join(
-        || compaction.map(kept).transpose(),
+        || compaction.map(compacted_layout).transpose(),
         || top::find(space.bucket(), &index, options.most, progress),
     );
     let (kept, top) = (kept?, top?);
+
     Ok(Usage {
         revision,
         compact_revision: space.compact_revision(),

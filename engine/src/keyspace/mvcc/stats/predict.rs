@@ -11,16 +11,16 @@ use crate::{
 
 use super::Amount;
 
-/// The lengths of a record in four bytes: that of its value, and in the lowest bit whether its key has the mark of a
-/// deletion. bbolt stores no value of 2 GiB or more.
+/// The lengths of a record in four bytes: that of its value, and in the lowest bit whether its key
+/// has the mark of a deletion. bbolt stores no value of 2 GiB or more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Length(pub(super) u32);
 
 impl Length {
-    /// The key of `item` must be a revision.
-    pub(super) fn of(item: &Item<'_>, form: ValueEncoding) -> Self {
+    /// Returns the lengths of `item`, whose key must be a revision.
+    pub(super) fn of(item: &Item<'_>, encoding: ValueEncoding) -> Self {
         let value =
-            u32::try_from(form.record_bytes(item.value)).unwrap_or(u32::MAX).min(u32::MAX >> 1);
+            u32::try_from(encoding.record_bytes(item.value)).unwrap_or(u32::MAX).min(u32::MAX >> 1);
         Self(value << 1 | u32::from(item.key.len() > REVISION_LEN))
     }
 
@@ -46,15 +46,16 @@ pub struct Rewritten {
     pub compacted: u64,
 }
 
-/// How much compaction and defragmentation would free. Sizes are in bytes: high water mark × page size. This is the
-/// size that etcd reports, and that of a snapshot without its digest.
+/// How much compaction and defragmentation would free. Sizes are in bytes: high water mark × page
+/// size. This is the size that etcd reports, and that of a snapshot without its digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prediction {
     /// The current size.
     pub bytes: u64,
     /// The size after rewriting the database with its whole history.
     pub rewritten: Rewritten,
-    /// The revision of the predicted compaction, or `None` if the history is already compacted to the newest revision.
+    /// The revision of the predicted compaction, or `None` if the history is already compacted to
+    /// the newest revision.
     pub compaction: Option<i64>,
     /// The records that the compaction would remove.
     pub removed: Amount,
@@ -62,13 +63,14 @@ pub struct Prediction {
     pub compacted: Rewritten,
 }
 
+/// The two ways to fill pages: that of etcd's defragmentation, and that of `compact`.
 const STYLES: [Style; 2] = [Style::Defragmented, Style::Packed(Fill::FULL)];
 
 /// Assigns the records of bucket `key` to pages by their lengths, without storing them.
 pub(super) struct Layout {
     page_size: PageSize,
     amount: Amount,
-    /// For both styles.
+    /// An estimate for each of the [`STYLES`].
     estimates: [Estimate; 2],
 }
 
@@ -88,25 +90,29 @@ impl Layout {
         }
     }
 
-    /// Number of records.
+    /// Returns the number of records.
     pub(super) fn records(&self) -> u64 {
         self.amount.records
     }
 
-    /// The size of `store` with these records. If `marked` is set, the compaction marks are included.
-    fn size(self, store: &Store<'_>, marked: bool) -> Result<Rewritten, Error> {
+    /// Returns the size of `store` with these records. If `with_marks` is set, the compaction marks
+    /// are included.
+    fn size(self, store: &Store<'_>, with_marks: bool) -> Result<Rewritten, Error> {
         let bytes = |key: Estimate, style| {
-            let pages = pages(store, &key.finish(), self.page_size, style, marked)?;
+            let pages = count_pages(store, &key.finish(), self.page_size, style, with_marks)?;
             Ok::<_, Error>(pages * u64::from(self.page_size.bytes()))
         };
-        let ([theirs, ours], [by_etcd, by_us]) = (self.estimates, STYLES);
-        Ok(Rewritten { defragmented: bytes(theirs, by_etcd)?, compacted: bytes(ours, by_us)? })
+        let ([defragmented, compacted], [etcd_style, packed_style]) = (self.estimates, STYLES);
+        Ok(Rewritten {
+            defragmented: bytes(defragmented, etcd_style)?,
+            compacted: bytes(compacted, packed_style)?,
+        })
     }
 }
 
 impl Prediction {
-    /// Predicts the sizes of `store` from the layout of `all` its records, and from the revision of a `compaction` with
-    /// the layout of the records that it keeps.
+    /// Predicts the sizes of `store` from the layout of `all` its records, and from the revision of
+    /// a `compaction` with the layout of the records that it keeps.
     pub(super) fn new(
         store: &Store<'_>,
         all: Layout,
@@ -117,6 +123,7 @@ impl Prediction {
             records: all.amount.records.saturating_sub(kept.amount.records),
             bytes: all.amount.bytes.saturating_sub(kept.amount.bytes),
         });
+
         let rewritten = all.size(store, false)?;
         let compacted = kept.map_or(Ok(rewritten), |kept| kept.size(store, true))?;
         let bytes = store.db().original_bytes().unwrap_or(store.db().size_bytes());
@@ -124,33 +131,35 @@ impl Prediction {
     }
 }
 
-/// The total number of pages, given the size of bucket `key`. If `marked` is set, the compaction marks are included.
-fn pages(
+/// Returns the number of pages in the rewritten file, given the estimate for the bucket
+/// `key_bucket`. If `with_marks` is set, the compaction marks are included.
+fn count_pages(
     store: &Store<'_>,
-    key: &Estimated,
+    key_bucket: &Estimated,
     page_size: PageSize,
     style: Style,
-    marked: bool,
+    with_marks: bool,
 ) -> Result<u64, Error> {
-    const METAS: u64 = 2;
+    const META_PAGES: u64 = 2;
     let mut root = Estimate::new(page_size, style);
-    let (mut total, mut left_free) = (METAS, 0);
+    let (mut total, mut left_free) = (META_PAGES, 0);
     for item in store.db().root().items() {
         let item = item?;
         let estimated = if item.key == bucket::KEY.as_bytes() {
-            *key
+            *key_bucket
         } else if item.is_bucket() {
             let bucket = Bucket::from_item(*store.db(), &item)?;
-            let marks = if marked && item.key == bucket::META.as_bytes() {
+            let marks = if with_marks && item.key == bucket::META.as_bytes() {
                 missing_marks(&bucket)?
             } else {
                 Vec::new()
             };
-            estimate(&bucket, page_size, style, (0, &marks), &mut total)?
+            estimate_bucket(&bucket, page_size, style, (0, &marks), &mut total)?
         } else {
             root.put(item.key.len(), item.value.len());
             continue;
         };
+
         root.put_bucket(item.key.len(), &estimated);
         total += estimated.pages;
         left_free = left_free.max(estimated.left_free);
@@ -158,7 +167,8 @@ fn pages(
     Ok(total + root.finish().pages + left_free)
 }
 
-/// The lengths of the compaction marks that bucket `meta` does not contain yet.
+/// Returns the key and value lengths of the compaction marks that bucket `meta` does not contain
+/// yet.
 fn missing_marks(records: &Bucket<'_>) -> Result<Vec<(usize, usize)>, bolt::Error> {
     let mut missing = Vec::new();
     for mark in [meta::FINISHED_COMPACT, meta::SCHEDULED_COMPACT] {
@@ -169,31 +179,33 @@ fn missing_marks(records: &Bucket<'_>) -> Result<Vec<(usize, usize)>, bolt::Erro
     Ok(missing)
 }
 
-/// Estimates any bucket other than `key`, at nesting level `depth`, with additional elements of the lengths `more`.
-/// Adds the pages of nested buckets to `total`.
-fn estimate(
+/// Estimates any bucket other than `key`, at nesting level `depth`, with additional elements of the
+/// lengths `extra_elements`. Adds the pages of nested buckets to `total`.
+fn estimate_bucket(
     bucket: &Bucket<'_>,
     page_size: PageSize,
     style: Style,
-    (depth, more): (usize, &[(usize, usize)]),
+    (depth, extra_elements): (usize, &[(usize, usize)]),
     total: &mut u64,
 ) -> Result<Estimated, bolt::Error> {
-    let mut estimate_of = Estimate::new(page_size, style);
+    let mut estimate = Estimate::new(page_size, style);
     let limit = bucket.db().limits().max_depth;
     for item in bucket.items() {
         let item = item?;
         if !item.is_bucket() {
-            estimate_of.put(item.key.len(), item.value.len());
+            estimate.put(item.key.len(), item.value.len());
             continue;
         }
         if depth >= limit {
             return Err(bolt::Error::TooDeep { page: item.page, limit });
         }
+
         let nested = Bucket::from_item(*bucket.db(), &item)?;
-        let nested = estimate(&nested, page_size, style, (depth + 1, &[]), total)?;
-        estimate_of.put_bucket(item.key.len(), &nested);
+        let nested = estimate_bucket(&nested, page_size, style, (depth + 1, &[]), total)?;
+        estimate.put_bucket(item.key.len(), &nested);
         *total += nested.pages;
     }
-    more.iter().for_each(|(key, value)| estimate_of.put(*key, *value));
-    Ok(estimate_of.finish())
+
+    extra_elements.iter().for_each(|(key, value)| estimate.put(*key, *value));
+    Ok(estimate.finish())
 }

@@ -25,8 +25,9 @@ impl Default for Grouping {
 }
 
 impl Grouping {
-    /// The group of `key` at `depth`: everything up to and including that many separators. A separator at the start of
-    /// the key does not count. If the key has fewer separators, the group ends at the last one.
+    /// Returns the group of `key` at `depth`: everything up to and including that many separators.
+    /// A separator at the start of the key does not count. If the key has fewer separators, the
+    /// group ends at the last one.
     ///
     /// Returns `None` if the key is not included.
     pub fn prefix_of<'k>(&self, key: &'k [u8], depth: usize) -> Option<&'k [u8]> {
@@ -35,24 +36,26 @@ impl Grouping {
         if self.separator.is_empty() {
             return key.get(..begin + depth.min(rest.len()));
         }
+
         let mut end = begin;
         let mut parts = 0;
-        let mut at = 0;
+        let mut offset = 0;
         while parts < depth
-            && let Some(found) = position(rest.get(at..).unwrap_or_default(), &self.separator)
+            && let Some(found) =
+                find_separator(rest.get(offset..).unwrap_or_default(), &self.separator)
         {
             // `/registry` has one part, like `registry`.
-            if at + found > 0 {
+            if offset + found > 0 {
                 parts += 1;
             }
-            at += found + self.separator.len();
-            end = begin + at;
+            offset += found + self.separator.len();
+            end = begin + offset;
         }
         key.get(..end)
     }
 }
 
-fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+fn find_separator(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     match needle {
         // The parts of keys are so short that `memchr` is slower.
         [byte] => haystack.iter().position(|it| it == byte),
@@ -60,44 +63,47 @@ fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     }
 }
 
-/// A numbered set of at most `most` prefixes.
+/// A numbered set of at most `max_prefixes` prefixes.
 pub(super) struct Prefixes<'a> {
     grouping: Grouping,
-    most: usize,
+    max_prefixes: usize,
     depth: usize,
     numbers: HashMap<&'a [u8], u32>,
-    /// The current number for each number that was ever assigned. They differ if the depth was reduced.
-    moved: Vec<u32>,
+    /// The current number for each number that was ever assigned. They differ if the depth was
+    /// reduced.
+    forwards: Vec<u32>,
 }
 
 impl<'a> Prefixes<'a> {
-    pub(super) fn new(grouping: &Grouping, most: usize) -> Self {
+    pub(super) fn new(grouping: &Grouping, max_prefixes: usize) -> Self {
         let grouping = grouping.clone();
-        let (numbers, moved) = (HashMap::new(), Vec::new());
-        Self { depth: grouping.depth, grouping, most, numbers, moved }
+        let (numbers, forwards) = (HashMap::new(), Vec::new());
+        Self { depth: grouping.depth, grouping, max_prefixes, numbers, forwards }
     }
 
-    /// How many numbers were assigned.
-    pub(super) fn given(&self) -> usize {
-        self.moved.len()
+    /// Returns how many numbers were assigned, including those of prefixes that were merged since.
+    pub(super) fn assigned_count(&self) -> usize {
+        self.forwards.len()
     }
 
-    /// The number of the prefix of `key`, or `None` if the key is not included.
+    /// Returns the number of the prefix of `key`, and assigns one if the prefix is new. Returns
+    /// `None` if the key is not included.
     pub(super) fn number(&mut self, key: &'a [u8]) -> Option<u32> {
         let prefix = self.grouping.prefix_of(key, self.depth)?;
         if let Some(number) = self.numbers.get(prefix) {
             return Some(*number);
         }
-        let number = u32::try_from(self.moved.len()).ok()?;
-        self.moved.push(number);
+
+        let number = u32::try_from(self.forwards.len()).ok()?;
+        self.forwards.push(number);
         self.numbers.insert(prefix, number);
-        self.fit();
-        Some(self.now(number))
+        self.enforce_limit();
+        Some(self.resolve(number))
     }
 
-    /// The current number for a number that was assigned earlier.
-    pub(super) fn now(&self, mut number: u32) -> u32 {
-        while let Some(next) = self.moved.get(number as usize).filter(|next| **next != number) {
+    /// Returns the current number for a number that was assigned earlier.
+    pub(super) fn resolve(&self, mut number: u32) -> u32 {
+        while let Some(next) = self.forwards.get(number as usize).filter(|next| **next != number) {
             number = *next;
         }
         number
@@ -105,51 +111,57 @@ impl<'a> Prefixes<'a> {
 
     /// Merges `other` into this set. Returns the new number for each number of `other`.
     pub(super) fn join(&mut self, other: &Prefixes<'a>) -> Vec<u32> {
-        self.lower(other.depth);
-        let mut here = vec![0; other.given()];
+        self.reduce_depth(other.depth);
+        let mut mapping = vec![0; other.assigned_count()];
         for (prefix, number) in &other.numbers {
             if let (Some(known), Some(place)) =
-                (self.number(prefix), here.get_mut(*number as usize))
+                (self.number(prefix), mapping.get_mut(*number as usize))
             {
                 *place = known;
             }
         }
-        (0..).zip(&other.moved).for_each(|(number, _): (u32, _)| {
-            let known = here.get(other.now(number) as usize).copied().unwrap_or_default();
-            here.get_mut(number as usize).into_iter().for_each(|place| *place = known);
+
+        // The numbers that `other` has merged get the same number as their targets.
+        (0..).zip(&other.forwards).for_each(|(number, _): (u32, _)| {
+            let known = mapping.get(other.resolve(number) as usize).copied().unwrap_or_default();
+            mapping.get_mut(number as usize).into_iter().for_each(|place| *place = known);
         });
-        here
+        mapping
     }
 
-    /// Reduces the depth until there are few enough prefixes. The final depth depends only on the set of prefixes,
-    /// because a lower depth never gives more of them.
-    fn fit(&mut self) {
-        while self.numbers.len() > self.most
-            && let Some(lower) = self.depth.checked_sub(1)
+    /// Reduces the depth until there are few enough prefixes. The final depth depends only on the
+    /// set of prefixes, because a lower depth never gives more of them.
+    fn enforce_limit(&mut self) {
+        while self.numbers.len() > self.max_prefixes
+            && let Some(depth) = self.depth.checked_sub(1)
         {
-            self.lower(lower);
+            self.reduce_depth(depth);
         }
     }
 
-    fn lower(&mut self, depth: usize) {
+    /// Shortens all prefixes to `depth`. Those that become equal are merged, and their numbers are
+    /// forwarded to one of them.
+    fn reduce_depth(&mut self, depth: usize) {
         if depth >= self.depth {
             return;
         }
+
         self.depth = depth;
         for (prefix, number) in std::mem::take(&mut self.numbers) {
             // A prefix at a lower depth is itself a prefix of the longer one.
             let Some(shorter) = self.grouping.prefix_of(prefix, depth) else { continue };
             let first = *self.numbers.entry(shorter).or_insert(number);
-            self.moved.get_mut(number as usize).into_iter().for_each(|moved| *moved = first);
+            self.forwards.get_mut(number as usize).into_iter().for_each(|target| *target = first);
         }
     }
 
     /// Sums up the tallies by current number. Returns them in key order, with the depth.
     pub(super) fn finish(self, tallies: &[Tally]) -> (Vec<PrefixUse<'a>>, usize) {
-        let mut sums = vec![Tally::default(); self.given()];
+        let mut sums = vec![Tally::default(); self.assigned_count()];
         for (number, tally) in (0..).zip(tallies) {
-            sums.get_mut(self.now(number) as usize).into_iter().for_each(|sum| sum.add(tally));
+            sums.get_mut(self.resolve(number) as usize).into_iter().for_each(|sum| sum.add(tally));
         }
+
         let mut prefixes: Vec<PrefixUse<'a>> = self
             .numbers
             .into_iter()
@@ -169,8 +181,8 @@ pub(super) struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    pub(super) fn new(grouping: &Grouping, most: usize) -> Self {
-        Self { prefixes: Prefixes::new(grouping, most), tallies: Vec::new() }
+    pub(super) fn new(grouping: &Grouping, max_prefixes: usize) -> Self {
+        Self { prefixes: Prefixes::new(grouping, max_prefixes), tallies: Vec::new() }
     }
 
     pub(super) fn add(&mut self, key: &'a [u8], tally: &Tally) {
@@ -180,13 +192,13 @@ impl<'a> Table<'a> {
     }
 
     fn count(&mut self, number: u32, tally: &Tally) {
-        self.tallies.resize(self.prefixes.given(), Tally::default());
+        self.tallies.resize(self.prefixes.assigned_count(), Tally::default());
         self.tallies.get_mut(number as usize).into_iter().for_each(|sum| sum.add(tally));
     }
 
     pub(super) fn join(&mut self, other: &Table<'a>) {
-        let here = self.prefixes.join(&other.prefixes);
-        for (number, tally) in here.into_iter().zip(&other.tallies) {
+        let mapping = self.prefixes.join(&other.prefixes);
+        for (number, tally) in mapping.into_iter().zip(&other.tallies) {
             self.count(number, tally);
         }
     }

@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     formats::bolt::{Db, Item},
-    keyspace::mvcc::{Error, KeyIndex, Record, ValueEncoding, index::Watch},
+    keyspace::mvcc::{Error, KeyIndex, Record, ValueEncoding, index::Observer},
 };
 
-/// Facts about a key's newest record and all records before it. All fields have at most 32 bits, to avoid padding.
-/// Larger values, which etcd never writes, are capped.
+/// Facts about a key's newest record and all records before it. All fields have at most 32 bits, to
+/// avoid padding. Larger values, which etcd never writes, are capped.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::keyspace::mvcc) struct Seen {
+pub(in crate::keyspace::mvcc) struct KeyStats {
     pub(super) length: Length,
     /// Length of the value in bytes.
     pub value: u32,
@@ -24,8 +24,11 @@ pub(in crate::keyspace::mvcc) struct Seen {
     pub version: u32,
     /// The number of its prefix, or [`NO_PREFIX`] if the key is not included.
     prefix: u32,
-    before: u32,
+    /// The number of earlier records of the key.
+    records_before: u32,
+    /// The bytes of these records.
     bytes_before: U48,
+    /// The position of the record in the bucket, or in its part until that is joined.
     number: U48,
 }
 
@@ -44,17 +47,18 @@ impl U48 {
     }
 }
 
+/// The prefix number of a key that the grouping does not include.
 const NO_PREFIX: u32 = u32::MAX;
 
-impl Seen {
-    /// All records of the key.
+impl KeyStats {
+    /// Returns the amount of all records of the key.
     pub(super) fn records(&self) -> Amount {
         let mut records = self.own();
         records.add(self.history());
         records
     }
 
-    /// How many records of the bucket are before this one.
+    /// Returns how many records of the bucket are before this one.
     pub(super) fn number(&self) -> u64 {
         self.number.get()
     }
@@ -64,125 +68,139 @@ impl Seen {
     }
 
     fn history(&self) -> Amount {
-        Amount { records: self.before.into(), bytes: self.bytes_before.get() }
+        Amount { records: self.records_before.into(), bytes: self.bytes_before.get() }
     }
 }
 
-/// The lengths of the records that a watch has seen.
+/// The lengths of the records that an observer has seen.
 pub(super) struct Lengths {
-    /// Those of a part, until it is joined.
+    /// The lengths in one part, until it is joined.
     own: Vec<Length>,
-    /// Those of the joined parts.
+    /// The layout of all records of the joined parts.
     pub(super) all: Layout,
     /// The deletions at the newest revision, each with its number in the bucket or in the part.
     pub(super) last_deletions: Vec<(u64, Length)>,
 }
 
-fn short(number: impl TryInto<u32>) -> u32 {
+fn saturating_u32(number: impl TryInto<u32>) -> u32 {
     number.try_into().unwrap_or(u32::MAX)
 }
 
 /// Sums up the records that are not in the index. The index itself holds the sums by key.
-pub(super) struct Tallying<'a> {
+pub(super) struct TallyObserver<'a> {
     prefixes: Prefixes<'a>,
+    /// The records after the requested revision.
     later: Amount,
-    /// Indexed by the number of the prefix.
-    later_by: Vec<Amount>,
+    /// The same records, indexed by the number of their prefix.
+    later_by_prefix: Vec<Amount>,
     lengths: Lengths,
     newest_revision: i64,
-    form: ValueEncoding,
+    encoding: ValueEncoding,
 }
 
-impl<'a> Tallying<'a> {
+impl<'a> TallyObserver<'a> {
     pub(super) fn new(grouping: &Grouping, db: &Db<'_>, newest_revision: i64) -> Self {
         let prefixes = Prefixes::new(grouping, MAX_PREFIXES);
         let lengths = Lengths { own: Vec::new(), all: Layout::new(db), last_deletions: Vec::new() };
         Self {
             prefixes,
             later: Amount::default(),
-            later_by: Vec::new(),
+            later_by_prefix: Vec::new(),
             lengths,
             newest_revision,
-            form: ValueEncoding::of(db),
+            encoding: ValueEncoding::of(db),
         }
     }
 
     fn count_later(&mut self, number: u32, amount: Amount) {
-        self.later_by.resize(self.prefixes.given(), Amount::default());
-        self.later_by.get_mut(number as usize).into_iter().for_each(|sum| sum.add(amount));
+        self.later_by_prefix.resize(self.prefixes.assigned_count(), Amount::default());
+        self.later_by_prefix.get_mut(number as usize).into_iter().for_each(|sum| sum.add(amount));
     }
 
-    /// The tally of all records, the tallies by prefix, the depth of the prefixes, and the lengths.
+    /// Adds up the keys in `index`. Returns the tally of all records, the tallies by prefix, the
+    /// depth of the prefixes, and the lengths.
     pub(super) fn finish(
         self,
-        index: &KeyIndex<'a, Seen>,
+        index: &KeyIndex<'a, KeyStats>,
     ) -> (Tally, Vec<PrefixUse<'a>>, usize, Lengths) {
-        let new = || (Tally::default(), vec![Tally::default(); self.prefixes.given()]);
-        let (mut total, mut by) = index
+        let empty_tallies =
+            || (Tally::default(), vec![Tally::default(); self.prefixes.assigned_count()]);
+        let (mut total, mut by_prefix) = index
             .shards()
             .with_min_len(index.shards().len().div_ceil(rayon::current_num_threads()))
-            .fold(new, |(mut total, mut by), shard| {
-                for (place, seen) in shard {
+            .fold(empty_tallies, |(mut total, mut by_prefix), shard| {
+                for (place, stats) in shard {
                     let mut tally = Tally::default();
                     if place.is_tombstone() {
-                        tally.deleted = seen.own();
-                        tally.deleted.add(seen.history());
+                        tally.deleted = stats.own();
+                        tally.deleted.add(stats.history());
                     } else {
-                        (tally.live, tally.superseded) = (seen.own(), seen.history());
+                        (tally.live, tally.superseded) = (stats.own(), stats.history());
                     }
                     total.add(&tally);
-                    by.get_mut(seen.prefix as usize).into_iter().for_each(|sum| sum.add(&tally));
+                    by_prefix
+                        .get_mut(stats.prefix as usize)
+                        .into_iter()
+                        .for_each(|sum| sum.add(&tally));
                 }
-                (total, by)
+                (total, by_prefix)
             })
-            .reduce(new, |(mut total, mut by), (more, more_by)| {
-                total.add(&more);
-                by.iter_mut().zip(&more_by).for_each(|(sum, more)| sum.add(more));
-                (total, by)
+            .reduce(empty_tallies, |(mut total, mut by_prefix), (other, other_by_prefix)| {
+                total.add(&other);
+                by_prefix.iter_mut().zip(&other_by_prefix).for_each(|(sum, other)| sum.add(other));
+                (total, by_prefix)
             });
+
         total.later = self.later;
-        by.iter_mut().zip(&self.later_by).for_each(|(sum, later)| sum.later = *later);
-        let (prefixes, depth) = self.prefixes.finish(&by);
+        by_prefix.iter_mut().zip(&self.later_by_prefix).for_each(|(sum, later)| sum.later = *later);
+        let (prefixes, depth) = self.prefixes.finish(&by_prefix);
         (total, prefixes, depth, self.lengths)
     }
 }
 
-impl<'a> Watch<'a> for Tallying<'a> {
-    type Kept = Seen;
-    /// The overall number for each prefix number of the part, and the number of records before the part.
+impl<'a> Observer<'a> for TallyObserver<'a> {
+    type Kept = KeyStats;
+    /// The overall number for each prefix number of the part, and the number of records before the
+    /// part.
     type Link = (Vec<u32>, u64);
-    const SUCCESSIONS: bool = true;
+    const OBSERVES_SUCCESSORS: bool = true;
 
-    fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> Seen {
-        let (number, length) = (self.lengths.own.len() as u64, Length::of(item, self.form));
+    fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> KeyStats {
+        let (number, length) = (self.lengths.own.len() as u64, Length::of(item, self.encoding));
         self.lengths.own.push(length);
         if always_stays(record.key, self.newest_revision) {
             self.lengths.last_deletions.push((number, length));
         }
-        Seen {
+        KeyStats {
             length,
-            value: short(self.form.decode(record.kv.value).len_bytes()),
-            version: short(record.kv.version.max(0)),
+            value: saturating_u32(self.encoding.decode(record.kv.value).len_bytes()),
+            version: saturating_u32(record.kv.version.max(0)),
             prefix: self.prefixes.number(record.kv.key).unwrap_or(NO_PREFIX),
             number: U48::new(number),
-            ..Seen::default()
+            ..KeyStats::default()
         }
     }
 
-    fn follow(previous: Option<Seen>, next: Seen, (prefixes, first): &Self::Link) -> Seen {
+    /// Adds the earlier records of the key to `next`, and translates the numbers of its part into
+    /// those of the whole bucket.
+    fn combine(
+        previous: Option<KeyStats>,
+        next: KeyStats,
+        (prefixes, part_start): &Self::Link,
+    ) -> KeyStats {
         let before = previous.map_or_else(Amount::default, |previous| previous.records());
-        Seen {
+        KeyStats {
             prefix: prefixes.get(next.prefix as usize).copied().unwrap_or(NO_PREFIX),
-            before: short(before.records),
+            records_before: saturating_u32(before.records),
             bytes_before: U48::new(before.bytes),
-            number: U48::new(first + next.number()),
+            number: U48::new(part_start + next.number()),
             ..next
         }
     }
 
-    fn beyond(&mut self, item: &Item<'a>) -> Result<(), Error> {
+    fn on_later_item(&mut self, item: &Item<'a>) -> Result<(), Error> {
         let record = Record::decode(item)?;
-        let length = Length::of(item, self.form);
+        let length = Length::of(item, self.encoding);
         let amount = length.amount();
         self.later.add(amount);
         self.lengths.own.push(length);
@@ -195,14 +213,17 @@ impl<'a> Watch<'a> for Tallying<'a> {
     fn join(&mut self, next: Self) -> Self::Link {
         let link = self.prefixes.join(&next.prefixes);
         self.later.add(next.later);
-        for (number, amount) in link.iter().zip(next.later_by) {
+        for (number, amount) in link.iter().zip(next.later_by_prefix) {
             self.count_later(*number, amount);
         }
-        let first = self.lengths.all.records();
+
+        let part_start = self.lengths.all.records();
         let deletions = next.lengths.last_deletions.iter();
-        self.lengths.last_deletions.extend(deletions.map(|(at, length)| (first + at, *length)));
+        self.lengths
+            .last_deletions
+            .extend(deletions.map(|(number, length)| (part_start + number, *length)));
         self.lengths.all.extend(next.lengths.own);
-        (link, first)
+        (link, part_start)
     }
 }
 
@@ -301,13 +322,13 @@ mod tests {
             for threads in [1, 2, 8] {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
                 let (total, prefixes, depth, _) = pool.install(|| {
-                    let tallying = || Tallying {
+                    let tallying = || TallyObserver {
                         prefixes: Prefixes::new(&grouping, most),
-                        ..Tallying::new(&grouping, &db, RECORDS)
+                        ..TallyObserver::new(&grouping, &db, RECORDS)
                     };
                     let scan = Scan::Parallel;
                     let (index, tallying) =
-                        KeyIndex::build_watched(Some(&bucket), seen, scan, &Silent, tallying)
+                        KeyIndex::build_observed(Some(&bucket), seen, scan, &Silent, tallying)
                             .unwrap();
                     tallying.finish(&index)
                 });

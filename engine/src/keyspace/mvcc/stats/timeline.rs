@@ -1,4 +1,7 @@
-//! Counts writes over revisions, in bounded memory. Long ranges without writes become breaks.
+//! Counts writes over revisions, in bounded memory.
+//!
+//! The result is a histogram, whose bins are called *stretches*. Long ranges without writes become
+//! breaks in its axis.
 
 use std::{
     cmp::Reverse,
@@ -8,11 +11,11 @@ use std::{
 use crate::base::collections::{CollectTree, StableSort};
 
 /// Maximum number of non-empty stretches while records are read.
-const HELD: usize = 4096;
+const MAX_STRETCHES: usize = 4096;
 /// Maximum number of breaks in a timeline.
-const BREAKS: usize = 6;
+const MAX_BREAKS: usize = 6;
 /// The lowest useful limit for the number of stretches: two for each part.
-pub const LEAST_STRETCHES: usize = 2 * (BREAKS + 1);
+pub const LEAST_STRETCHES: usize = 2 * (MAX_BREAKS + 1);
 
 /// The writes in a range of revisions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +36,9 @@ impl Stretch {
     }
 }
 
-/// Writes over revisions, divided into stretches with the same number of revisions. If the axis would be mostly empty,
-/// for example after a restore raised the revision by a billion, it has breaks.
+/// Writes over revisions, divided into stretches with the same number of revisions. If the axis
+/// would be mostly empty, for example after a restore raised the revision by a billion, it has
+/// breaks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
     /// Number of revisions in each stretch. It is a power of two, or 0 if there are no records.
@@ -53,139 +57,154 @@ pub struct Part {
 }
 
 impl Timeline {
-    /// The stretches of all parts.
+    /// Returns the stretches of all parts.
     pub fn stretches(&self) -> impl Iterator<Item = &Stretch> {
         self.parts.iter().flat_map(|part| &part.stretches)
     }
 
-    /// The last revision of `part`.
+    /// Returns the last revision of `part`.
     pub fn last_of(&self, part: &Part) -> i64 {
         let count = i64::try_from(part.stretches.len()).unwrap_or(i64::MAX);
         part.first.saturating_add(self.width.saturating_mul(count).saturating_sub(1))
     }
 }
 
-/// Counts writes in stretches of `2^shift` revisions. `shift` is as low as possible with at most [`HELD`] non-empty
-/// stretches. So the result does not depend on the order of the records or on how the work was split.
+/// Counts writes in stretches of `2^shift` revisions. `shift` is as low as possible with at most
+/// [`MAX_STRETCHES`] non-empty stretches. So the result does not depend on the order of the records
+/// or on how the work was split.
 #[derive(Debug, Default)]
 pub(super) struct History {
     shift: u32,
+    /// The stretches with writes, by their number, which is `revision >> shift`.
     stretches: BTreeMap<i64, Stretch>,
-    /// The stretch of the last record, which is not yet in `stretches`. Adjacent records are usually in the same
-    /// stretch.
+    /// The stretch of the last record, which is not yet in `stretches`. Adjacent records are
+    /// usually in the same stretch.
     open: Option<(i64, Stretch)>,
 }
 
 impl History {
     pub(super) fn add(&mut self, revision: i64, written: Stretch) {
         match &mut self.open {
-            Some((at, stretch)) if *at == revision >> self.shift => stretch.add(written),
+            Some((number, stretch)) if *number == revision >> self.shift => stretch.add(written),
             _ => {
-                self.close();
+                self.flush_open();
                 self.open = Some((revision >> self.shift, written));
             }
         }
     }
 
-    fn close(&mut self) {
-        if let Some((at, stretch)) = self.open.take() {
-            self.stretches.entry(at).or_default().add(stretch);
-            self.fit();
+    /// Moves the open stretch into `stretches`.
+    fn flush_open(&mut self) {
+        if let Some((number, stretch)) = self.open.take() {
+            self.stretches.entry(number).or_default().add(stretch);
+            self.enforce_limit();
         }
     }
 
-    fn fit(&mut self) {
-        while self.stretches.len() > HELD {
+    /// Doubles the width of the stretches until at most [`MAX_STRETCHES`] are left.
+    fn enforce_limit(&mut self) {
+        while self.stretches.len() > MAX_STRETCHES {
             self.widen(self.shift + 1);
         }
     }
 
     /// Merges stretches until each has `2^shift` revisions. `open` must be empty.
     fn widen(&mut self, shift: u32) {
-        let by = shift.saturating_sub(self.shift);
-        if by > 0 {
-            for (at, stretch) in std::mem::take(&mut self.stretches) {
-                self.stretches.entry(at >> by).or_default().add(stretch);
+        let extra_shift = shift.saturating_sub(self.shift);
+        if extra_shift > 0 {
+            for (number, stretch) in std::mem::take(&mut self.stretches) {
+                self.stretches.entry(number >> extra_shift).or_default().add(stretch);
             }
             self.shift = shift;
         }
     }
 
+    /// Adds the writes of `other`, after widening the narrower stretches of the two.
     pub(super) fn join(&mut self, mut other: History) {
-        self.close();
-        other.close();
+        self.flush_open();
+        other.flush_open();
         let shift = self.shift.max(other.shift);
         self.widen(shift);
         other.widen(shift);
-        for (at, stretch) in other.stretches {
-            self.stretches.entry(at).or_default().add(stretch);
+        for (number, stretch) in other.stretches {
+            self.stretches.entry(number).or_default().add(stretch);
         }
-        self.fit();
+        self.enforce_limit();
     }
 
-    /// Creates a timeline with at most `most` stretches. If `most` is below [`LEAST_STRETCHES`], that limit applies.
+    /// Creates a timeline with at most `most` stretches. If `most` is below [`LEAST_STRETCHES`],
+    /// that limit applies.
     pub(super) fn finish(mut self, most: usize) -> Timeline {
-        self.close();
+        self.flush_open();
         let most = u64::try_from(most.max(LEAST_STRETCHES)).unwrap_or(u64::MAX);
         let written: Vec<i64> = self.stretches.keys().copied().collect();
-        let begins = begins(&written, most);
-        let by = (0..i64::BITS).find(|by| count(&written, &begins, *by) <= most).unwrap_or(0);
+        let starts = part_starts(&written, most);
+        let extra_shift = (0..i64::BITS)
+            .find(|extra_shift| axis_length(&written, &starts, *extra_shift) <= most)
+            .unwrap_or(0);
+
+        // Merge the stretches, and fill the gaps within each part with empty ones.
         let mut parts: Vec<Part> = Vec::new();
         let mut last = None;
-        for (at, stretch) in self.stretches {
-            let number = at >> by;
+        for (number, stretch) in self.stretches {
+            let merged_number = number >> extra_shift;
             match (parts.last_mut(), last) {
-                (Some(part), Some(last)) if number == last || !begins.contains(&at) => {
-                    let empty = number.abs_diff(last).saturating_sub(1);
+                (Some(part), Some(last)) if merged_number == last || !starts.contains(&number) => {
+                    let empty = merged_number.abs_diff(last).saturating_sub(1);
                     part.stretches.extend((0..empty).map(|_| Stretch::default()));
                     match part.stretches.last_mut() {
-                        Some(same) if number == last => same.add(stretch),
+                        Some(same) if merged_number == last => same.add(stretch),
                         _ => part.stretches.push(stretch),
                     }
                 }
-                _ => parts
-                    .push(Part { first: number << (self.shift + by), stretches: vec![stretch] }),
+                _ => parts.push(Part {
+                    first: merged_number << (self.shift + extra_shift),
+                    stretches: vec![stretch],
+                }),
             }
-            last = Some(number);
+            last = Some(merged_number);
         }
-        let width = if parts.is_empty() { 0 } else { 1 << (self.shift + by) };
+
+        let width = if parts.is_empty() { 0 } else { 1 << (self.shift + extra_shift) };
         Timeline { width, parts }
     }
 }
 
-/// Chooses the stretches at which parts start: those after the longest gaps. A gap becomes a break only if the axis is
-/// too long and the gap is at least a quarter of it.
-fn begins(written: &[i64], most: u64) -> BTreeSet<i64> {
-    let mut begins: BTreeSet<i64> = written.first().copied().into_iter().collect_set();
+/// Chooses the stretches at which parts start: those after the longest gaps. A gap becomes a break
+/// only if the axis is too long and the gap is at least a quarter of it.
+fn part_starts(written: &[i64], most: u64) -> BTreeSet<i64> {
+    let mut starts: BTreeSet<i64> = written.first().copied().into_iter().collect_set();
     let ends = written.first().zip(written.last());
     let mut length = ends.map_or(0, |(first, last)| last.abs_diff(*first).saturating_add(1));
+
     let gap = |pair: &[i64]| match pair {
-        [before, behind] => Some((behind.abs_diff(*before).saturating_sub(1), *behind)),
+        [before, after] => Some((after.abs_diff(*before).saturating_sub(1), *after)),
         _ => None,
     };
     let mut gaps: Vec<(u64, i64)> = written.windows(2).filter_map(gap).collect();
-    gaps.stable_sort_by_key(|(empty, behind)| (Reverse(*empty), *behind));
-    for (empty, behind) in gaps.into_iter().take(BREAKS) {
-        if length <= most || empty < length / 4 {
+    gaps.stable_sort_by_key(|(gap_len, after)| (Reverse(*gap_len), *after));
+
+    for (gap_len, after) in gaps.into_iter().take(MAX_BREAKS) {
+        if length <= most || gap_len < length / 4 {
             break;
         }
-        length -= empty;
-        begins.insert(behind);
+        length -= gap_len;
+        starts.insert(after);
     }
-    begins
+    starts
 }
 
-/// The length of the axis in stretches, if `2^by` of them are merged.
-fn count(written: &[i64], begins: &BTreeSet<i64>, by: u32) -> u64 {
+/// Returns the length of the axis in stretches, if every `2^extra_shift` of them are merged.
+fn axis_length(written: &[i64], starts: &BTreeSet<i64>, extra_shift: u32) -> u64 {
     let mut count = 0_u64;
     let mut last = None;
-    for at in written {
-        let number = at >> by;
+    for number in written {
+        let merged_number = number >> extra_shift;
         count = count.saturating_add(match last {
-            Some(last) if !begins.contains(at) => number.abs_diff(last),
+            Some(last) if !starts.contains(number) => merged_number.abs_diff(last),
             _ => 1,
         });
-        last = Some(number);
+        last = Some(merged_number);
     }
     count
 }
@@ -251,11 +270,12 @@ mod tests {
         assert_eq!(ends.last_of(&ends.parts[1]), i64::MAX);
         // Each gap is twice as long as everything before it, and there are more stretches than can be held.
         let doubled = history((0..63).map(|at| 1 << at)).finish(30);
-        assert_eq!((puts(&doubled), doubled.parts.len()), (63, BREAKS + 1));
+        assert_eq!((puts(&doubled), doubled.parts.len()), (63, MAX_BREAKS + 1));
         assert!(doubled.stretches().count() <= 30);
-        let scattered = (0..3 * HELD as i64).map(|at| at * (i64::MAX / (3 * HELD as i64)));
+        let scattered =
+            (0..3 * MAX_STRETCHES as i64).map(|at| at * (i64::MAX / (3 * MAX_STRETCHES as i64)));
         let scattered = history(scattered).finish(0);
-        assert_eq!(puts(&scattered), 3 * HELD as u64);
+        assert_eq!(puts(&scattered), 3 * MAX_STRETCHES as u64);
         assert!(scattered.stretches().count() <= LEAST_STRETCHES);
         assert_eq!(puts(&history([i64::MIN, -1, 0, i64::MAX]).finish(240)), 4);
     }

@@ -7,7 +7,7 @@ use crate::{
     formats::bolt::walk::Subtree,
     keyspace::mvcc::{
         Error, KeyIndex, KeySpace, Record, Scan,
-        index::{RecordRef, cut},
+        index::{RecordRef, split_bucket},
     },
 };
 
@@ -19,7 +19,8 @@ impl Versions {
         revision: i64,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let parts = space.bucket().map_or_else(Vec::new, |bucket| cut(bucket, Scan::Parallel).0);
+        let parts =
+            space.bucket().map_or_else(Vec::new, |bucket| split_bucket(bucket, Scan::Parallel).0);
         let versions =
             parallel::try_map(&parts, |part| find_versions(part, key, revision, progress))?
                 .concat();
@@ -44,6 +45,7 @@ impl Versions {
     }
 }
 
+/// Returns the versions of `key` in `part`, up to `last_revision`.
 fn find_versions(
     part: &Subtree<'_>,
     key: &[u8],
