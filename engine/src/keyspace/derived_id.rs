@@ -10,6 +10,12 @@ use crate::base::ids::{ClusterId, MemberId, StableHasher};
 const BUMP_FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 const BUMP_FACTOR_INVERSE: u64 = 0xf1de_83e1_9937_733d;
 
+/// Every bump below this is plausible.
+const SMALL_BUMP_LIMIT: u64 = 1 << 32;
+/// A larger bump is only plausible if it is below this, and a multiple of [`ROUND_BUMP_UNIT`].
+const ROUND_BUMP_LIMIT: u64 = 1 << 50;
+const ROUND_BUMP_UNIT: u64 = 1_000_000;
+
 /// What a restore writes, apart from the members and the bump.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RestoredData {
@@ -24,14 +30,15 @@ pub(crate) struct RestoredData {
 }
 
 impl RestoredData {
-    /// The token for a user who passed none.
+    /// Derives the initial cluster token, for a user who passed none.
     pub fn token(&self, bump: u64) -> String {
         let mut hasher = self.hasher();
         hasher.number(bump);
         format!("restored-{:016x}", hasher.finish())
     }
 
-    /// The ID of a cluster with these `members`, in ascending order.
+    /// Derives the ID of a cluster with these `members`, which must be in ascending order. The bump
+    /// is added after hashing, so that [`Self::bump_in`] can recover it.
     pub fn cluster_id(&self, members: &[MemberId], bump: u64) -> ClusterId {
         let mut hasher = self.hasher();
         hasher.length(members.len());
@@ -41,15 +48,16 @@ impl RestoredData {
         ClusterId(hasher.finish().wrapping_add(bump.wrapping_mul(BUMP_FACTOR)))
     }
 
-    /// The bump, if the cluster `id` was restored from this data. Any other ID gives a random
-    /// number, which passes for a bump about once in three billion times.
+    /// Returns the bump, if the cluster `id` was restored from this data. Any other ID gives a
+    /// random number, which passes for a bump about once in three billion times.
     pub fn bump_in(&self, id: ClusterId, members: &[MemberId]) -> Option<u64> {
         let difference = id.0.wrapping_sub(self.cluster_id(members, 0).0);
         let bump = difference.wrapping_mul(BUMP_FACTOR_INVERSE);
-        let is_round = bump < 1 << 50 && bump.is_multiple_of(1_000_000);
-        (bump < 1 << 32 || is_round).then_some(bump)
+        let is_round = bump < ROUND_BUMP_LIMIT && bump.is_multiple_of(ROUND_BUMP_UNIT);
+        (bump < SMALL_BUMP_LIMIT || is_round).then_some(bump)
     }
 
+    /// Returns a hasher that already contains all fields.
     fn hasher(&self) -> StableHasher {
         let (hash, entries) = self.status;
         let mut hasher = StableHasher::default();

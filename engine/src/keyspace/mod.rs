@@ -1,4 +1,5 @@
-//! What the records of one database mean, and how a snapshot of it is verified and rewritten. Nothing here reads a log.
+//! Interprets the records of one database, and verifies and rewrites its snapshots. This layer does
+//! not read the WAL.
 
 pub(crate) mod derived_id;
 pub mod mvcc;

@@ -1,5 +1,5 @@
-//! The status hash: a hash over the content of a database that does not depend on its pages. etcdutl calls it the hash
-//! of a snapshot.
+//! Computes the status hash, a hash over the content of a database that does not depend on its
+//! pages. etcdutl calls it the hash of a snapshot.
 
 use crate::{
     base::parallel,
@@ -7,7 +7,11 @@ use crate::{
     formats::bolt::{self, Bucket, Db, Item, Leaf, ReadError, walk::Subtree},
 };
 
-/// Computes etcd's status hash, and the number of key-value pairs in all buckets. The hash covers every pair.
+/// A bucket is split into about this many subtrees for each thread.
+const PARTS_PER_THREAD: usize = 64;
+
+/// Computes etcd's status hash, and the number of key-value pairs in all buckets. The hash covers
+/// every pair.
 ///
 /// # Errors
 /// If a page is damaged, or the caller stopped the operation.
@@ -22,7 +26,7 @@ pub fn status_hash(db: &Db<'_>, progress: &dyn Progress) -> Result<(u32, u64), R
     Ok((sum.crc.value(), sum.entries))
 }
 
-/// The contribution of bucket `name` to the status hash.
+/// Computes the contribution of the bucket `name` to the status hash, on all threads.
 pub(crate) fn bucket_sum(
     name: &[u8],
     bucket: &Bucket<'_>,
@@ -30,8 +34,9 @@ pub(crate) fn bucket_sum(
 ) -> Result<Sum, ReadError> {
     let mut sum = Sum::default();
     sum.crc.update(name);
-    let parts = bucket.subtrees(rayon::current_num_threads() * 64);
-    let pieces = parallel::map(&parts, |part| sum_of(part, progress));
+    let parts = bucket.subtrees(rayon::current_num_threads() * PARTS_PER_THREAD);
+    let pieces = parallel::map(&parts, |part| subtree_sum(part, progress));
+
     // Join the pieces here: if several failed, rayon could return the error of any of them.
     for piece in pieces {
         sum.join(&piece?);
@@ -49,7 +54,7 @@ pub(crate) struct Sum {
 }
 
 impl Sum {
-    /// Appends the data of `next`.
+    /// Appends `next`, which covers the data that directly follows that of `self`.
     pub(crate) fn join(&mut self, next: &Sum) {
         self.crc.join(&next.crc);
         self.entries += next.entries;
@@ -60,18 +65,20 @@ impl Sum {
     /// # Errors
     /// If an element is damaged.
     pub(crate) fn add_leaf(&mut self, leaf: &Leaf<'_>) -> Result<(), bolt::Error> {
-        let rest = self.begin_leaf(leaf)?;
-        self.crc.update(rest);
+        let unhashed = self.begin_leaf(leaf)?;
+        self.crc.update(unhashed);
         Ok(())
     }
 
-    /// Counts the entries of `leaf`. If its keys and values lie in one piece, returns that piece, and the caller must add it
-    /// to the checksum next. Otherwise adds them itself, and returns no bytes.
+    /// Counts the entries of `leaf`. If its keys and values lie in one piece, returns that piece,
+    /// and the caller must add it to the checksum next. Otherwise adds them itself, and returns no
+    /// bytes.
     pub(crate) fn begin_leaf<'a>(&mut self, leaf: &Leaf<'a>) -> Result<&'a [u8], bolt::Error> {
         self.entries += leaf.count() as u64;
-        if let Some(run) = leaf.packed()? {
-            return Ok(run);
+        if let Some(packed) = leaf.packed()? {
+            return Ok(packed);
         }
+
         for item in leaf.items() {
             let item = item?;
             self.crc.update(item.key);
@@ -96,6 +103,7 @@ impl Sum {
 pub(crate) struct LeafSelection<'a> {
     /// The keys and values that are neither added nor skipped yet, if they lie in one piece.
     rest: Option<&'a [u8]>,
+    /// How many bytes at the start of `rest` are selected.
     selected_bytes: usize,
 }
 
@@ -104,7 +112,8 @@ impl<'a> LeafSelection<'a> {
         Ok(Self { rest: leaf.packed()?, selected_bytes: 0 })
     }
 
-    /// Selects the next item of the leaf.
+    /// Selects the next item of the leaf. The checksum may lack it until the next `skip` or
+    /// `flush`.
     #[inline]
     pub fn select(&mut self, item: &Item<'_>, sum: &mut Sum) {
         if self.rest.is_none() {
@@ -120,6 +129,7 @@ impl<'a> LeafSelection<'a> {
         self.rest = self.rest.and_then(|rest| rest.get(item.key.len() + item.value.len()..));
     }
 
+    /// Adds the selected bytes to the checksum. Call this after the last item of the leaf.
     pub fn flush(&mut self, sum: &mut Sum) {
         let selected_bytes = std::mem::take(&mut self.selected_bytes);
         if selected_bytes > 0
@@ -130,14 +140,14 @@ impl<'a> LeafSelection<'a> {
     }
 }
 
-fn sum_of(part: &Subtree<'_>, progress: &dyn Progress) -> Result<Sum, ReadError> {
-    let (mut sum, mut done) = (Sum::default(), 0);
+fn subtree_sum(part: &Subtree<'_>, progress: &dyn Progress) -> Result<Sum, ReadError> {
+    let (mut sum, mut bytes_read) = (Sum::default(), 0);
     for leaf in part.leaves() {
         let leaf = leaf?;
         progress.go_on()?;
         sum.add_leaf(&leaf)?;
-        done += leaf.len_bytes();
+        bytes_read += leaf.len_bytes();
     }
-    progress.advance(done);
+    progress.advance(bytes_read);
     Ok(sum)
 }

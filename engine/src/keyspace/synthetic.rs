@@ -1,9 +1,10 @@
-//! Generates databases from a seed, with the sizes and the history of a Kubernetes cluster's. Benchmarks and tests use
-//! them where there is no real database. Equal parameters give equal bytes on every machine.
+//! Generates databases from a seed, with the sizes and the history of a Kubernetes cluster's.
+//! Benchmarks and tests use them where there is no real database. Equal parameters give equal bytes
+//! on every machine.
 //!
-//! Every key is put once. After that, one key in five is rewritten constantly and the others occasionally; one key in
-//! five is deleted and created again, like Kubernetes events. The history is compacted at three fifths of its
-//! revisions.
+//! Every key is put once. After that, one key in five is rewritten constantly and the others
+//! occasionally; one key in five is deleted and created again, like Kubernetes events. The history
+//! is compacted at three fifths of its revisions.
 
 use std::io::{Seek, Write};
 
@@ -19,15 +20,19 @@ use crate::{
     keyspace::schema::{RecordKey, Revision, bucket, meta},
 };
 
+/// Progress is reported once in this many revisions.
+const PROGRESS_REVISIONS: u32 = 4096;
+
 /// The parameters of a generated database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Workload {
-    /// Number of revisions, starting at 2; at most 2^32 − 2. The file has fewer records, because the history is
-    /// compacted.
+    /// Number of revisions, starting at 2; at most 2^32 − 2. The file has fewer records, because
+    /// the history is compacted.
     pub revisions: u64,
     /// Number of distinct keys; at least 1.
     pub keys: u64,
-    /// Minimum and maximum size of a value, in bytes. Three values in four are in the lowest quarter of this range.
+    /// Minimum and maximum size of a value, in bytes. Three values in four are in the lowest
+    /// quarter of this range.
     pub value_bytes: (u64, u64),
     /// Seed of the random numbers.
     pub seed: u64,
@@ -44,15 +49,18 @@ struct Change {
 /// State of a key while the history is generated.
 #[derive(Clone, Copy, Default)]
 struct State {
+    /// The create revision.
     create: u32,
-    /// 0 while the key does not exist.
+    /// The version, which is 0 while the key does not exist.
     version: u32,
-    /// Revision of the put that the compaction keeps, or 0 if the key does not exist at the compaction.
+    /// Revision of the put that the compaction keeps, or 0 if the key does not exist at the
+    /// compaction.
     kept: u32,
 }
 
-/// splitmix64: random enough for sizes and for choosing keys, and equal on every machine.
-fn mixed(seed: u64) -> u64 {
+/// Returns a pseudorandom number for `seed`. It is random enough for sizes and for choosing keys,
+/// and equal on every machine.
+fn splitmix64(seed: u64) -> u64 {
     let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -69,18 +77,22 @@ pub fn key_name(key: usize) -> Vec<u8> {
 impl Workload {
     /// Returns a workload whose file has about `size_bytes`.
     pub fn of_size(size_bytes: u64, keys: Option<u64>, value_bytes: (u64, u64), seed: u64) -> Self {
-        let (least, greatest) = value_bytes;
-        // On average, three values in four are at an eighth of the range, and the others at half of it.
-        let mean = least + greatest.saturating_sub(least) * 7 / 32;
-        // 105 bytes for the key, the numbers and the element. Pages are filled to nine tenths, minus the rest that the
-        // last record of a page leaves free.
-        const FULL: u64 = 4096 * 9 / 10;
-        let alone = mean + 105;
-        let record = alone * 10 / 9 * (2 * FULL + alone) / (2 * FULL);
-        let keys = keys.unwrap_or(size_bytes / record / 2).clamp(1, u64::from(u32::MAX) / 4);
-        // About nine keys in ten exist at the compaction. All records after the compaction are in the file.
-        let after = (size_bytes / record).saturating_sub(keys * 9 / 10);
-        let revisions = (after * 5 / 2).clamp(1, u64::from(u32::MAX) - 2);
+        let (min_bytes, max_bytes) = value_bytes;
+        // On average, three values in four are at an eighth of the range, and the others at half of
+        // it.
+        let mean_value_bytes = min_bytes + max_bytes.saturating_sub(min_bytes) * 7 / 32;
+        // A record needs 105 more bytes for its key, its numbers and its element header. Pages are
+        // filled to nine tenths, minus the rest that the last record of a page leaves free.
+        const FILLED_PAGE_BYTES: u64 = 4096 * 9 / 10;
+        let element_bytes = mean_value_bytes + 105;
+        let record_bytes = element_bytes * 10 / 9 * (2 * FILLED_PAGE_BYTES + element_bytes)
+            / (2 * FILLED_PAGE_BYTES);
+
+        let keys = keys.unwrap_or(size_bytes / record_bytes / 2).clamp(1, u64::from(u32::MAX) / 4);
+        // About nine keys in ten exist at the compaction. All records after the compaction are in
+        // the file.
+        let records_after_compaction = (size_bytes / record_bytes).saturating_sub(keys * 9 / 10);
+        let revisions = (records_after_compaction * 5 / 2).clamp(1, u64::from(u32::MAX) - 2);
         Self { revisions, keys, value_bytes, seed }
     }
 
@@ -94,30 +106,38 @@ impl Workload {
         i64::try_from(self.revisions / 5 * 3).unwrap_or_default() + 1
     }
 
+    /// Chooses the change at `revision`. The first revisions put each key once. After that, three
+    /// in five go to the busy keys, and an existing event is deleted nine times in ten.
     fn change(&self, revision: u32, states: &[State]) -> Change {
-        let random = mixed(self.seed ^ u64::from(revision).wrapping_mul(0xd134_2543_de82_ef95));
+        let random =
+            splitmix64(self.seed ^ u64::from(revision).wrapping_mul(0xd134_2543_de82_ef95));
         let keys = self.keys.max(1);
-        let first = u64::from(revision) - 2;
+        let change_number = u64::from(revision) - 2;
         let chosen = match () {
-            () if first < keys => first,
+            () if change_number < keys => change_number,
             // The keys that are rewritten constantly are those whose number is a multiple of five.
-            () if random % 100 < 60 => mixed(random) % keys.div_ceil(5) * 5 % keys,
-            () => mixed(random) % keys,
+            () if random % 100 < 60 => splitmix64(random) % keys.div_ceil(5) * 5 % keys,
+            () => splitmix64(random) % keys,
         };
+
         let key = usize::try_from(chosen).unwrap_or_default();
         let exists = states.get(key).is_some_and(|state| state.version > 0);
         let deletes = exists && key % 5 == 4 && !random.is_multiple_of(10);
         Change { key, deletes, random }
     }
 
+    /// Generates a value of pseudorandom length and content from the seed `random`.
     fn value(&self, random: u64) -> Vec<u8> {
-        let (least, greatest) = self.value_bytes;
-        let range = greatest.saturating_sub(least) + 1;
+        let (min_bytes, max_bytes) = self.value_bytes;
+        let range = max_bytes.saturating_sub(min_bytes) + 1;
+        // Three values in four are in the lowest quarter of the range.
         let range = if random >> 32 & 7 < 6 { range.div_ceil(4) } else { range };
-        let len = least + mixed(random ^ 1) % range;
+        let len = min_bytes + splitmix64(random ^ 1) % range;
+
         let words = len.div_ceil(8);
-        let mut value: Vec<u8> =
-            (0..words).flat_map(|word| mixed(random.wrapping_add(word)).to_le_bytes()).collect();
+        let mut value: Vec<u8> = (0..words)
+            .flat_map(|word| splitmix64(random.wrapping_add(word)).to_le_bytes())
+            .collect();
         value.truncate(usize::try_from(len).unwrap_or(usize::MAX));
         value
     }
@@ -135,10 +155,13 @@ impl Workload {
         let compacted = u32::try_from(self.compact_revision()).unwrap_or(u32::MAX);
         let keys = usize::try_from(self.keys.max(1)).unwrap_or(usize::MAX);
         let mut states = vec![State::default(); keys];
+
+        // The first pass finds out which puts the compaction keeps.
         for revision in 2..=compacted {
             self.apply(revision, &mut states, true);
         }
-        // Second pass from the first revision: the first one found out which puts the compaction keeps.
+
+        // The second pass begins again at the first revision, and writes the records.
         states.iter_mut().for_each(|state| state.version = 0);
         let mut writer = Writer::new(out, Options::default())?;
         for bucket_name in bucket::ALL {
@@ -152,32 +175,33 @@ impl Workload {
             if bucket_name != bucket::KEY {
                 continue;
             }
+
             progress.begin("make", u64::from(last));
             for revision in 2..=last {
                 let change = self.apply(revision, &mut states, false);
                 let Some(state) = states.get(change.key) else { continue };
-                // Like a server's compaction, this keeps the newest put of each live key, and a deletion at the
-                // compaction revision.
+                // Like a server's compaction, this keeps the newest put of each live key, and a
+                // deletion at the compaction revision.
                 let stays = revision > compacted
                     || (!change.deletes && state.kept == revision)
                     || (change.deletes && revision == compacted);
                 if stays {
-                    let at = RecordKey {
+                    let record_key = RecordKey {
                         revision: Revision { main: i64::from(revision), sub: 0 },
                         tombstone: change.deletes,
                     };
-                    records.put(&at.encode(), &self.record(revision, &change, state))?;
+                    records.put(&record_key.encode(), &self.record(revision, &change, state))?;
                 }
-                if revision % 4096 == 0 {
-                    progress.advance(4096);
+                if revision % PROGRESS_REVISIONS == 0 {
+                    progress.advance(u64::from(PROGRESS_REVISIONS));
                 }
             }
         }
         writer.finish()?.seal(TxId(u64::from(last)))
     }
 
-    /// Applies the change of `revision`. With `compacting`, also records which put a compaction at this revision would
-    /// keep.
+    /// Applies the change of `revision`. With `compacting`, also records which put a compaction at
+    /// this revision would keep.
     fn apply(&self, revision: u32, states: &mut [State], compacting: bool) -> Change {
         let change = self.change(revision, states);
         if let Some(state) = states.get_mut(change.key) {
@@ -196,6 +220,7 @@ impl Workload {
         change
     }
 
+    /// Encodes the `KeyValue` of a change. `state` is that of its key after the change.
     fn record(&self, revision: u32, change: &Change, state: &State) -> Vec<u8> {
         if change.deletes {
             return KeyValue { key: key_name(change.key), ..KeyValue::default() }.encode_to_vec();
