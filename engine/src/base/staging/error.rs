@@ -7,7 +7,7 @@ use std::{
 
 use crate::base::progress::Interrupted;
 
-/// An I/O error with its path.
+/// Holds an I/O error together with the action and the path that caused it.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {action}", path.display())]
 pub struct IoError {
@@ -26,7 +26,7 @@ impl IoError {
     }
 }
 
-/// Why nothing can be written to a path.
+/// Explains why nothing can be written to a path.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TargetError {
@@ -46,7 +46,7 @@ pub enum TargetError {
     Interrupted(#[from] Interrupted),
 }
 
-/// Something that is never written to.
+/// Describes what a path refers to, if it must not be written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {

@@ -1,4 +1,5 @@
-//! Follows symbolic links where the kernel would follow them with this host's setting `protected_symlinks`.
+//! Follows symbolic links where the kernel would follow them with this host's setting
+//! `protected_symlinks`.
 //!
 //! Links in `/proc` refer to an open file, not to a path, and are never resolved.
 
@@ -17,14 +18,16 @@ use rustix::{
 use super::{IoError, Refusal, TargetError, link_owners::require_owners_can_write, parent};
 
 /// How many links the kernel follows.
-pub(super) const LINKS: usize = 40;
-/// Mode bits of a directory: users cannot replace each other's files, its group may write, everybody may write.
+pub(super) const MAX_LINKS: usize = 40;
+/// Mode bits of a directory: users cannot replace each other's files, its group may write,
+/// everybody may write.
 pub(super) const STICKY: u32 = 0o1000;
 const GROUP_WRITABLE: u32 = 0o0020;
 const WORLD_WRITABLE: u32 = 0o0002;
 
-/// The kernel's settings for links and FIFOs of other users in sticky directories. Each is 0 (allowed), 1 (refused if
-/// everybody may write into the directory), or 2 (also refused if its group may).
+/// The kernel's settings for links and FIFOs of other users in sticky directories. Each is 0
+/// (allowed), 1 (refused if everybody may write into the directory), or 2 (also refused if its
+/// group may).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Protection {
     pub(super) symlinks: u8,
@@ -45,16 +48,16 @@ impl Protection {
     }
 }
 
-/// Resolves `directory` if it is a symbolic link, by the same rules as `Target::find`. The destination need not exist
-/// or be a directory. A path that is not a link is returned unchanged.
+/// Resolves `directory` if it is a symbolic link, by the same rules as `Target::find`. The
+/// destination need not exist or be a directory. A path that is not a link is returned unchanged.
 ///
 /// # Errors
 /// If a link must not be followed, or a directory in the path cannot be read.
 pub fn followed(directory: &Path) -> Result<PathBuf, TargetError> {
     // Remove a trailing slash, because the kernel would follow the link.
-    let plain: PathBuf = directory.components().collect();
-    let destination = match fs::symlink_metadata(&plain) {
-        Ok(metadata) if metadata.is_symlink() => follow(&plain, Protection::of_host())?.path,
+    let normalized: PathBuf = directory.components().collect();
+    let destination = match fs::symlink_metadata(&normalized) {
+        Ok(metadata) if metadata.is_symlink() => follow(&normalized, Protection::of_host())?.path,
         // If it cannot be read, the code that creates the directory reports the error.
         _ => directory.to_path_buf(),
     };
@@ -63,95 +66,99 @@ pub fn followed(directory: &Path) -> Result<PathBuf, TargetError> {
 }
 
 /// Whether a path can only name a directory, such as one with a trailing slash.
-pub(super) fn only_a_directory(path: &Path) -> bool {
+pub(super) fn must_be_directory(path: &Path) -> bool {
     let bytes = path.as_os_str().as_bytes();
     let last = path.components().next_back();
     bytes.ends_with(b"/") || bytes.ends_with(b"/.") || !matches!(last, Some(Component::Normal(_)))
 }
 
 /// The destination of a path.
-pub(super) struct Found {
+pub(super) struct Destination {
     pub(super) path: PathBuf,
-    pub(super) what: What,
+    pub(super) entry: Entry,
 }
 
-pub(super) enum What {
+/// What exists at the destination of a path.
+pub(super) enum Entry {
     /// Neither the file nor its directory exists.
     NoDirectory,
+    /// The directory exists, but the file does not.
     Nothing,
     /// A link in `/proc`, which refers to an open file.
     ProcLink,
-    /// Something of this kind. `foreign` means that the kernel does not let this user open it if it is a FIFO, because
-    /// another user owns it, in a directory that all users share.
-    Standing {
-        kind: FileType,
-        foreign: bool,
-    },
+    /// A file of this `kind`, which is not a link. `foreign` means that another user owns it in a
+    /// shared, sticky directory, so that the kernel does not let this user open it if it is a FIFO.
+    Existing { kind: FileType, foreign: bool },
 }
 
-/// Follows `given` until it is no longer a link, or until it is a link in `/proc`. The directory of each link stays
-/// open while the link is checked and read, so that both apply to the same link.
-pub(super) fn follow(given: &Path, protection: Protection) -> Result<Found, TargetError> {
+/// Follows `given` until it is no longer a link, or until it is a link in `/proc`. The directory of
+/// each link stays open while the link is checked and read, so that both apply to the same link.
+pub(super) fn follow(given: &Path, protection: Protection) -> Result<Destination, TargetError> {
     let refused = |reason| TargetError::Refused { path: given.to_path_buf(), reason };
     let mut path = given.to_path_buf();
-    for _ in 0..=LINKS {
+    for _ in 0..=MAX_LINKS {
         let Some(name) = path.file_name().map(OsStr::to_os_string) else {
             return Err(refused(Refusal::Directory));
         };
-        let above = parent(&path).to_path_buf();
-        let at = |errno: Errno| IoError::at("open", &above)(errno.into());
+        let parent_dir = parent(&path).to_path_buf();
+        let open_error = |errno: Errno| IoError::at("open", &parent_dir)(errno.into());
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let directory = match rustix::fs::openat(CWD, &above, flags, Mode::empty()) {
-            Err(Errno::NOENT) => return Ok(Found { path, what: What::NoDirectory }),
-            other => other.map_err(at)?,
+        let directory = match rustix::fs::openat(CWD, &parent_dir, flags, Mode::empty()) {
+            Err(Errno::NOENT) => return Ok(Destination { path, entry: Entry::NoDirectory }),
+            other => other.map_err(open_error)?,
         };
-        let is_proc = rustix::fs::fstatfs(&directory).is_ok_and(|on| on.f_type == PROC_SUPER_MAGIC);
+
+        let is_proc =
+            rustix::fs::fstatfs(&directory).is_ok_and(|fs_stat| fs_stat.f_type == PROC_SUPER_MAGIC);
         let stat = match rustix::fs::statat(&directory, &name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => stat,
             Err(Errno::NOENT) if is_proc => return Err(refused(Refusal::NotOpen)),
-            Err(Errno::NOENT) => return Ok(Found { path, what: What::Nothing }),
+            Err(Errno::NOENT) => return Ok(Destination { path, entry: Entry::Nothing }),
             Err(errno) => return Err(IoError::at("open", &path)(errno.into()).into()),
         };
-        let holder = rustix::fs::fstat(&directory).map_err(at)?;
+        let dir_stat = rustix::fs::fstat(&directory).map_err(open_error)?;
         let kind = FileType::from_raw_mode(stat.st_mode);
         let setting =
             if kind == FileType::Symlink { protection.symlinks } else { protection.fifos };
-        let foreign = !trusted(setting, own_uid(), stat.st_uid, holder.st_uid, holder.st_mode);
+        let foreign =
+            !is_trusted(setting, own_uid(), stat.st_uid, dir_stat.st_uid, dir_stat.st_mode);
         if kind != FileType::Symlink {
-            return Ok(Found { path, what: What::Standing { kind, foreign } });
+            return Ok(Destination { path, entry: Entry::Existing { kind, foreign } });
         }
         if is_proc {
-            return Ok(Found { path, what: What::ProcLink });
+            return Ok(Destination { path, entry: Entry::ProcLink });
         }
         if foreign {
             return Err(refused(Refusal::ForeignLink));
         }
+
         let link = rustix::fs::readlinkat(&directory, &name, Vec::new())
             .map_err(|errno| IoError::at("read the link", &path)(errno.into()))?;
         let link = PathBuf::from(OsString::from_vec(link.into_bytes()));
-        path = above.join(&link);
-        if only_a_directory(&link) {
+        path = parent_dir.join(&link);
+        if must_be_directory(&link) {
             // For example `..`, which is not a name in its parent directory.
-            let what = match fs::metadata(&path) {
-                Ok(_) => What::Standing { kind: FileType::Directory, foreign: false },
-                Err(error) if error.kind() == io::ErrorKind::NotFound => What::Nothing,
+            let entry = match fs::metadata(&path) {
+                Ok(_) => Entry::Existing { kind: FileType::Directory, foreign: false },
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Entry::Nothing,
                 Err(error) => return Err(IoError::at("open", &path)(error).into()),
             };
-            return Ok(Found { path, what });
+            return Ok(Destination { path, entry });
         }
     }
     Err(refused(Refusal::TooManyLinks))
 }
 
-/// Whether `user` may use a link or FIFO of `owner` in a directory that belongs to `holder` and has `mode`, with this
-/// `setting` of the kernel. Source: `may_follow_link` and `may_create_in_sticky` in Linux `fs/namei.c`.
-fn trusted(setting: u8, user: u32, owner: u32, holder: u32, mode: u32) -> bool {
-    let writable = match setting {
+/// Whether `user` may use a link or FIFO of `owner` in a directory that belongs to `dir_owner` and
+/// has `dir_mode`, with this `setting` of the kernel. Source: `may_follow_link` and
+/// `may_create_in_sticky` in Linux `fs/namei.c`.
+fn is_trusted(setting: u8, user: u32, owner: u32, dir_owner: u32, dir_mode: u32) -> bool {
+    let shared_bits = match setting {
         0 => 0,
         1 => WORLD_WRITABLE,
         _ => WORLD_WRITABLE | GROUP_WRITABLE,
     };
-    mode & STICKY == 0 || mode & writable == 0 || owner == user || owner == holder
+    dir_mode & STICKY == 0 || dir_mode & shared_bits == 0 || owner == user || owner == dir_owner
 }
 
 pub(super) fn own_uid() -> u32 {
@@ -166,14 +173,14 @@ mod tests {
     fn the_kernels_rule_is_kept() {
         // A link in a sticky, world-writable directory that belongs neither to the user nor to the owner of the
         // directory: refused.
-        assert!(!trusted(1, 1, 2, 0, 0o41777));
+        assert!(!is_trusted(1, 1, 2, 0, 0o41777));
         for (user, owner, holder, mode) in
             [(2, 2, 0, 0o41777), (1, 2, 2, 0o41777), (1, 2, 0, 0o40777), (1, 2, 0, 0o41770)]
         {
-            assert!(trusted(1, user, owner, holder, mode), "{user} {owner} {holder} {mode:o}");
+            assert!(is_trusted(1, user, owner, holder, mode), "{user} {owner} {holder} {mode:o}");
         }
         // The host can allow all of them, or also protect directories that only a group shares.
-        assert!(trusted(0, 1, 2, 0, 0o41777));
-        assert!(!trusted(2, 1, 2, 0, 0o41770) && trusted(2, 1, 2, 0, 0o41750));
+        assert!(is_trusted(0, 1, 2, 0, 0o41777));
+        assert!(!is_trusted(2, 1, 2, 0, 0o41770) && is_trusted(2, 1, 2, 0, 0o41750));
     }
 }

@@ -14,7 +14,7 @@ use crate::base::os::MetadataExt as _;
 const ATTRIBUTE: &str = "security.selinux";
 const MAX_LABEL_BYTES: usize = 4096;
 /// etcd's user may own the directories, so no link is followed, and no named pipe can block us.
-const OPEN: OFlags =
+const OPEN_FLAGS: OFlags =
     OFlags::NOFOLLOW.union(OFlags::NONBLOCK).union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
 
 /// Gives `new` and everything below it the SELinux label of `old`. Does nothing if `old` has no
@@ -29,13 +29,15 @@ pub fn copy_selinux_label(old: &Path, new: &Path) -> Result<(), IoError> {
         Err(Errno::NODATA | Errno::NOTSUP | Errno::NOENT) => return Ok(()),
         Err(error) => return Err(IoError::at("read the SELinux label of", old)(error.into())),
     };
-    let labelled = match openat(CWD, new, OPEN, Mode::empty()) {
+    let labelled = match openat(CWD, new, OPEN_FLAGS, Mode::empty()) {
         Err(Errno::NOENT | Errno::LOOP) => Ok(()),
         opened => opened.map_err(io::Error::from).and_then(|it| label_tree(&it.into(), label)),
     };
     labelled.map_err(IoError::at("set the SELinux label of", new))
 }
 
+/// Sets `label` on `file` and, if it is a directory, on everything below it. Skips symbolic links,
+/// and files that have several hard links.
 fn label_tree(file: &File, label: &[u8]) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.is_dir() {
@@ -43,18 +45,22 @@ fn label_tree(file: &File, label: &[u8]) -> io::Result<()> {
             let entry = entry?;
             let is_self_or_parent = matches!(entry.file_name().to_bytes(), b"." | b"..");
             if !is_self_or_parent && entry.file_type() != FileType::Symlink {
-                label_tree(&openat(file, entry.file_name(), OPEN, Mode::empty())?.into(), label)?;
+                label_tree(
+                    &openat(file, entry.file_name(), OPEN_FLAGS, Mode::empty())?.into(),
+                    label,
+                )?;
             }
         }
     } else if metadata.nlink() > 1 {
-        // Its other name may be that of any file on this disk.
+        // A hard link could refer to any file on this file system.
         return Ok(());
     }
 
-    // A container may not set a label, not even the one that the file has.
-    let mut present = [0; MAX_LABEL_BYTES];
-    if fgetxattr(file, ATTRIBUTE, &mut present[..])
-        .is_ok_and(|len| present.get(..len) == Some(label))
+    // Skip a file that has the label already: a container may be forbidden to set even the same
+    // one.
+    let mut current_label = [0; MAX_LABEL_BYTES];
+    if fgetxattr(file, ATTRIBUTE, &mut current_label[..])
+        .is_ok_and(|len| current_label.get(..len) == Some(label))
     {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! Tells the temporary files of killed runs from those of runs that are still working.
 //!
-//! A run locks its temporary file. There is no lock for a moment after the file is created, and between closing and
-//! reopening it. The process id in the name covers these moments.
+//! A run locks its temporary file. There is no lock for a moment after the file is created, and
+//! between closing and reopening it. The process id in the name covers these moments.
 
 use std::{
     fs::{self, File},
@@ -16,74 +16,81 @@ use rustix::{
     process::{Flock, FlockType, fcntl_getlk},
 };
 
-use super::{final_name, names::MARK, parent};
+use super::{final_name, names::TEMP_INFIX, parent};
 use crate::base::{collections::StableSort, os};
 
-/// Locks a temporary file or directory. Without locks on its file system, other runs merely cannot tell it from
-/// leftovers.
-pub(super) fn hold(file: &File, how: FlockOperation) {
+/// Locks a temporary file or directory, and retries for a moment if the lock is taken. A failure is
+/// ignored: without the lock, other runs merely cannot tell the file from leftovers.
+pub(super) fn lock_temporary(file: &File, operation: FlockOperation) {
     const ATTEMPTS: usize = 20;
     for _ in 0..ATTEMPTS {
-        if flock(file, how) != Err(Errno::WOULDBLOCK) {
+        if flock(file, operation) != Err(Errno::WOULDBLOCK) {
             return;
         }
-        // Another run is testing the lock, or a share has not yet released that of the closed descriptor.
+        // Another run is testing the lock, or a network share has not yet released that of the
+        // closed descriptor.
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Leftovers of earlier, killed runs next to `target`. Excludes output that another run is still working on.
+/// Returns the temporary files that killed runs have left next to `target`. It excludes output that
+/// another run is still working on.
 pub fn remains(target: &Path) -> Vec<PathBuf> {
     let Some(name) = target.file_name() else { return Vec::new() };
     let Ok(entries) = fs::read_dir(parent(target)) else { return Vec::new() };
-    let mut found: Vec<PathBuf> = entries
+    let mut leftovers: Vec<PathBuf> = entries
         .flatten()
         .filter(|entry| final_name(&entry.file_name()) == Some(name.as_encoded_bytes()))
         .map(|entry| entry.path())
         .filter(|path| is_abandoned(path))
         .collect();
-    found.stable_sort();
-    found
+    leftovers.stable_sort();
+    leftovers
 }
 
-/// Whether a run is still working on the output with this temporary name, or has just renamed or removed it.
+/// Whether a run is still working on the output with this temporary name, or has just renamed or
+/// removed it.
 pub(crate) fn in_use(path: &Path) -> bool {
-    is_held(path).unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
+    is_claimed(path).unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 /// Whether the output with this temporary name is known to belong to no run.
 pub(crate) fn is_abandoned(path: &Path) -> bool {
     // Its run may have renamed the file and ended since it was opened here.
-    is_held(path).is_ok_and(|is_held| !is_held) && fs::symlink_metadata(path).is_ok()
+    is_claimed(path).is_ok_and(|is_claimed| !is_claimed) && fs::symlink_metadata(path).is_ok()
 }
 
-fn is_held(path: &Path) -> io::Result<bool> {
+/// Whether the temporary file at `path` is named after another living run, or is locked.
+fn is_claimed(path: &Path) -> io::Result<bool> {
     // This comes first, because opening a file disturbs its writer on some mounted buckets.
-    if is_named_after_another_run(path) {
+    if names_another_run(path) {
         return Ok(true);
     }
     let file = os::open_input(path)?;
     Ok(match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => false,
-        // NFS grants this lock only to writers, but it shows the locks of others.
+        // NFS grants an exclusive lock only to writers, so query the locks of others instead.
         Err(Errno::BADF) => fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))?.is_some(),
         Err(_) => true,
     })
 }
 
 /// Whether the number in the name is the id of another living process of this program.
-fn is_named_after_another_run(path: &Path) -> bool {
+fn names_another_run(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let Some((_, id)) = name.rsplit_once(MARK) else { return false };
+    let Some((_, id)) = name.rsplit_once(TEMP_INFIX) else { return false };
     let status = |id: &str| fs::read_to_string(format!("/proc/{id}/status"));
     let (Ok(other), Ok(own)) = (status(id), status("self")) else { return false };
-    field(&other, "Name:") == field(&own, "Name:")
-        && field(&other, "Tgid:") == Some(id)
-        && field(&own, "Tgid:") != Some(id)
-        && field(&other, "State:").is_some_and(|state| !state.starts_with(['Z', 'X']))
+
+    // `Tgid` is the process id, which excludes threads. The states Z and X mean that it has exited.
+    status_field(&other, "Name:") == status_field(&own, "Name:")
+        && status_field(&other, "Tgid:") == Some(id)
+        && status_field(&own, "Tgid:") != Some(id)
+        && status_field(&other, "State:").is_some_and(|state| !state.starts_with(['Z', 'X']))
 }
 
-fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
+/// Returns the value of the line `name` in the text of `/proc/<pid>/status`.
+fn status_field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
     status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
 }
 

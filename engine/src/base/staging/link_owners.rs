@@ -1,4 +1,5 @@
-//! Keeps a user from steering another user's output, such as that of root, to a place that is closed to the first.
+//! Keeps a user from redirecting the output of another user, such as root, through a symbolic link
+//! to a place where the link's owner may not write.
 
 use std::{
     ffi::CString,
@@ -11,7 +12,7 @@ use nix::unistd::{Gid, Uid, User, getgrouplist};
 
 use super::{
     Refusal, TargetError,
-    follow::{LINKS, STICKY, own_uid},
+    follow::{MAX_LINKS, STICKY, own_uid},
     parent,
 };
 
@@ -19,14 +20,15 @@ use super::{
 const WRITE: u32 = 0o2;
 const SEARCH: u32 = 0o1;
 
-/// Refuses `given` if it leads to `destination` through a link whose owner could not write there. This includes links
-/// to directories in the path. Access control lists are not considered.
+/// Refuses `given` if it leads to `destination` through a link whose owner could not write there.
+/// This includes links to directories in the path. Access control lists are not considered.
 pub(super) fn require_owners_can_write(
     given: &Path,
     destination: &Path,
 ) -> Result<(), TargetError> {
     let mut owners = Vec::new();
     collect_link_owners(PathBuf::new(), given, &mut owners);
+    // Links of root and of this user are trusted.
     owners.retain(|owner| ![0, own_uid()].contains(owner));
     if owners.into_iter().all(|owner| Account::of(owner).can_write(destination)) {
         return Ok(());
@@ -38,7 +40,7 @@ pub(super) fn require_owners_can_write(
 fn collect_link_owners(mut start: PathBuf, path: &Path, owners: &mut Vec<u32>) {
     for component in path.components() {
         let next = start.join(component);
-        if owners.len() <= LINKS
+        if owners.len() <= MAX_LINKS
             && let Ok(destination) = fs::read_link(&next)
         {
             // An owner that cannot be read has no rights.
@@ -49,15 +51,18 @@ fn collect_link_owners(mut start: PathBuf, path: &Path, owners: &mut Vec<u32>) {
     }
 }
 
+/// A user and the groups to which the user belongs.
 struct Account {
     uid: u32,
     groups: Vec<Gid>,
 }
 
 impl Account {
+    /// Looks up the groups of the user `uid`. An unknown user has none.
     fn of(uid: u32) -> Self {
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
-        let groups = user.and_then(|it| getgrouplist(&CString::new(it.name).ok()?, it.gid).ok());
+        let groups =
+            user.and_then(|user| getgrouplist(&CString::new(user.name).ok()?, user.gid).ok());
         Self { uid, groups: groups.unwrap_or_default() }
     }
 
@@ -67,19 +72,23 @@ impl Account {
         let Some(existing) = absolute.ancestors().find_map(|it| it.canonicalize().ok()) else {
             return false;
         };
-        let has =
-            |path: &Path, right| fs::metadata(path).is_ok_and(|found| self.has(&found, right));
+
+        let allows =
+            |path: &Path, right| fs::metadata(path).is_ok_and(|file| self.has_right(&file, right));
         let can_replace = || {
             let directory = fs::metadata(parent(&existing));
             existing.is_file()
-                && directory.is_ok_and(|it| self.has(&it, WRITE) && it.mode() & STICKY == 0)
+                && directory
+                    .is_ok_and(|dir| self.has_right(&dir, WRITE) && dir.mode() & STICKY == 0)
         };
-        existing.ancestors().skip(1).all(|above| has(above, SEARCH))
-            && (has(&existing, WRITE) || can_replace())
+        existing.ancestors().skip(1).all(|ancestor| allows(ancestor, SEARCH))
+            && (allows(&existing, WRITE) || can_replace())
     }
 
-    /// The owner of a file can change its mode, and so has every right.
-    fn has(&self, file: &Metadata, right: u32) -> bool {
+    /// Whether the mode of `file` gives this user `right`. The owner of a file can change its mode,
+    /// and so has every right.
+    fn has_right(&self, file: &Metadata, right: u32) -> bool {
+        // The bits for the group are three places above those for other users.
         let shift = if self.groups.contains(&Gid::from_raw(file.gid())) { 3 } else { 0 };
         file.uid() == self.uid || (file.mode() >> shift) & right != 0
     }

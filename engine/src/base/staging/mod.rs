@@ -1,12 +1,13 @@
 //! Atomic output: files and directories appear complete or not at all.
 //!
-//! [`Stage`] creates output under a temporary name next to the target. It syncs and closes a file, opens it again for
-//! reading, and renames it last. Shares and mounted buckets need this order: they may store a file only when it is
-//! closed, and refuse a second descriptor before that. If a run is killed, its output keeps the temporary name.
-//! [`remains`] finds it, and nothing mistakes it for the target.
+//! [`Stage`] creates output under a temporary name next to the target. It syncs and closes a file,
+//! opens it again for reading, and renames it last. Network shares and mounted buckets need this
+//! order: they may store a file only when it is closed, and refuse a second descriptor before that.
+//! If a run is killed, its output keeps the temporary name. [`remains`] finds it, and nothing
+//! mistakes it for the target.
 //!
-//! [`Target`] decides what may be written to: a file that is created or replaced, a stream, or nothing at all.
-//! [`Stage::file`] applies the same rules, so no caller can bypass them.
+//! [`Target`] decides what may be written to: a file that is created or replaced, a stream, or
+//! nothing at all. [`Stage::file`] applies the same rules, so no caller can bypass them.
 
 mod error;
 mod files;

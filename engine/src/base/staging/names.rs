@@ -3,9 +3,10 @@
 use std::path::Path;
 
 /// Separates the target's name from the number in a temporary name.
-pub(super) const MARK: &str = ".tmp-";
+pub(super) const TEMP_INFIX: &str = ".tmp-";
 
-/// The parent directory of `target`, or `.`.
+/// Returns the parent directory of `target`. That is `.` for a bare name, and the root for the root
+/// itself.
 pub fn parent(target: &Path) -> &Path {
     match target.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -18,5 +19,5 @@ pub fn parent(target: &Path) -> &Path {
 pub(crate) fn final_name(name: &std::ffi::OsStr) -> Option<&[u8]> {
     let name = name.as_encoded_bytes();
     let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
-    name.get(..name.len() - digits)?.strip_suffix(MARK.as_bytes()).filter(|_| digits > 0)
+    name.get(..name.len() - digits)?.strip_suffix(TEMP_INFIX.as_bytes()).filter(|_| digits > 0)
 }

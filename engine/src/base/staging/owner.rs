@@ -4,7 +4,7 @@ use std::{fs::File, io};
 
 use crate::base::os;
 
-/// The owner and group of a file or directory.
+/// Identifies the owner and group of a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Owner {
     /// User id.

@@ -1,5 +1,6 @@
-//! Refuses every output on systems other than Linux. The promise that an output is complete or absent rests on Linux's
-//! system calls. No [`Target`] and no [`Stage`] can exist here, so no job gets as far as writing.
+//! Refuses every output on systems other than Linux. The promise that an output is complete or
+//! absent rests on Linux's system calls. No [`Target`] and no [`Stage`] can exist here, so no job
+//! gets as far as writing.
 #![expect(missing_docs, reason = "the files for Linux document these items")]
 
 use std::{

@@ -20,7 +20,7 @@ pub struct SpaceError {
     pub available: u64,
 }
 
-/// The file system of a future file, measured before anything is written.
+/// Describes the file system of a future file, as measured before anything is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filesystem {
     /// The nearest existing directory.
@@ -30,23 +30,24 @@ pub struct Filesystem {
 }
 
 impl Filesystem {
-    /// The file system that will contain `file`.
+    /// Measures the file system that will contain `file`.
     pub fn of(file: &Path) -> Self {
-        let path = existing(file);
+        let path = existing_ancestor(file);
         let device = fs::metadata(&path).map_or(0, |metadata| metadata.dev());
         let available = os::free_bytes(&path);
         Self { path, device, available }
     }
 
-    /// Takes into account that `file` is already a part of the output.
+    /// Adds the length of `file` to the free space if it is on this file system, because it is
+    /// already a part of the output.
     pub(crate) fn count_as_free(&mut self, file: &fs::File) {
-        let own = file.metadata().ok().filter(|metadata| metadata.dev() == self.device);
-        let bytes = own.map_or(0, |metadata| metadata.len());
+        let on_this_device = file.metadata().ok().filter(|metadata| metadata.dev() == self.device);
+        let bytes = on_this_device.map_or(0, |metadata| metadata.len());
         self.available = self.available.map(|free| free.saturating_add(bytes));
     }
 }
 
-/// How much space a file system needs and has.
+/// Compares the space that an output needs on a file system with the space that is free there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Space {
     /// A directory on the file system.
@@ -60,16 +61,22 @@ pub struct Space {
 impl Space {
     /// Adds up the given file lengths (in bytes) per file system. The order is that of the files.
     pub fn of<'f>(files: impl IntoIterator<Item = (&'f Filesystem, u64)>) -> Vec<Space> {
-        let mut found: Vec<(u64, Space)> = Vec::new();
-        for (on, bytes) in files {
-            if let Some((_, space)) = found.iter_mut().find(|(device, _)| *device == on.device) {
+        let mut by_device: Vec<(u64, Space)> = Vec::new();
+        for (filesystem, bytes) in files {
+            if let Some((_, space)) =
+                by_device.iter_mut().find(|(device, _)| *device == filesystem.device)
+            {
                 space.needed = space.needed.saturating_add(bytes);
                 continue;
             }
-            let space = Space { path: on.path.clone(), needed: bytes, available: on.available };
-            found.push((on.device, space));
+            let space = Space {
+                path: filesystem.path.clone(),
+                needed: bytes,
+                available: filesystem.available,
+            };
+            by_device.push((filesystem.device, space));
         }
-        found.into_iter().map(|(_, space)| space).collect()
+        by_device.into_iter().map(|(_, space)| space).collect()
     }
 
     /// Returns an error if the output does not fit.
@@ -86,8 +93,8 @@ impl Space {
     }
 }
 
-/// The nearest existing directory above `path`.
-fn existing(path: &Path) -> PathBuf {
+/// Returns the nearest existing directory above `path`.
+fn existing_ancestor(path: &Path) -> PathBuf {
     let mut directory = parent(path);
     while !directory.is_dir() {
         directory = parent(directory);

@@ -13,19 +13,22 @@ use rustix::{
 };
 
 use super::{
-    IoError, Refusal, Target, TargetError, leftovers::hold, names::MARK, parent, sync_and_close,
+    IoError, Refusal, Target, TargetError, leftovers::lock_temporary, names::TEMP_INFIX, parent,
+    sync_and_close,
 };
 use crate::base::os;
 
-/// How many bytes a temporary name is longer than its target's name: the mark and a number, which starts at the process
-/// id.
-pub(super) const NAME_ROOM: usize = MARK.len() + 10;
+/// How many bytes a temporary name may add to its target's name: [`TEMP_INFIX`] and the ten digits
+/// of a number, which starts at the process id.
+pub(super) const MAX_SUFFIX_BYTES: usize = TEMP_INFIX.len() + 10;
 
-/// An unfinished file or directory. If it is dropped without [`Stage::commit`], it is removed.
+/// Holds an unfinished file or directory under a temporary name. If it is dropped without
+/// [`Stage::commit`], it is removed.
 #[derive(Debug)]
 pub struct Stage {
-    /// Locked until the work ends, so that other runs can tell it from leftovers of a killed run. It is closed before
-    /// `temporary` is removed, because a share or a mounted bucket would keep an open file.
+    /// Locked until the work ends, so that other runs can tell it from leftovers of a killed run.
+    /// It is closed before `temporary` is removed, because a network share or a mounted bucket
+    /// would keep an open file.
     handle: File,
     temporary: Temporary,
     target: PathBuf,
@@ -41,7 +44,8 @@ enum State {
     Directory,
 }
 
-/// A temporary name. What has this name is removed when the value is dropped.
+/// A temporary path. Its file or directory is removed when this value is dropped, unless it was
+/// renamed.
 #[derive(Debug)]
 struct Temporary {
     path: PathBuf,
@@ -49,8 +53,8 @@ struct Temporary {
 }
 
 impl Stage {
-    /// Creates a temporary file for `target`, readable only by its owner. If `target` is a symbolic link, it is
-    /// followed.
+    /// Creates a temporary file for `target`, readable only by its owner. If `target` is a symbolic
+    /// link, it is followed.
     ///
     /// # Errors
     /// If `target` may not be replaced by a file, or its directory is not writable.
@@ -63,9 +67,10 @@ impl Stage {
     /// # Errors
     /// If the target is a stream, or its directory is not writable.
     pub fn of(target: &Target) -> Result<Self, TargetError> {
-        let mut stage = Self::begin(target.require_file()?, State::WritableFile, |path| {
-            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
-        })?;
+        let mut stage =
+            Self::create_temporary(target.require_file()?, State::WritableFile, |path| {
+                OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
+            })?;
         stage.replaces = target.replaces();
         Ok(stage)
     }
@@ -75,7 +80,7 @@ impl Stage {
     /// # Errors
     /// If the parent directory is not writable.
     pub fn directory(target: &Path) -> Result<Self, IoError> {
-        let mut stage = Self::begin(target, State::Directory, |path| {
+        let mut stage = Self::create_temporary(target, State::Directory, |path| {
             fs::DirBuilder::new().mode(0o700).create(path)?;
             File::open(path).inspect_err(|_| drop(fs::remove_dir(path)))
         })?;
@@ -83,42 +88,44 @@ impl Stage {
         Ok(stage)
     }
 
-    fn begin(
+    /// Calls `create` with temporary names for `target` until one is free, and locks the new file
+    /// or directory. The first name ends in the process id.
+    fn create_temporary(
         target: &Path,
         state: State,
         create: impl Fn(&Path) -> io::Result<File>,
     ) -> Result<Self, IoError> {
-        let mut attempt = u64::from(std::process::id());
+        let mut number = u64::from(std::process::id());
         loop {
-            let path = temporary(target, attempt);
+            let path = temporary_path(target, number);
             match create(&path) {
                 Ok(handle) => {
-                    hold(&handle, FlockOperation::NonBlockingLockExclusive);
+                    lock_temporary(&handle, FlockOperation::NonBlockingLockExclusive);
                     let (temporary, target) =
                         (Temporary { path, is_renamed: false }, target.to_path_buf());
                     return Ok(Self { handle, temporary, target, replaces: false, state });
                 }
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                    attempt = attempt.wrapping_add(1)
+                    number = number.wrapping_add(1)
                 }
                 Err(error) => return Err(IoError::at("create", &path)(error)),
             }
         }
     }
 
-    /// The temporary path.
+    /// Returns the temporary path.
     pub fn path(&self) -> &Path {
         &self.temporary.path
     }
 
-    /// The open file or directory. A file must be written and read only through this handle, and not opened by its
-    /// path: on an SMB share, the lock excludes other descriptors.
+    /// Returns the open file or directory. A file must be written and read only through this
+    /// handle, and not opened by its path: on an SMB share, the lock excludes other descriptors.
     pub fn handle(&self) -> &File {
         &self.handle
     }
 
-    /// Whether the file can only be written from its first byte to its last. A writer that needs another order asks this
-    /// before its first write.
+    /// Returns whether the file can only be written from its first byte to its last. A writer that
+    /// needs another order asks this before its first write.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -126,8 +133,9 @@ impl Stage {
         os::is_append_only(&self.handle).map_err(IoError::at("write", self.path()))
     }
 
-    /// Syncs and closes a file, and opens it again for reading. [`Stage::commit`] does this too, so only a caller that
-    /// has more to check before the rename needs it. The caller of a directory syncs its content.
+    /// Syncs and closes a file, and opens it again for reading. [`Stage::commit`] does this too, so
+    /// only a caller that has more to check before the rename needs it. The caller of a directory
+    /// syncs its content.
     ///
     /// # Errors
     /// If the file system has not stored the whole file. It is then removed.
@@ -142,7 +150,7 @@ impl Stage {
         sync_and_close(handle, path)?;
 
         let handle = File::open(path).map_err(IoError::at("read back", path))?;
-        hold(&handle, FlockOperation::NonBlockingLockShared);
+        lock_temporary(&handle, FlockOperation::NonBlockingLockShared);
         let stored_bytes = handle.metadata().map_err(IoError::at("read back", path))?.len();
         if stored_bytes != written_bytes {
             let message = format!(
@@ -153,17 +161,17 @@ impl Stage {
         Ok(Self { handle, temporary, target, replaces, state: State::FinishedFile })
     }
 
-    /// Whether the target existed at the start, so that [`Stage::commit`] replaces it.
+    /// Returns whether the target existed at the start, so that [`Stage::commit`] replaces it.
     pub fn replaces(&self) -> bool {
         self.replaces
     }
 
-    /// Finishes the output, renames it to its target and syncs the parent directory. A file replaces the file that
-    /// existed at the start; a directory replaces an empty one.
+    /// Finishes the output, renames it to its target and syncs the parent directory. A file
+    /// replaces the file that existed at the start; a directory replaces an empty one.
     ///
     /// # Errors
-    /// If something else has taken the target's name in the meantime, or if a system call fails. The temporary output
-    /// is then removed.
+    /// If something else has taken the target's name in the meantime, or if a system call fails.
+    /// The temporary output is then removed.
     pub fn commit(self) -> Result<(), TargetError> {
         if !self.replaces {
             return Ok(self.commit_new()?);
@@ -171,7 +179,7 @@ impl Stage {
         let stage = self.finish()?;
         // A rename fails if one is a directory and the other is not, but it replaces anything else.
         if stage.state != State::Directory
-            && fs::symlink_metadata(&stage.target).is_ok_and(|there| !there.is_file())
+            && fs::symlink_metadata(&stage.target).is_ok_and(|existing| !existing.is_file())
         {
             let (path, reason) = (stage.target.clone(), Refusal::Changed);
             return Err(TargetError::Refused { path, reason });
@@ -184,24 +192,27 @@ impl Stage {
     /// # Errors
     /// If the target exists, or if a system call fails. The temporary output is then removed.
     pub fn commit_new(self) -> Result<(), IoError> {
-        self.finish()?.rename(rename_unless_taken)
+        self.finish()?.rename(rename_no_replace)
     }
 
+    /// Moves the output to its target with the function `rename`, releases the lock, and syncs the
+    /// parent directory.
     fn rename(mut self, rename: fn(&Path, &Path) -> io::Result<()>) -> Result<(), IoError> {
         rename(self.path(), &self.target)
             .map_err(IoError::at("rename into place", &self.target))?;
         self.temporary.is_renamed = true;
-        // A duplicate of the handle would keep the lock.
+        // Unlock explicitly, because a duplicate of the handle would keep the lock.
         let _ = rustix::fs::flock(&self.handle, FlockOperation::NonBlockingUnlock);
         sync_entries(parent(&self.target), Some(&self.handle))
     }
 }
 
-fn rename_unless_taken(from: &Path, to: &Path) -> io::Result<()> {
-    let here = rustix::fs::CWD;
-    match rustix::fs::renameat_with(here, from, here, to, RenameFlags::NOREPLACE) {
-        // Some file systems do not support RENAME_NOREPLACE. A plain rename of a directory replaces at most an
-        // empty directory.
+/// Renames `from` to `to`, but fails if `to` exists.
+fn rename_no_replace(from: &Path, to: &Path) -> io::Result<()> {
+    let cwd = rustix::fs::CWD;
+    match rustix::fs::renameat_with(cwd, from, cwd, to, RenameFlags::NOREPLACE) {
+        // Some file systems do not support RENAME_NOREPLACE. A plain rename of a directory replaces
+        // at most an empty directory.
         Err(Errno::INVAL | Errno::NOSYS) => match fs::symlink_metadata(to) {
             Ok(_) => Err(Errno::EXIST.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => fs::rename(from, to),
@@ -220,16 +231,17 @@ impl Drop for Temporary {
         let _ = if self.path.is_dir() {
             fs::remove_dir_all(&self.path)
         } else {
-            // A mount may still be uploading the file, which would bring it back. Opening it waits for that.
+            // A mount may still be uploading the file, which would bring it back. Opening it waits
+            // for that.
             drop(File::open(&self.path));
             fs::remove_file(&self.path)
         };
     }
 }
 
-fn temporary(target: &Path, number: u64) -> PathBuf {
+fn temporary_path(target: &Path, number: u64) -> PathBuf {
     let mut name = target.file_name().unwrap_or_default().to_os_string();
-    name.push(format!("{MARK}{number}"));
+    name.push(format!("{TEMP_INFIX}{number}"));
     parent(target).join(name)
 }
 
@@ -244,7 +256,7 @@ pub fn sync_directory(directory: &Path) -> Result<(), IoError> {
 /// Like [`sync_directory`]. `inside` is an open file on the same file system.
 fn sync_entries(directory: &Path, inside: Option<&File>) -> Result<(), IoError> {
     let synced = match File::open(directory) {
-        Ok(open) => open.sync_all().or_else(|error| match Errno::from_io_error(&error) {
+        Ok(handle) => handle.sync_all().or_else(|error| match Errno::from_io_error(&error) {
             // This file system has no such operation.
             Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             _ => Err(error),
@@ -259,6 +271,8 @@ fn sync_entries(directory: &Path, inside: Option<&File>) -> Result<(), IoError> 
     synced.map_err(IoError::at("sync", directory))
 }
 
+/// Syncs the file system of `directory` through an unnamed file in it. If no such file can be
+/// created, syncs all file systems.
 fn sync_file_system_of(directory: &Path) -> io::Result<()> {
     let Ok(file) = os::unnamed_file(directory) else {
         rustix::fs::sync();
@@ -267,7 +281,7 @@ fn sync_file_system_of(directory: &Path) -> io::Result<()> {
     os::sync_file_system(&file)
 }
 
-/// Whether `directory` is a mount point.
+/// Returns whether `directory` is a mount point.
 pub fn is_mount_point(directory: &Path) -> bool {
     use rustix::fs::{AtFlags, StatxAttributes, StatxFlags};
     let stat =
@@ -277,7 +291,9 @@ pub fn is_mount_point(directory: &Path) -> bool {
     {
         return stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT);
     }
-    // Before Linux 5.8. This misses bind mounts from the same file system.
+
+    // Before Linux 5.8, the devices have to be compared. This misses bind mounts from the same file
+    // system.
     let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev());
     match (device(directory), device(&directory.join(".."))) {
         (Ok(own), Ok(parent)) => own != parent,

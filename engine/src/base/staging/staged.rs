@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use super::{Stage, TargetError};
 use crate::base::progress::{Progress, Step};
 
-/// A finished file under a temporary name, already synced and, if requested, read back. `T` describes the file.
+/// Holds a finished file under a temporary name, already synced and, if requested, read back. `T`
+/// describes the file.
 ///
-/// First check that the source did not change while it was read ([`Source::check`](crate::source::Source::check)), then
-/// call `Staged::publish`. If this value is dropped before that, the file is removed.
+/// First check that the source did not change while it was read
+/// ([`Source::check`](crate::source::Source::check)), then call `Staged::publish`. If this value is
+/// dropped before that, the file is removed.
 #[derive(Debug)]
 #[must_use = "call `publish` to give the file its final name"]
 pub struct Staged<T> {
@@ -27,7 +29,7 @@ impl<T> Staged<T> {
         Staged { stage: self.stage, target: self.target, about: change(self.about) }
     }
 
-    /// The description of the file.
+    /// Returns the description of the file.
     pub fn about(&self) -> &T {
         &self.about
     }

@@ -1,8 +1,8 @@
 //! Resolves the path of an output and decides whether it may be written to.
 //!
-//! Of everything that exists, only regular files are replaced. If the path is a symbolic link, its destination is
-//! created or replaced and the link stays. Links in `/proc`, which `/dev/stdout` leads to, refer to an open file: they
-//! are opened, never resolved.
+//! Of everything that exists, only regular files are replaced. If the path is a symbolic link, its
+//! destination is created or replaced and the link stays. Links in `/proc`, which `/dev/stdout`
+//! leads to, refer to an open file: they are opened, never resolved.
 
 use std::{
     ffi::OsStr,
@@ -26,20 +26,20 @@ use rustix::{
 
 use super::{
     IoError, Refusal, TargetError,
-    follow::{Found, Protection, What, follow, only_a_directory, own_uid},
+    follow::{Destination, Entry, Protection, STICKY, follow, must_be_directory, own_uid},
     is_mount_point,
     link_owners::require_owners_can_write,
     parent,
-    stage::NAME_ROOM,
+    stage::MAX_SUFFIX_BYTES,
 };
 use crate::base::progress::Interrupted;
 
 /// How long to wait before checking again whether a FIFO has a reader.
-const WAIT: Duration = Duration::from_millis(20);
+const FIFO_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest file name on Linux, in bytes.
 const NAME_MAX: usize = 255;
 
-/// The resolved destination of an output.
+/// Describes the resolved destination of an output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     given: PathBuf,
@@ -55,7 +55,7 @@ enum Place {
     /// A FIFO or a character device.
     Special(PathBuf),
     /// A link in `/proc` that refers to an open file.
-    Open(PathBuf),
+    ProcLink(PathBuf),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,25 +73,27 @@ impl Target {
         Self::find_with(given, Protection::of_host())
     }
 
+    /// Like [`Target::find`], with the given settings for the links and FIFOs of other users.
     fn find_with(given: &Path, protection: Protection) -> Result<Self, TargetError> {
-        let at = |place| Ok(Self { given: given.to_path_buf(), place });
+        let target_at = |place| Ok(Self { given: given.to_path_buf(), place });
         if given == Path::new("-") {
-            return at(Place::Standard(Standard::Output));
+            return target_at(Place::Standard(Standard::Output));
         }
         let refused = |reason| TargetError::Refused { path: given.to_path_buf(), reason };
-        if only_a_directory(given) {
+        if must_be_directory(given) {
             return Err(refused(Refusal::Directory));
         }
-        let Found { path, what } = follow(given, protection)?;
-        let place = match what {
-            What::NoDirectory => {
+
+        let Destination { path, entry } = follow(given, protection)?;
+        let place = match entry {
+            Entry::NoDirectory => {
                 let missing = Errno::NOENT.into();
                 return Err(IoError::at("open", parent(&path))(missing).into());
             }
-            What::Nothing if only_a_directory(&path) => return Err(refused(Refusal::Directory)),
-            What::Nothing => Place::File { path, replaces: false },
-            What::ProcLink => opened(path).map_err(refused)?,
-            What::Standing { kind, foreign } => match kind {
+            Entry::Nothing if must_be_directory(&path) => return Err(refused(Refusal::Directory)),
+            Entry::Nothing => Place::File { path, replaces: false },
+            Entry::ProcLink => resolve_proc_link(path).map_err(refused)?,
+            Entry::Existing { kind, foreign } => match kind {
                 FileType::RegularFile if is_mount_point(&path) => {
                     return Err(refused(Refusal::MountPoint));
                 }
@@ -103,18 +105,19 @@ impl Target {
                 _ => return Err(refused(Refusal::Socket)),
             },
         };
+
         if let Place::File { path, .. } | Place::Special(path) = &place {
             require_owners_can_write(given, path)?;
         }
-        at(place)
+        target_at(place)
     }
 
-    /// The path as the caller gave it.
+    /// Returns the path as the caller gave it.
     pub fn given(&self) -> &Path {
         &self.given
     }
 
-    /// The file to create or replace, with links followed, or `None` for a stream.
+    /// Returns the file to create or replace, with links followed, or `None` for a stream.
     pub fn file(&self) -> Option<&Path> {
         match &self.place {
             Place::File { path, .. } => Some(path),
@@ -130,27 +133,28 @@ impl Target {
         self.file().ok_or_else(|| self.refused(Refusal::Stream))
     }
 
-    /// Whether an existing file will be replaced.
+    /// Returns whether an existing file will be replaced.
     pub fn replaces(&self) -> bool {
         matches!(self.place, Place::File { replaces: true, .. })
     }
 
-    /// Whether the target is the same as standard output.
+    /// Returns whether the target is standard output, or the same file or device under another
+    /// name.
     pub fn is_standard_output(&self) -> bool {
         match &self.place {
             Place::File { .. } => false,
             Place::Standard(Standard::Output) => true,
             Place::Standard(Standard::Error) => false,
-            Place::Special(path) | Place::Open(path) => {
-                let own = rustix::fs::fstat(io::stdout());
-                let same = |own: Stat, other: &fs::Metadata| {
+            Place::Special(path) | Place::ProcLink(path) => {
+                let stdout = rustix::fs::fstat(io::stdout());
+                let is_same_file = |stdout: Stat, other: &fs::Metadata| {
                     // A device can have several paths.
-                    let device = other.file_type().is_char_device()
-                        && FileType::from_raw_mode(own.st_mode) == FileType::CharacterDevice
-                        && own.st_rdev == other.rdev();
-                    device || (own.st_dev, own.st_ino) == (other.dev(), other.ino())
+                    let is_same_device = other.file_type().is_char_device()
+                        && FileType::from_raw_mode(stdout.st_mode) == FileType::CharacterDevice
+                        && stdout.st_rdev == other.rdev();
+                    is_same_device || (stdout.st_dev, stdout.st_ino) == (other.dev(), other.ino())
                 };
-                matches!((own, fs::metadata(path)), (Ok(own), Ok(other)) if same(own, &other))
+                matches!((stdout, fs::metadata(path)), (Ok(stdout), Ok(other)) if is_same_file(stdout, &other))
             }
         }
     }
@@ -163,7 +167,7 @@ impl Target {
         match &self.place {
             Place::File { path, replaces } => {
                 let name = path.file_name().unwrap_or_default();
-                if name.len().saturating_add(NAME_ROOM) > NAME_MAX {
+                if name.len().saturating_add(MAX_SUFFIX_BYTES) > NAME_MAX {
                     return Err(self.refused(Refusal::LongName));
                 }
                 check_directory(parent(path))?;
@@ -173,43 +177,48 @@ impl Target {
                 Ok(())
             }
             Place::Standard(_) => Ok(()),
-            Place::Special(path) | Place::Open(path) => {
+            Place::Special(path) | Place::ProcLink(path) => {
                 let access = rustix::fs::access(path, Access::WRITE_OK);
                 Ok(access.map_err(|errno| IoError::at("open", path)(errno.into()))?)
             }
         }
     }
 
-    /// Opens a stream. Returns `None` for a file; create that with [`Stage`](super::Stage). For a FIFO, waits until it
-    /// has a reader, and gives up when `interrupted` returns true.
+    /// Opens a stream. Returns `None` for a file; create that with [`Stage`](super::Stage). For a
+    /// FIFO, waits until it has a reader, and gives up when `interrupted` returns true.
     ///
     /// # Errors
     /// If the kernel refuses, or if something else has taken the place of the stream.
     pub fn open(&self, interrupted: &dyn Fn() -> bool) -> Result<Option<File>, TargetError> {
-        let own = |fd: io::Result<OwnedFd>| -> Result<Option<File>, TargetError> {
+        let to_file = |fd: io::Result<OwnedFd>| -> Result<Option<File>, TargetError> {
             Ok(Some(File::from(fd.map_err(IoError::at("open", &self.given))?)))
         };
         match &self.place {
             Place::File { .. } => Ok(None),
-            Place::Standard(Standard::Output) => own(io::stdout().as_fd().try_clone_to_owned()),
-            Place::Standard(Standard::Error) => own(io::stderr().as_fd().try_clone_to_owned()),
+            Place::Standard(Standard::Output) => to_file(io::stdout().as_fd().try_clone_to_owned()),
+            Place::Standard(Standard::Error) => to_file(io::stderr().as_fd().try_clone_to_owned()),
             Place::Special(path) => self.open_path(path, OFlags::NOFOLLOW, interrupted).map(Some),
-            Place::Open(path) => {
+            Place::ProcLink(path) => {
                 let mut file = self.open_path(path, OFlags::empty(), interrupted)?;
-                go_on(path, &mut file).map_err(IoError::at("open", path))?;
+                inherit_position(path, &mut file).map_err(IoError::at("open", path))?;
                 Ok(Some(file))
             }
         }
     }
 
+    /// Opens the stream at `path` for blocking writes, and waits for a reader if it is a FIFO. It
+    /// checks the type of the open file, because the path may have been replaced since it was
+    /// resolved.
     fn open_path(
         &self,
         path: &Path,
-        how: OFlags,
+        extra_flags: OFlags,
         interrupted: &dyn Fn() -> bool,
     ) -> Result<File, TargetError> {
-        // Without NONBLOCK, opening a FIFO that has no reader would block, and no signal could end that.
-        let flags = OFlags::WRONLY | OFlags::NOCTTY | OFlags::CLOEXEC | OFlags::NONBLOCK | how;
+        // Without NONBLOCK, opening a FIFO that has no reader would block, and no signal could end
+        // that.
+        let flags =
+            OFlags::WRONLY | OFlags::NOCTTY | OFlags::CLOEXEC | OFlags::NONBLOCK | extra_flags;
         let file = loop {
             match rustix::fs::open(path, flags, Mode::empty()) {
                 Ok(fd) => break File::from(fd),
@@ -217,20 +226,21 @@ impl Target {
                     if interrupted() {
                         return Err(Interrupted.into());
                     }
-                    std::thread::sleep(WAIT);
+                    std::thread::sleep(FIFO_POLL_INTERVAL);
                 }
                 Err(errno) => return Err(IoError::at("open", path)(errno.into()).into()),
             }
         };
-        let at = |errno: Errno| IoError::at("open", path)(errno.into());
-        let stat = rustix::fs::fstat(&file).map_err(at)?;
+
+        let open_error = |errno: Errno| IoError::at("open", path)(errno.into());
+        let stat = rustix::fs::fstat(&file).map_err(open_error)?;
         match FileType::from_raw_mode(stat.st_mode) {
             FileType::Fifo | FileType::CharacterDevice => {}
-            FileType::RegularFile if matches!(self.place, Place::Open(_)) => {}
+            FileType::RegularFile if matches!(self.place, Place::ProcLink(_)) => {}
             _ => return Err(self.refused(Refusal::Changed)),
         }
-        let flags = rustix::fs::fcntl_getfl(&file).map_err(at)?;
-        rustix::fs::fcntl_setfl(&file, flags - OFlags::NONBLOCK).map_err(at)?;
+        let flags = rustix::fs::fcntl_getfl(&file).map_err(open_error)?;
+        rustix::fs::fcntl_setfl(&file, flags - OFlags::NONBLOCK).map_err(open_error)?;
         Ok(file)
     }
 
@@ -239,63 +249,68 @@ impl Target {
     }
 }
 
-/// Checks whether a target can be created in its directory. If that directory does not exist, checks the nearest
-/// existing one, in which the missing directories would be created.
+/// Checks whether a target can be created in its directory. If that directory does not exist,
+/// checks the nearest existing one, in which the missing directories would be created.
 ///
 /// # Errors
 /// If it is not a directory, or not writable.
 pub fn check_parent(target: &Path) -> Result<(), IoError> {
-    let mut above = parent(target);
-    while !above.try_exists().map_err(IoError::at("write into", above))? {
-        let next = parent(above);
-        if next == above {
+    let mut ancestor = parent(target);
+    while !ancestor.try_exists().map_err(IoError::at("write into", ancestor))? {
+        let next = parent(ancestor);
+        if next == ancestor {
             break;
         }
-        above = next;
+        ancestor = next;
     }
-    check_directory(above)
+    check_directory(ancestor)
 }
 
 /// Checks that files can be created in `directory`.
 fn check_directory(directory: &Path) -> Result<(), IoError> {
-    let at = IoError::at("write into", directory);
+    let write_error = IoError::at("write into", directory);
     match fs::metadata(directory) {
-        Err(error) => return Err(at(error)),
-        Ok(metadata) if !metadata.is_dir() => return Err(at(Errno::NOTDIR.into())),
+        Err(error) => return Err(write_error(error)),
+        Ok(metadata) if !metadata.is_dir() => return Err(write_error(Errno::NOTDIR.into())),
         Ok(_) => {}
     }
     rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|errno| at(errno.into()))
+        .map_err(|errno| write_error(errno.into()))
 }
 
-/// Whether this user may rename a file over the one at `path`. In a sticky directory, only some users may.
+/// Whether this user may rename a file over the one at `path`. In a sticky directory, only some
+/// users may.
 fn may_replace(path: &Path) -> Result<bool, IoError> {
     let directory = parent(path);
-    let above = fs::metadata(directory).map_err(IoError::at("open", directory))?;
+    let dir_metadata = fs::metadata(directory).map_err(IoError::at("open", directory))?;
     let file = fs::symlink_metadata(path).map_err(IoError::at("open", path))?;
-    let own = own_uid();
-    Ok(above.mode() & 0o1000 == 0 || own == 0 || [above.uid(), file.uid()].contains(&own))
+    let uid = own_uid();
+    Ok(dir_metadata.mode() & STICKY == 0
+        || uid == 0
+        || [dir_metadata.uid(), file.uid()].contains(&uid))
 }
 
 fn is_fifo(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo())
 }
 
-/// Resolves a link in `/proc` to an open file.
-fn opened(path: PathBuf) -> Result<Place, Refusal> {
+/// Classifies the open file to which the link `path` in `/proc` refers. It refuses a directory, a
+/// block device and a socket, unless that is our own standard output or standard error.
+fn resolve_proc_link(path: PathBuf) -> Result<Place, Refusal> {
     let standard = match path.file_name().map(OsStr::as_bytes) {
         Some(b"1") => Some(Standard::Output),
         Some(b"2") => Some(Standard::Error),
         _ => None,
     };
-    let own = Path::new("/proc").join(std::process::id().to_string());
-    let is_own = |at: PathBuf| at.starts_with(&own) && at.ends_with("fd");
+    let own_proc_dir = Path::new("/proc").join(std::process::id().to_string());
+    let is_own_fd_dir = |dir: PathBuf| dir.starts_with(&own_proc_dir) && dir.ends_with("fd");
     // A socket cannot be opened by its path, but our own descriptor for it is writable.
     if let Some(standard) = standard
-        && fs::canonicalize(parent(&path)).is_ok_and(is_own)
+        && fs::canonicalize(parent(&path)).is_ok_and(is_own_fd_dir)
     {
         return Ok(Place::Standard(standard));
     }
+
     let kind = fs::metadata(&path).map_err(|_| Refusal::NotOpen)?.file_type();
     if kind.is_dir() {
         Err(Refusal::Directory)
@@ -304,32 +319,34 @@ fn opened(path: PathBuf) -> Result<Place, Refusal> {
     } else if kind.is_socket() {
         Err(Refusal::Socket)
     } else {
-        Ok(Place::Open(path))
+        Ok(Place::ProcLink(path))
     }
 }
 
-/// Makes `file` behave like the file descriptor that the link at `path` refers to. `file` was opened through that link
-/// and starts at offset 0; this moves it to the descriptor's position, and fails if the descriptor is not open for
-/// writing.
-fn go_on(path: &Path, file: &mut File) -> io::Result<()> {
-    let number = path.file_name().unwrap_or_default();
-    let facts = fs::canonicalize(parent(path))?.with_file_name("fdinfo").join(number);
+/// Makes `file` behave like the file descriptor that the link at `path` refers to. `file` was
+/// opened through that link and starts at offset 0; this moves it to the descriptor's position, and
+/// fails if the descriptor is not open for writing.
+fn inherit_position(path: &Path, file: &mut File) -> io::Result<()> {
+    let descriptor = path.file_name().unwrap_or_default();
+    let fdinfo_path = fs::canonicalize(parent(path))?.with_file_name("fdinfo").join(descriptor);
     // Not every system has `fdinfo`.
-    let Ok(facts) = fs::read_to_string(facts) else { return Ok(()) };
-    let fact = |name: &str| facts.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-    let flags = fact("flags:").and_then(|flags| u32::from_str_radix(flags, 8).ok());
+    let Ok(fdinfo) = fs::read_to_string(fdinfo_path) else { return Ok(()) };
+    let field = |name: &str| fdinfo.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+
+    let flags = field("flags:").and_then(|flags| u32::from_str_radix(flags, 8).ok());
     let flags = OFlags::from_bits_retain(flags.unwrap_or_else(|| OFlags::WRONLY.bits()));
     if flags & OFlags::RWMODE == OFlags::RDONLY {
         return Err(Errno::BADF.into());
     }
+
     if !file.metadata()?.is_file() {
         return Ok(());
     }
     if flags.contains(OFlags::APPEND) {
-        let own = rustix::fs::fcntl_getfl(&*file)?;
-        return Ok(rustix::fs::fcntl_setfl(file, own | OFlags::APPEND)?);
+        let own_flags = rustix::fs::fcntl_getfl(&*file)?;
+        return Ok(rustix::fs::fcntl_setfl(file, own_flags | OFlags::APPEND)?);
     }
-    let position = fact("pos:").and_then(|position| position.parse().ok()).unwrap_or(0);
+    let position = field("pos:").and_then(|position| position.parse().ok()).unwrap_or(0);
     file.seek(SeekFrom::Start(position)).map(|_| ())
 }
 
@@ -545,12 +562,12 @@ mod tests {
         check(&at("file")).unwrap();
         assert!(check(&at("file/new")).is_err() && check_parent(&at("file/deep/new")).is_err());
         check_parent(&at("deep/er/new")).unwrap();
-        let long = at(&"x".repeat(NAME_MAX - NAME_ROOM + 1));
+        let long = at(&"x".repeat(NAME_MAX - MAX_SUFFIX_BYTES + 1));
         assert!(matches!(
             check(&long),
             Err(TargetError::Refused { reason: Refusal::LongName, .. })
         ));
-        check(&at(&"x".repeat(NAME_MAX - NAME_ROOM))).unwrap();
+        check(&at(&"x".repeat(NAME_MAX - MAX_SUFFIX_BYTES))).unwrap();
         // Nobody can create files in it, not even root.
         assert!(check(Path::new("/proc/new")).is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
