@@ -1,14 +1,17 @@
-//! Reads the bytes of a file, through a memory map or into memory. This is the only module with `unsafe` code.
+//! Reads the bytes of a file, through a memory map or into memory. This is the only module with
+//! `unsafe` code.
 //!
-//! A map is fast, but a failing disk, or another process that truncates the file, raises SIGBUS. Here both become an
-//! error: [`FaultGuard`] replaces unreadable pages with zeros and records their offset, and [`Source::check`] reports
-//! it. **Do not show any result before `check` has passed**: until then, the bytes may be zeros that are not in the
-//! file. [`Source::read`] needs no signal handler and works wherever a map does.
+//! A map is fast, but a failing disk, or another process that truncates the file, raises SIGBUS.
+//! Here both become an error: [`FaultGuard`] replaces unreadable pages with zeros and records their
+//! offset, and [`Source::check`] reports it. **Do not show any result before `check` has passed**:
+//! until then, the bytes may be zeros that are not in the file. [`Source::read`] needs no signal
+//! handler and works wherever a map does.
 //!
-//! Another process may write to a file while it is mapped (as a running server does with its `db`). Its bytes then
-//! change under the reader, and two reads of the same byte can differ. Readers must therefore copy a value first and
-//! validate the copy. `check` detects such a change afterwards by the file's length and times. It misses changes that
-//! fall within the resolution of the file system's clock (a few milliseconds), and writers that reset the times.
+//! Another process may write to a file while it is mapped (as a running server does with its `db`).
+//! Its bytes then change under the reader, and two reads of the same byte can differ. Readers must
+//! therefore copy a value first and validate the copy. `check` detects such a change afterwards by
+//! the file's length and times. It misses changes that fall within the resolution of the file
+//! system's clock (a few milliseconds), and writers that reset the times.
 //!
 //! Start at [`Source`]. This module does not know what the bytes mean.
 #![cfg_attr(
@@ -41,14 +44,15 @@ pub(crate) use guard::{
 pub(crate) use pieces::Pieces;
 pub(crate) use shortage::note_shortage;
 
-/// The bytes of a file that is opened read-only and never locked, or bytes in memory.
+/// Holds the bytes of a file, or bytes that are only in memory. The file is opened read-only, and
+/// is never locked.
 ///
-/// The file stays open for the lifetime of this value, so that [`Source::check`] checks the file that was read and not
-/// a new file with the same name.
+/// The file stays open for the lifetime of this value, so that [`Source::check`] checks the file
+/// that was read and not a new file with the same name.
 #[derive(Debug)]
 pub struct Source {
     bytes: Bytes,
-    file: Option<Opened>,
+    file: Option<OpenFile>,
 }
 
 #[derive(Debug)]
@@ -59,18 +63,20 @@ enum Bytes {
 
 /// An open file, and its metadata from before the first byte was read.
 #[derive(Debug)]
-struct Opened {
+struct OpenFile {
     file: File,
     path: PathBuf,
-    /// Whether the file was opened by `path`. If the caller passed in an open file, `path` is only a label.
+    /// Whether the file was opened by `path`. If the caller passed in an open file, `path` is only
+    /// a label.
     by_path: bool,
     /// Whether only this process can reach the file, so that every change is intended.
     is_private: bool,
-    seen: Seen,
+    stamp: FileStamp,
 }
 
+/// The metadata by which a change to a file is detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct FileStamp {
     len: u64,
     dev: u64,
     ino: u64,
@@ -78,19 +84,19 @@ struct Seen {
     ctime: (i64, i64),
 }
 
-/// How to access files.
+/// Selects how files are accessed.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Access {
-    /// Map them. The guard proves that the SIGBUS handler is installed.
+    /// Files are mapped into memory. The guard proves that the SIGBUS handler is installed.
     Map(FaultGuard),
-    /// Read them into memory.
+    /// Files are read into memory.
     #[default]
     Read,
 }
 
 impl Source {
-    /// Maps or reads the file at `path`. If no more files can be mapped, it reads the file instead: a member may have
-    /// thousands of segments and snapfiles.
+    /// Maps or reads the file at `path`. If no more files can be mapped, it reads the file instead:
+    /// a member may have thousands of segments and snapfiles.
     ///
     /// # Errors
     /// Those of [`Source::map`] or [`Source::read`].
@@ -105,7 +111,8 @@ impl Source {
         }
     }
 
-    /// Maps or reads a file that is already open. `label` names it in errors and is never used as a path.
+    /// Maps or reads a file that is already open. `label` names it in errors and is never used as a
+    /// path.
     ///
     /// # Errors
     /// Those of [`Source::map`] or [`Source::read`].
@@ -118,14 +125,15 @@ impl Source {
 
     /// Maps the file at `path`. Its pages are read when they are first accessed.
     ///
-    /// Threads that access the bytes must not block SIGBUS: the kernel kills a process that blocks the signal of its
-    /// own fault. A system call that accesses an unreadable page of the map fails with `EFAULT` instead.
+    /// Threads that access the bytes must not block SIGBUS: the kernel kills a process that blocks
+    /// the signal of its own fault. A system call that accesses an unreadable page of the map fails
+    /// with `EFAULT` instead.
     ///
     /// # Errors
-    /// [`Error::Open`], [`Error::NotAFile`], [`Error::Map`], [`Error::TooManyMaps`], and [`Error::TooLarge`] if the
-    /// file does not fit into the address space.
+    /// [`Error::Open`], [`Error::NotAFile`], [`Error::Map`], [`Error::TooManyMaps`], and
+    /// [`Error::TooLarge`] if the file does not fit into the address space.
     pub fn map(path: impl AsRef<Path>, guard: FaultGuard) -> Result<Self, Error> {
-        Self::map_opened(Opened::open(path.as_ref())?, guard)
+        Self::map_opened(OpenFile::open(path.as_ref())?, guard)
     }
 
     /// Maps a file that is already open. `label` names it in errors and is never used as a path.
@@ -137,26 +145,26 @@ impl Source {
         label: impl AsRef<Path>,
         guard: FaultGuard,
     ) -> Result<Self, Error> {
-        Self::map_opened(Opened::handed_in(file, label.as_ref())?, guard)
+        Self::map_opened(OpenFile::from_file(file, label.as_ref())?, guard)
     }
 
     /// Reads the whole file at `path` into memory.
     ///
     /// # Errors
-    /// [`Error::Open`], [`Error::NotAFile`], [`Error::Read`] with the offset at which reading failed,
-    /// [`Error::TooLarge`] if the file does not fit into the memory of this machine or cgroup, [`Error::Changed`] if the file became
-    /// shorter in the meantime.
+    /// [`Error::Open`], [`Error::NotAFile`], [`Error::Read`] with the offset at which reading
+    /// failed, [`Error::TooLarge`] if the file does not fit into the memory of this machine or
+    /// cgroup, [`Error::Changed`] if the file became shorter in the meantime.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, Error> {
-        Self::read_opened(Opened::open(path.as_ref())?)
+        Self::read_opened(OpenFile::open(path.as_ref())?)
     }
 
-    /// Reads a file that is already open, from its start; this moves its position. `label` names it in errors and is
-    /// never used as a path.
+    /// Reads a file that is already open, from its start; this moves its position. `label` names it
+    /// in errors and is never used as a path.
     ///
     /// # Errors
     /// Those of [`Source::read`].
     pub fn read_file(file: &File, label: impl AsRef<Path>) -> Result<Self, Error> {
-        Self::read_opened(Opened::handed_in(file, label.as_ref())?)
+        Self::read_opened(OpenFile::from_file(file, label.as_ref())?)
     }
 
     /// Wraps bytes that are already in memory. Their [`Source::check`] always passes.
@@ -164,18 +172,19 @@ impl Source {
         Self { bytes: Bytes::Owned(bytes), file: None }
     }
 
-    /// Returns the first `keep_bytes` of this source with `writes` applied, which may extend it: what the file would
-    /// contain after those writes. The file itself does not change. If it is mapped, only the pages that are written to
-    /// use memory.
+    /// Returns what the file would contain if it were truncated to `keep_bytes`, and `writes` were
+    /// then applied. Each write is an offset with its bytes, and may extend the content. The file
+    /// itself does not change. If it is mapped, only the pages that are written to use memory.
     ///
     /// # Errors
-    /// Those of [`Source::check`]; [`Error::Map`] and [`Error::TooLarge`] if there is not enough memory or address
-    /// space; [`Error::Beyond`] if the source has fewer than `keep_bytes`.
+    /// Those of [`Source::check`]; [`Error::Map`] and [`Error::TooLarge`] if there is not enough
+    /// memory or address space; [`Error::Beyond`] if the source has fewer than `keep_bytes`.
     pub fn overlaid(self, keep_bytes: u64, writes: &[(u64, &[u8])]) -> Result<Self, Error> {
         self.check()?;
-        let beyond = Error::Beyond { len_bytes: self.len() as u64, wanted_bytes: keep_bytes };
+        let too_short = Error::Beyond { len_bytes: self.len() as u64, wanted_bytes: keep_bytes };
         let keep = usize::try_from(keep_bytes).ok().filter(|&keep| keep <= self.len());
-        let keep = keep.ok_or(beyond)?;
+        let keep = keep.ok_or(too_short)?;
+
         let too_large = || Error::TooLarge {
             path: self.path().unwrap_or(Path::new("memory")).to_path_buf(),
             len_bytes: keep_bytes,
@@ -187,13 +196,14 @@ impl Source {
                 usize::try_from(*offset).ok().and_then(|start| start.checked_add(bytes.len()));
             len = len.max(end.filter(|&end| isize::try_from(end).is_ok()).ok_or_else(too_large)?);
         }
+
         let bytes = match (&self.bytes, &self.file) {
             (Bytes::Mapped(mapping), Some(opened)) => {
                 // This maps the file again, so earlier writes must be applied again as well.
-                let (of_file, mut all) = mapping.overlay(keep);
-                all.extend_from_slice(writes);
+                let (file_len, mut all_writes) = mapping.overlay_parts(keep);
+                all_writes.extend_from_slice(writes);
                 let (file, path) = (&opened.file, opened.path.as_path());
-                Bytes::Mapped(guard::Mapping::overlaid(file, path, of_file, len, &all)?)
+                Bytes::Mapped(guard::Mapping::overlaid(file, path, file_len, len, &all_writes)?)
             }
             _ => {
                 let mut owned = match self.bytes {
@@ -203,9 +213,9 @@ impl Source {
                 owned.truncate(keep);
                 owned
                     .try_reserve_exact(len - keep)
-                    .map_err(|_| Error::NoMemory { len_bytes: len as u64 }.noted())?;
+                    .map_err(|_| Error::NoMemory { len_bytes: len as u64 }.note_if_shortage())?;
                 owned.resize(len, 0);
-                overlay(&mut owned, writes);
+                apply_writes(&mut owned, writes);
                 return Ok(Self { bytes: Bytes::Owned(owned), file: self.file });
             }
         };
@@ -215,16 +225,16 @@ impl Source {
     /// Returns a second source of the same bytes. If the file is mapped, both share its memory.
     ///
     /// # Errors
-    /// [`Error::Open`] if the file cannot be opened again, [`Error::Map`], [`Error::TooManyMaps`], and
-    /// [`Error::NoMemory`] if there is not enough memory for a copy.
+    /// [`Error::Open`] if the file cannot be opened again, [`Error::Map`], [`Error::TooManyMaps`],
+    /// and [`Error::NoMemory`] if there is not enough memory for a copy.
     pub fn try_clone(&self) -> Result<Self, Error> {
-        let file = self.file.as_ref().map(Opened::try_clone).transpose()?;
+        let file = self.file.as_ref().map(OpenFile::try_clone).transpose()?;
         let bytes = match (&self.bytes, &file) {
             (Bytes::Mapped(mapping), Some(opened)) => {
-                let (of_file, writes) = mapping.overlay(self.len());
+                let (file_len, writes) = mapping.overlay_parts(self.len());
                 let (file, path) = (&opened.file, opened.path.as_path());
                 let len = self.len();
-                Bytes::Mapped(guard::Mapping::overlaid(file, path, of_file, len, &writes)?)
+                Bytes::Mapped(guard::Mapping::overlaid(file, path, file_len, len, &writes)?)
             }
             _ => {
                 let (mut copy, bytes) = (Vec::new(), self.bytes());
@@ -232,7 +242,7 @@ impl Source {
                 if len_bytes > memory_limit_for(len_bytes)
                     || copy.try_reserve_exact(bytes.len()).is_err()
                 {
-                    return Err(Error::NoMemory { len_bytes }.noted());
+                    return Err(Error::NoMemory { len_bytes }.note_if_shortage());
                 }
                 copy.extend_from_slice(bytes);
                 Bytes::Owned(copy)
@@ -241,8 +251,8 @@ impl Source {
         Ok(Self { bytes, file })
     }
 
-    fn map_opened(opened: Opened, guard: FaultGuard) -> Result<Self, Error> {
-        let bytes = match opened.seen.len {
+    fn map_opened(opened: OpenFile, guard: FaultGuard) -> Result<Self, Error> {
+        let bytes = match opened.stamp.len {
             0 => Bytes::Owned(Vec::new()),
             len_bytes => {
                 Bytes::Mapped(guard::Mapping::new(&opened.file, &opened.path, len_bytes, guard)?)
@@ -251,12 +261,12 @@ impl Source {
         Ok(Self { bytes, file: Some(opened) })
     }
 
-    fn read_opened(opened: Opened) -> Result<Self, Error> {
+    fn read_opened(opened: OpenFile) -> Result<Self, Error> {
         let bytes = opened.read_whole()?;
         Ok(Self { bytes: Bytes::Owned(bytes), file: Some(opened) })
     }
 
-    /// All bytes of the file. The length is the one that the file had when it was opened.
+    /// Returns all bytes of the file. The length is the one that the file had when it was opened.
     pub fn bytes(&self) -> &[u8] {
         match &self.bytes {
             Bytes::Owned(bytes) => bytes,
@@ -264,22 +274,22 @@ impl Source {
         }
     }
 
-    /// The number of bytes.
+    /// Returns the number of bytes.
     pub fn len(&self) -> usize {
         self.bytes().len()
     }
 
-    /// Whether there are no bytes.
+    /// Returns whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether the file is mapped rather than read into memory.
+    /// Returns whether the file is mapped rather than read into memory.
     pub fn is_mapped(&self) -> bool {
         matches!(self.bytes, Bytes::Mapped(_))
     }
 
-    /// The path or label of the file, or `None` for bytes in memory.
+    /// Returns the path or label of the file, or `None` for bytes in memory.
     pub fn path(&self) -> Option<&Path> {
         self.file.as_ref().map(|opened| opened.path.as_path())
     }
@@ -287,19 +297,23 @@ impl Source {
     /// Checks that everything read from [`Source::bytes`] so far is valid.
     ///
     /// # Errors
-    /// [`Error::Fault`] if a page of the map could not be read; [`Error::Changed`] if the file's length, identity or
-    /// times have changed since it was opened; [`Error::Open`] if its metadata cannot be read.
+    /// [`Error::Fault`] if a page of the map could not be read; [`Error::Changed`] if the file's
+    /// length, identity or times have changed since it was opened; [`Error::Open`] if its metadata
+    /// cannot be read.
     pub fn check(&self) -> Result<(), Error> {
-        self.check_by(Opened::check)
+        self.check_with(OpenFile::check)
     }
 
-    /// Like [`Source::check`] once that has passed, but only fails if the bytes may have changed
-    /// since. Loaded bytes cannot, and a mapped file may lose its name or get another mode.
+    /// Checks that the bytes have not changed since [`Source::check`] passed. Bytes that were read
+    /// into memory cannot change. Unlike `check`, it accepts that a mapped file was renamed or
+    /// removed, or has another mode.
     pub(crate) fn check_contents(&self) -> Result<(), Error> {
-        if self.is_mapped() { self.check_by(Opened::check_contents) } else { Ok(()) }
+        if self.is_mapped() { self.check_with(OpenFile::check_contents) } else { Ok(()) }
     }
 
-    fn check_by(&self, check_file: fn(&Opened) -> Result<(), Error>) -> Result<(), Error> {
+    /// Fails if a page of the map could not be read. Otherwise it runs `check_file`, unless the
+    /// file is private.
+    fn check_with(&self, check_file: fn(&OpenFile) -> Result<(), Error>) -> Result<(), Error> {
         let Some(opened) = &self.file else { return Ok(()) };
         if let Bytes::Mapped(mapping) = &self.bytes
             && let Some(offset) = mapping.fault()
@@ -316,17 +330,19 @@ impl Source {
     }
 }
 
-/// Asks the processor to fetch the start of `bytes` into its cache. This is only a hint: it never causes a page fault,
-/// and does nothing on processors other than x86-64.
+/// Asks the processor to fetch the start of `bytes` into its cache. This is only a hint: it never
+/// causes a page fault, and does nothing on processors other than x86-64.
 pub fn prefetch(bytes: &[u8]) {
     if let Some(first) = bytes.first() {
         prefetch_value(first);
     }
 }
 
-/// Like [`prefetch`], for all of `bytes` up to 4 KiB. Beyond that, the processor sees the pattern by itself.
+/// Like [`prefetch`], for all of `bytes` up to 4 KiB. Beyond that, the hardware prefetcher
+/// recognises the sequential access.
 #[inline]
 pub(crate) fn prefetch_all(bytes: &[u8]) {
+    // Each call fetches two cache lines of 64 bytes.
     bytes.iter().take(4096).step_by(128).for_each(prefetch_value);
 }
 
@@ -340,55 +356,61 @@ pub(crate) fn prefetch_value<T>(value: &T) {
     }
 }
 
-/// Like [`prefetch`], for one cache line at `offset` bytes from `value`, which may be outside of it.
+/// Like [`prefetch`], for one cache line at `offset` bytes from `value`, which may be outside of
+/// it.
 #[inline]
 pub(crate) fn prefetch_beyond<T>(value: &T, offset: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         let line = std::ptr::from_ref(value).cast::<i8>().wrapping_add(offset);
-        // SAFETY: a prefetch neither reads nor faults, whatever the address, and every x86-64 processor supports it.
+        // SAFETY: a prefetch neither reads nor faults, whatever the address, and every x86-64
+        // processor supports it.
         unsafe { _mm_prefetch::<_MM_HINT_T0>(line) }
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = (value, offset);
 }
 
-/// The limit for a new buffer of `len_bytes`. A member can have thousands of small files, which are
-/// not worth a look at the cgroup.
+/// Returns the memory that is available for a new buffer of `len_bytes`. The cgroup is only
+/// consulted for a large buffer, because a member can have thousands of small files.
 fn memory_limit_for(len_bytes: u64) -> u64 {
     const SMALL_FILE_BYTES: u64 = 1 << 20;
-    let of_cgroup = if len_bytes > SMALL_FILE_BYTES { os::free_in_cgroup() } else { None };
-    let for_buffer = of_cgroup.map(|free| free.saturating_sub(working_memory_for(len_bytes)));
+    let free_in_cgroup = if len_bytes > SMALL_FILE_BYTES { os::free_in_cgroup() } else { None };
+    let for_buffer = free_in_cgroup.map(|free| free.saturating_sub(working_memory_for(len_bytes)));
     os::memory_bytes().min(for_buffer.unwrap_or(u64::MAX))
 }
 
-/// What a job needs besides a loaded file of `len_bytes`: the buffers of its output, and its tables. The kernel kills
-/// a process that exceeds the limit of its cgroup, so this has to be left free.
+/// Estimates the memory that a job needs besides a loaded file of `len_bytes`, for its output
+/// buffers and its tables. The kernel kills a process that exceeds the limit of its cgroup, so this
+/// much has to be left free.
 fn working_memory_for(len_bytes: u64) -> u64 {
     const OUTPUT_BUFFER_BYTES: u64 = 32 << 20;
     len_bytes.min(OUTPUT_BUFFER_BYTES) + len_bytes / 64
 }
 
 /// Copies each of `writes` to its offset. All of them must be within `bytes`.
-fn overlay(bytes: &mut [u8], writes: &[(u64, &[u8])]) {
+fn apply_writes(bytes: &mut [u8], writes: &[(u64, &[u8])]) {
     for (offset, write) in writes {
         let start = usize::try_from(*offset).unwrap_or(usize::MAX);
-        if let Some(place) = bytes.get_mut(start..).and_then(|rest| rest.get_mut(..write.len())) {
-            place.copy_from_slice(write);
+        if let Some(destination) =
+            bytes.get_mut(start..).and_then(|rest| rest.get_mut(..write.len()))
+        {
+            destination.copy_from_slice(write);
         }
     }
 }
 
-impl Opened {
+impl OpenFile {
     fn open(path: &Path) -> Result<Self, Error> {
         let open_error = |source| Error::Open { path: path.to_path_buf(), source };
         // Check the type before opening: opening a device can have side effects.
-        expect_bytes(path, &std::fs::metadata(path).map_err(open_error)?)?;
+        check_file_type(path, &std::fs::metadata(path).map_err(open_error)?)?;
         Self::new(os::open_input(path).map_err(open_error)?, path, true)
     }
 
-    fn handed_in(file: &File, label: &Path) -> Result<Self, Error> {
+    /// Duplicates the descriptor of a file that the caller has opened.
+    fn from_file(file: &File, label: &Path) -> Result<Self, Error> {
         let file =
             file.try_clone().map_err(|source| Error::Open { path: label.to_path_buf(), source })?;
         Self::new(file, label, false)
@@ -397,9 +419,9 @@ impl Opened {
     fn new(file: File, path: &Path, by_path: bool) -> Result<Self, Error> {
         let open_error = |source| Error::Open { path: path.to_path_buf(), source };
         let metadata = file.metadata().map_err(open_error)?;
-        expect_bytes(path, &metadata)?;
-        let seen = Seen::new(&file, &metadata).map_err(open_error)?;
-        Ok(Self { file, path: path.to_path_buf(), by_path, is_private: false, seen })
+        check_file_type(path, &metadata)?;
+        let stamp = FileStamp::new(&file, &metadata).map_err(open_error)?;
+        Ok(Self { file, path: path.to_path_buf(), by_path, is_private: false, stamp })
     }
 
     fn try_clone(&self) -> Result<Self, Error> {
@@ -408,12 +430,15 @@ impl Opened {
         Ok(Self { file, path: self.path.clone(), ..*self })
     }
 
+    /// Reads the file into memory, up to the length that it had when it was opened. Fails if it has
+    /// become shorter, or does not fit into memory.
     fn read_whole(&self) -> Result<Vec<u8>, Error> {
-        let len_bytes = self.seen.len;
+        let len_bytes = self.stamp.len;
         let too_large = |limit_bytes| {
-            Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes }.noted()
+            Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes }.note_if_shortage()
         };
-        // An allocator may promise more memory than there is; the kernel would then kill the process while it fills it.
+        // An allocator may promise more memory than there is; the kernel would then kill the
+        // process while it fills it.
         let limit = memory_limit_for(len_bytes);
         if len_bytes > limit {
             return Err(too_large(limit));
@@ -421,6 +446,7 @@ impl Opened {
         let len = usize::try_from(len_bytes).map_err(|_| too_large(usize::MAX as u64))?;
         let mut bytes = Vec::new();
         bytes.try_reserve_exact(len).map_err(|_| too_large(limit))?;
+
         let mut file = &self.file;
         file.seek(SeekFrom::Start(0))
             .and_then(|_| file.take(len_bytes).read_to_end(&mut bytes))
@@ -436,8 +462,10 @@ impl Opened {
         Ok(bytes)
     }
 
+    /// Fails if the file has changed in any way since it was opened, or if its path leads to
+    /// another file or to none.
     fn check(&self) -> Result<(), Error> {
-        let now = self.metadata_if_unwritten()?;
+        let now = self.stamp_if_unwritten()?;
 
         if self.by_path {
             match std::fs::metadata(&self.path) {
@@ -450,24 +478,26 @@ impl Opened {
             }
         }
 
-        if now == self.seen { Ok(()) } else { Err(self.changed(Change::Status)) }
+        if now == self.stamp { Ok(()) } else { Err(self.changed(Change::Status)) }
     }
 
     fn check_contents(&self) -> Result<(), Error> {
-        self.metadata_if_unwritten().map(drop)
+        self.stamp_if_unwritten().map(drop)
     }
 
-    fn metadata_if_unwritten(&self) -> Result<Seen, Error> {
+    /// Returns the current stamp of the file, or an error if its length or modification time has
+    /// changed.
+    fn stamp_if_unwritten(&self) -> Result<FileStamp, Error> {
         let now = self
             .file
             .metadata()
-            .and_then(|metadata| Seen::new(&self.file, &metadata))
+            .and_then(|metadata| FileStamp::new(&self.file, &metadata))
             .map_err(|source| Error::Open { path: self.path.clone(), source })?;
 
-        if now.len != self.seen.len {
-            return Err(self.changed(Change::Length { opened: self.seen.len, now: now.len }));
+        if now.len != self.stamp.len {
+            return Err(self.changed(Change::Length { opened: self.stamp.len, now: now.len }));
         }
-        if now.mtime != self.seen.mtime {
+        if now.mtime != self.stamp.mtime {
             return Err(self.changed(Change::Written));
         }
         Ok(now)
@@ -478,7 +508,7 @@ impl Opened {
     }
 }
 
-impl Seen {
+impl FileStamp {
     fn new(mut file: &File, metadata: &Metadata) -> io::Result<Self> {
         // The length of a block device is only available by seeking to its end.
         let len = if metadata.file_type().is_block_device() {
@@ -496,13 +526,14 @@ impl Seen {
     }
 }
 
-fn expect_bytes(path: &Path, metadata: &Metadata) -> Result<(), Error> {
+/// Fails unless `metadata` is that of a regular file or a block device.
+fn check_file_type(path: &Path, metadata: &Metadata) -> Result<(), Error> {
     let kind = match metadata.file_type() {
-        t if t.is_file() || t.is_block_device() => return Ok(()),
-        t if t.is_dir() => Kind::Directory,
-        t if t.is_fifo() => Kind::Fifo,
-        t if t.is_socket() => Kind::Socket,
-        t if t.is_char_device() => Kind::CharDevice,
+        file_type if file_type.is_file() || file_type.is_block_device() => return Ok(()),
+        file_type if file_type.is_dir() => Kind::Directory,
+        file_type if file_type.is_fifo() => Kind::Fifo,
+        file_type if file_type.is_socket() => Kind::Socket,
+        file_type if file_type.is_char_device() => Kind::CharDevice,
         _ => Kind::Other,
     };
     Err(Error::NotAFile { path: path.to_path_buf(), kind })
@@ -520,20 +551,22 @@ mod guard {
     use memmap2::{Mmap, MmapOptions, UncheckedAdvice};
     use rustix::mm::{Advice, MapFlags, ProtFlags};
 
-    /// Proof that the SIGBUS handler is installed, which is required to map files.
+    /// Proves that the SIGBUS handler is installed, which is required to map files.
     ///
-    /// If you do not want a signal handler in your process, do not install it, and use [`Source::read`].
+    /// If you do not want a signal handler in your process, do not install it, and use
+    /// [`Source::read`].
     #[derive(Clone, Copy, Debug)]
     pub struct FaultGuard {
         _installed: (),
     }
 
     impl FaultGuard {
-        /// Installs the SIGBUS handler. It is installed once and stays for the lifetime of the process.
+        /// Installs the SIGBUS handler. It is installed once and stays for the lifetime of the
+        /// process.
         ///
-        /// A SIGBUS that does not come from one of our maps is passed to the previous handler or, if there was none,
-        /// has its default effect. A handler that is installed later must pass our signals on in the same way;
-        /// otherwise our maps are no longer guarded.
+        /// A SIGBUS that does not come from one of our maps is passed to the previous handler or,
+        /// if there was none, has its default effect. A handler that is installed later must pass
+        /// our signals on in the same way; otherwise our maps are no longer guarded.
         ///
         /// # Errors
         /// [`Error::Guard`] if the kernel refuses the handler.
@@ -558,12 +591,14 @@ mod guard {
     pub fn begin_writeback(file: &File, offset: u64, len_bytes: u64) {
         let file = std::os::fd::AsRawFd::as_raw_fd(file);
         let (offset, len) = (offset.cast_signed(), len_bytes.cast_signed());
-        // SAFETY: the call takes no memory of ours, and the caller's borrow keeps the descriptor open.
+        // SAFETY: the call takes no memory of ours, and the caller's borrow keeps the descriptor
+        // open.
         unsafe { libc::sync_file_range(file, offset, len, libc::SYNC_FILE_RANGE_WRITE) };
     }
 
-    /// Whether the file is also open in another process, in any container, or was opened a second time in this one. Asks for a
-    /// write lease, which the kernel grants only for the sole open file, and gives it up at once.
+    /// Returns whether the file is also open in another process, in any container, or was opened a
+    /// second time in this process. It asks for a write lease, which the kernel grants only for the
+    /// sole open file, and gives it up at once.
     ///
     /// # Errors
     /// If the file system has no leases, or this process neither owns the file nor has `CAP_LEASE`.
@@ -572,13 +607,15 @@ mod guard {
         const F_SETSIG: c_int = 10;
         let fcntl = |command: c_int, argument: c_int| {
             let file = std::os::fd::AsRawFd::as_raw_fd(file);
-            // SAFETY: the commands below take a number and no memory, and the caller's borrow keeps the descriptor open.
+            // SAFETY: the commands below take a number and no memory, and the caller's borrow keeps
+            // the descriptor open.
             match unsafe { libc::fcntl(file, command, argument) } {
                 -1 => Err(io::Error::last_os_error()),
                 _ => Ok(()),
             }
         };
-        // An `open` during the lease sends us a signal. The default, SIGIO, ends a process, whereas SIGURG is ignored.
+        // An `open` during the lease sends us a signal. The default, SIGIO, ends a process, whereas
+        // SIGURG is ignored.
         fcntl(F_SETSIG, libc::SIGURG)?;
         match fcntl(libc::F_SETLEASE, libc::F_WRLCK) {
             Ok(()) => fcntl(libc::F_SETLEASE, libc::F_UNLCK).map(|()| false),
@@ -590,59 +627,68 @@ mod guard {
     /// Whether the page cache may be too small to keep this many bytes.
     pub fn exceeds_cache(len_bytes: u64) -> bool {
         // The index and other processes need memory too.
-        os::cache_bytes().is_some_and(|it| len_bytes > it / 4 * 3)
+        os::cache_bytes().is_some_and(|cache_bytes| len_bytes > cache_bytes / 4 * 3)
     }
 
-    /// Asks the kernel to begin reading `bytes` from the disk, if they are part of a map. This is only a hint.
+    /// Asks the kernel to begin reading `bytes` from the disk, if they are part of a map. This is
+    /// only a hint.
     pub fn will_need(bytes: &[u8]) {
         advise(bytes, Advice::WillNeed);
     }
 
-    /// Reads `bytes` from the disk as faults would, and waits for them. A read error raises no signal. Needs Linux 5.14.
+    /// Reads the mapped `bytes` from the disk as page faults would, and waits for them. A read
+    /// error raises no signal. This needs Linux 5.14.
     pub fn load(bytes: &[u8]) {
         advise(bytes, Advice::LinuxPopulateRead);
     }
 
-    /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This is only a hint.
+    /// Tells the kernel whether a fault in `bytes` should read whole huge pages from the disk. This
+    /// is only a hint.
     pub fn read_in_blocks(bytes: &[u8], is_wanted: bool) {
         advise(bytes, if is_wanted { Advice::LinuxHugepage } else { Advice::LinuxNoHugepage });
     }
 
-    /// Tells the kernel whether a fault in `bytes` should read nothing but its own page. This is only a hint.
+    /// Tells the kernel whether a fault in `bytes` should read nothing but its own page. This is
+    /// only a hint.
     pub fn read_single_pages(bytes: &[u8], is_wanted: bool) {
         advise(bytes, if is_wanted { Advice::Random } else { Advice::Normal });
     }
 
-    /// Asks the kernel to remove `bytes` from the page cache. It keeps pages that another process has mapped, and all pages
-    /// of a file that this user neither owns nor may write. Needs Linux 5.4.
+    /// Asks the kernel to remove `bytes` from the page cache. It keeps pages that another process
+    /// has mapped, and all pages of a file that this user neither owns nor may write. Needs Linux
+    /// 5.4.
     pub fn evict(bytes: &[u8]) {
         advise(bytes, Advice::LinuxPageOut);
     }
 
     /// Whether `byte` is in memory, without reading it. Returns `true` if the kernel does not tell.
     pub fn is_cached(byte: &u8) -> bool {
-        let (byte, mut state) = (std::ptr::from_ref(byte), 1);
+        let (byte, mut residency) = (std::ptr::from_ref(byte), 1);
         let page = byte.wrapping_sub(byte.addr() % rustix::param::page_size());
-        // SAFETY: the range is one page, so the kernel writes one byte to `state`. It does not access the page.
-        let _refused = unsafe { libc::mincore(page.cast_mut().cast(), 1, &raw mut state) };
-        state & 1 == 1
+        // SAFETY: the range is one page, so the kernel writes one byte to `residency`. It does not
+        // access the page.
+        let _refused = unsafe { libc::mincore(page.cast_mut().cast(), 1, &raw mut residency) };
+        residency & 1 == 1
     }
 
-    /// Only for `advice` that keeps the content.
+    /// Calls `madvise` for the pages that contain `bytes`, and ignores a failure. `advice` must not
+    /// change their content.
     fn advise(bytes: &[u8], advice: Advice) {
-        let before = bytes.as_ptr().addr() % rustix::param::page_size();
-        let start = bytes.as_ptr().wrapping_sub(before).cast_mut().cast();
-        // SAFETY: the range has the pages of borrowed memory, and no caller's advice changes their content.
-        let _refused = unsafe { rustix::mm::madvise(start, before + bytes.len(), advice) };
+        let offset_in_page = bytes.as_ptr().addr() % rustix::param::page_size();
+        let start = bytes.as_ptr().wrapping_sub(offset_in_page).cast_mut().cast();
+        // SAFETY: the range has the pages of borrowed memory, and no caller's advice changes their
+        // content.
+        let _refused = unsafe { rustix::mm::madvise(start, offset_in_page + bytes.len(), advice) };
     }
 
     /// How many files can be mapped at the same time.
     const SLOTS: usize = 1024;
 
-    /// What the handler knows about one map. Writers hold [`REGISTRY`]; the handler reads it without a lock.
+    /// What the handler knows about one map. Writers hold [`TABLE_LOCK`]; the handler reads it
+    /// without a lock.
     ///
-    /// `version` is odd during an update and changes with each one, so that the handler never combines the start of one
-    /// map with the end of another.
+    /// This is a seqlock: `version` is odd during an update and changes with each one, so that the
+    /// handler never combines the start of one map with the end of another.
     struct Slot {
         version: AtomicUsize,
         /// Address of the first byte, or 0 if the slot is free.
@@ -661,15 +707,15 @@ mod guard {
             fault: AtomicUsize::new(usize::MAX),
         }
     }; SLOTS];
-    static REGISTRY: Mutex<()> = Mutex::new(());
+    static TABLE_LOCK: Mutex<()> = Mutex::new(());
 
     /// The page size, and the previous handler with its flags. Set before our handler can run.
-    static PAGE: AtomicUsize = AtomicUsize::new(4096);
-    static PREVIOUS: AtomicUsize = AtomicUsize::new(libc::SIG_DFL);
+    static PAGE_SIZE: AtomicUsize = AtomicUsize::new(4096);
+    static PREVIOUS_HANDLER: AtomicUsize = AtomicUsize::new(libc::SIG_DFL);
     static PREVIOUS_HAS_INFO: AtomicUsize = AtomicUsize::new(0);
 
     impl Slot {
-        /// Sets the address range of the map. Callers hold [`REGISTRY`].
+        /// Sets the address range of the map. Callers hold [`TABLE_LOCK`].
         fn set(&self, start: usize, end: usize) {
             let version = self.version.load(Ordering::Relaxed);
             self.version.store(version.wrapping_add(1), Ordering::Relaxed);
@@ -680,18 +726,18 @@ mod guard {
             self.version.store(version.wrapping_add(2), Ordering::Release);
         }
 
-        /// Start and end of the map, if it contains `address`.
+        /// Returns the start and end of the map, if it contains `address`.
         ///
-        /// A thread that reads a map borrows it, so the slot of that map cannot change. A slot that does change belongs
-        /// to another map and is skipped.
+        /// A thread that reads a map borrows it, so the slot of that map cannot change. A slot that
+        /// does change belongs to another map and is skipped.
         fn range_of(&self, address: usize) -> Option<(usize, usize)> {
             let version = self.version.load(Ordering::Acquire);
             let (start, end) =
                 (self.start.load(Ordering::Relaxed), self.end.load(Ordering::Relaxed));
             fence(Ordering::Acquire);
-            let still =
+            let is_stable =
                 version.is_multiple_of(2) && self.version.load(Ordering::Relaxed) == version;
-            (still && start != 0 && (start..end).contains(&address)).then_some((start, end))
+            (is_stable && start != 0 && (start..end).contains(&address)).then_some((start, end))
         }
     }
 
@@ -701,7 +747,7 @@ mod guard {
         map: Mmap,
         slot: usize,
         /// How many bytes come from the file.
-        of_file: usize,
+        file_len: usize,
         /// The ranges that were written over or after them: offset and length.
         written: Vec<(usize, usize)>,
     }
@@ -722,30 +768,35 @@ mod guard {
                 len_bytes,
                 limit_bytes: isize::MAX as u64,
             })?;
-            // SAFETY: memmap2 requires that nobody truncates or writes to the file while it is mapped, which nobody can
-            // guarantee. If the file is truncated, the handler that `FaultGuard` proves replaces the missing pages. If
-            // it is written to, bytes may change between two reads: readers must validate the values they copied (see
-            // the docs of this module), and all references are to plain bytes.
-            let map = unsafe { MmapOptions::new().len(len).map(file) }
-                .map_err(|source| Error::Map { path: path(), len_bytes, source }.noted())?;
-            let slot = watch(map.as_ptr() as usize, len)
+            // SAFETY: memmap2 requires that nobody truncates or writes to the file while it is
+            // mapped, which nobody can guarantee. If the file is truncated, the handler that
+            // `FaultGuard` proves replaces the missing pages. If it is written to, bytes may change
+            // between two reads: readers must validate the values they copied (see the docs of this
+            // module), and all references are to plain bytes.
+            let map = unsafe { MmapOptions::new().len(len).map(file) }.map_err(|source| {
+                Error::Map { path: path(), len_bytes, source }.note_if_shortage()
+            })?;
+            let slot = register_map(map.as_ptr() as usize, len)
                 .ok_or_else(|| Error::TooManyMaps { path: path(), limit: SLOTS })?;
-            Ok(Self { map, slot, of_file: len, written: Vec::new() })
+            Ok(Self { map, slot, file_len: len, written: Vec::new() })
         }
 
-        /// How many of the first `keep` bytes come from the file, and the writes that apply to them.
-        pub(super) fn overlay(&self, keep: usize) -> (usize, Vec<(u64, &[u8])>) {
+        /// Returns the arguments with which [`Mapping::overlaid`] reproduces the first `keep`
+        /// bytes: how many of them come from the file, and the writes that were applied to them.
+        pub(super) fn overlay_parts(&self, keep: usize) -> (usize, Vec<(u64, &[u8])>) {
             let bytes = self.bytes();
             let kept = |&(offset, len): &(usize, usize)| {
                 let end = offset.saturating_add(len).min(keep);
                 Some((offset as u64, bytes.get(offset..end)?))
             };
-            (self.of_file.min(keep), self.written.iter().filter_map(kept).collect())
+            (self.file_len.min(keep), self.written.iter().filter_map(kept).collect())
         }
 
-        /// A private map of the first `keep` bytes of a file, in `len` bytes of memory, with `writes` applied.
+        /// Maps the first `keep` bytes of `file` copy-on-write at the start of `len` bytes of
+        /// zeroed memory, and applies `writes`.
         ///
-        /// Only call this for a file that is already mapped: that proves that the handler is installed.
+        /// Only call this for a file that is already mapped: that proves that the handler is
+        /// installed.
         pub(super) fn overlaid(
             file: &File,
             path: &Path,
@@ -753,16 +804,21 @@ mod guard {
             len: usize,
             writes: &[(u64, &[u8])],
         ) -> Result<Self, Error> {
-            let refused = |source| {
-                Error::Map { path: path.to_path_buf(), len_bytes: len as u64, source }.noted()
+            let map_error = |source| {
+                Error::Map { path: path.to_path_buf(), len_bytes: len as u64, source }
+                    .note_if_shortage()
             };
-            let mut memory =
-                MmapOptions::new().len(len.max(1)).no_reserve_swap().map_anon().map_err(refused)?;
+            let mut memory = MmapOptions::new()
+                .len(len.max(1))
+                .no_reserve_swap()
+                .map_anon()
+                .map_err(map_error)?;
             let start = memory.as_mut_ptr();
             if keep > 0 {
                 let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
-                // SAFETY: the `keep` bytes are in memory that was mapped just above and that nothing refers to yet. The
-                // map is private, so writes to it do not reach the file. For changes of the file itself, see `new`.
+                // SAFETY: the `keep` bytes are in memory that was mapped just above and that
+                // nothing refers to yet. The map is private, so writes to it do not reach the file.
+                // For changes of the file itself, see `new`.
                 unsafe {
                     rustix::mm::mmap(
                         start.cast(),
@@ -773,81 +829,92 @@ mod guard {
                         0,
                     )
                 }
-                .map_err(|errno| refused(errno.into()))?;
+                .map_err(|errno| map_error(errno.into()))?;
             }
+
+            // Register the map before it is written to, because a write may raise SIGBUS.
             let too_many = Error::TooManyMaps { path: path.to_path_buf(), limit: SLOTS };
-            let slot = watch(start as usize, len).ok_or(too_many)?;
-            let release = Release(slot);
+            let slot = register_map(start as usize, len).ok_or(too_many)?;
+            let slot_guard = SlotGuard(slot);
+
             // The last page may contain bytes of the file beyond `keep`; clear them.
-            let rest = keep.next_multiple_of(PAGE.load(Ordering::Relaxed)).min(len);
-            if let Some(rest) = memory.get_mut(keep..rest) {
+            let page_end = keep.next_multiple_of(PAGE_SIZE.load(Ordering::Relaxed)).min(len);
+            if let Some(rest) = memory.get_mut(keep..page_end) {
                 rest.fill(0);
             }
-            overlay(&mut memory, writes);
-            let map = memory.make_read_only().map_err(refused)?;
-            std::mem::forget(release);
-            let place = |(offset, write): &(u64, &[u8])| {
+            apply_writes(&mut memory, writes);
+            let map = memory.make_read_only().map_err(map_error)?;
+
+            // From here on, dropping the `Mapping` frees the slot.
+            std::mem::forget(slot_guard);
+            let extent = |(offset, write): &(u64, &[u8])| {
                 usize::try_from(*offset).ok().map(|offset| (offset, write.len()))
             };
-            let written = writes.iter().filter_map(place).collect();
-            Ok(Self { map, slot, of_file: keep, written })
+            let written = writes.iter().filter_map(extent).collect();
+            Ok(Self { map, slot, file_len: keep, written })
         }
 
         pub(super) fn bytes(&self) -> &[u8] {
             &self.map
         }
 
-        /// Lowest offset of a page that could not be read.
+        /// Returns the lowest offset of a page that could not be read.
         pub(super) fn fault(&self) -> Option<u64> {
             let offset = TABLE[self.slot].fault.load(Ordering::SeqCst);
             (offset != usize::MAX).then_some(offset as u64)
         }
     }
 
-    /// Registers a map for the handler, or returns `None` if the table is full.
-    fn watch(start: usize, len: usize) -> Option<usize> {
+    /// Registers a map for the handler, and returns its slot, or `None` if the table is full.
+    fn register_map(start: usize, len: usize) -> Option<usize> {
         // A map always ends at a page boundary, which may be after the end of the file.
-        let end = start.saturating_add(len).next_multiple_of(PAGE.load(Ordering::Relaxed));
-        let _held = REGISTRY.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = start.saturating_add(len).next_multiple_of(PAGE_SIZE.load(Ordering::Relaxed));
+        let _lock = TABLE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let slot = TABLE.iter().position(|slot| slot.start.load(Ordering::Relaxed) == 0)?;
         TABLE[slot].set(start, end);
         Some(slot)
     }
 
     /// Frees a slot of the table when dropped.
-    struct Release(usize);
+    struct SlotGuard(usize);
 
-    impl Drop for Release {
+    impl Drop for SlotGuard {
         fn drop(&mut self) {
-            let _held = REGISTRY.lock().unwrap_or_else(PoisonError::into_inner);
+            let _lock = TABLE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
             TABLE[self.0].set(0, 0);
         }
     }
 
     impl Drop for Mapping {
-        // Runs before the field `map` is unmapped, so the slot is free before another map can get the same addresses.
+        // Runs before the field `map` is unmapped, so the slot is free before another map can get
+        // the same addresses.
         fn drop(&mut self) {
-            drop(Release(self.slot));
+            drop(SlotGuard(self.slot));
             clear_in_parallel(&mut self.map);
         }
     }
 
-    /// Removes the pages of a large `map` from the page tables. `munmap` does that in one thread, which takes a
-    /// twelfth of the time of a fast scan. Writes to the map are lost.
+    /// Removes the pages of a large `map` from the page tables. `munmap` does that in one thread,
+    /// which takes a twelfth of the time of a fast scan. Writes to the map are lost.
     fn clear_in_parallel(map: &mut Mmap) {
-        /// The bytes that are worth a thread.
-        const SHARE: usize = 256 << 20;
+        /// A smaller range is not worth a thread.
+        const MIN_BYTES_PER_THREAD: usize = 256 << 20;
         // Outside a pool, `current_num_threads` would start rayon's global pool.
         let threads = rayon::current_thread_index().map_or(1, |_| rayon::current_num_threads());
         let (len, map) = (map.len(), &*map);
-        let step = len.div_ceil(threads).next_multiple_of(SHARE / 8).max(SHARE);
+        let step = len
+            .div_ceil(threads)
+            .next_multiple_of(MIN_BYTES_PER_THREAD / 8)
+            .max(MIN_BYTES_PER_THREAD);
         let clear = move |start: usize| {
             // SAFETY: the map was borrowed exclusively, so no reference can see its bytes change.
             let _refused = unsafe {
                 map.unchecked_advise_range(UncheckedAdvice::DontNeed, start, step.min(len - start))
             };
         };
-        // Uses plain threads. A waiting thread of the pool runs other tasks, which may need a lock that the caller holds.
+
+        // Use plain threads, because a waiting thread of rayon's pool runs other tasks, which may
+        // need a lock that the caller holds.
         if step < len {
             thread::scope(|scope| {
                 for start in (step..len).step_by(step) {
@@ -858,43 +925,47 @@ mod guard {
         }
     }
 
+    /// Installs [`on_sigbus`], and saves the previous handler for [`pass_on`].
     fn install_handler() -> io::Result<()> {
-        PAGE.store(rustix::param::page_size(), Ordering::Relaxed);
-        // Record the old handler before ours can run, and again afterwards in case it changed in between.
-        note_previous(&exchange(None)?);
+        PAGE_SIZE.store(rustix::param::page_size(), Ordering::Relaxed);
+        // Record the old handler before ours can run, and again afterwards in case it changed in
+        // between.
+        save_previous_handler(&swap_sigbus_action(None)?);
         let handler: extern "C" fn(c_int, *mut siginfo_t, *mut c_void) = on_sigbus;
         // SAFETY: an all-zero `sigaction` is valid: no flags, an empty mask, the default action.
         let mut ours: libc::sigaction = unsafe { std::mem::zeroed() };
         ours.sa_sigaction = handler as usize;
         // Use the alternate stack, because a stack overflow raises SIGBUS on some systems.
         ours.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
-        note_previous(&exchange(Some(&ours))?);
+        save_previous_handler(&swap_sigbus_action(Some(&ours))?);
         Ok(())
     }
 
-    fn note_previous(previous: &libc::sigaction) {
+    fn save_previous_handler(previous: &libc::sigaction) {
         let has_info = previous.sa_flags & libc::SA_SIGINFO != 0;
         PREVIOUS_HAS_INFO.store(usize::from(has_info), Ordering::SeqCst);
-        PREVIOUS.store(previous.sa_sigaction, Ordering::SeqCst);
+        PREVIOUS_HANDLER.store(previous.sa_sigaction, Ordering::SeqCst);
     }
 
     /// Sets the action for SIGBUS if `new` is given, and returns the previous one.
-    fn exchange(new: Option<&libc::sigaction>) -> io::Result<libc::sigaction> {
+    fn swap_sigbus_action(new: Option<&libc::sigaction>) -> io::Result<libc::sigaction> {
         // SAFETY: see `install_handler`.
         let mut old: libc::sigaction = unsafe { std::mem::zeroed() };
         let new = new.map_or(std::ptr::null(), std::ptr::from_ref);
-        // SAFETY: both pointers are valid or null for the duration of the call. The handler in `new` is `on_sigbus`,
-        // which only does what is allowed in a signal handler.
+        // SAFETY: both pointers are valid or null for the duration of the call. The handler in
+        // `new` is `on_sigbus`, which only does what is allowed in a signal handler.
         match unsafe { libc::sigaction(libc::SIGBUS, new, &mut old) } {
             0 => Ok(old),
             _ => Err(io::Error::last_os_error()),
         }
     }
 
-    /// Runs on the thread that touched the page. It uses only atomics and bare system calls; `rustix` makes those
-    /// without changing `errno`, which the interrupted code may be about to read.
+    /// Handles SIGBUS, on the thread that touched the page. It uses only atomics and bare system
+    /// calls; `rustix` makes those without changing `errno`, which the interrupted code may be
+    /// about to read.
     extern "C" fn on_sigbus(signal: c_int, info: *mut siginfo_t, context: *mut c_void) {
-        // SAFETY: the kernel passes a valid `siginfo_t` to a handler that was installed with SA_SIGINFO.
+        // SAFETY: the kernel passes a valid `siginfo_t` to a handler that was installed with
+        // SA_SIGINFO.
         let code = unsafe { (*info).si_code };
         // Codes above 0 come from the kernel, and only those have an address.
         if code > 0 {
@@ -907,8 +978,8 @@ mod guard {
         pass_on(signal, code, info, context);
     }
 
-    /// Replaces the pages from `address` to the end of its map with zeros. Returns `false` if `address` is in none of
-    /// our maps.
+    /// Replaces the pages from `address` to the end of its map with zeros. Returns `false` if
+    /// `address` is in none of our maps.
     fn replace_pages(address: usize) -> bool {
         let Some((slot, start, end)) = TABLE
             .iter()
@@ -916,33 +987,37 @@ mod guard {
         else {
             return false;
         };
-        let page = address - address % PAGE.load(Ordering::Relaxed);
+        let page = address - address % PAGE_SIZE.load(Ordering::Relaxed);
         // Record the fault first, so that nobody can read our zeros and then pass `check`.
         slot.fault.fetch_min(page - start, Ordering::SeqCst);
-        // If the kernel refuses to replace the tail, replace the whole map: that needs no additional entry in its table
-        // of maps.
+        // If the kernel refuses to replace the tail, replace the whole map: that needs no
+        // additional entry in its table of maps.
         map_zeros(page, end) || map_zeros(start, end)
     }
 
+    /// Maps zeroed pages over the addresses from `start` to `end`, and returns whether that
+    /// succeeded.
     fn map_zeros(start: usize, end: usize) -> bool {
         let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
         // Writable, because `overlaid` may be about to write to the page.
         let prot = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: the range is in one of our maps. The interrupted thread borrows that map, so nobody can unmap it or
-        // reuse its addresses. It holds plain bytes, for which any value is valid.
+        // SAFETY: the range is in one of our maps. The interrupted thread borrows that map, so
+        // nobody can unmap it or reuse its addresses. It holds plain bytes, for which any value is
+        // valid.
         unsafe { rustix::mm::mmap_anonymous(start as *mut c_void, end - start, prot, flags) }
             .is_ok()
     }
 
-    /// Does what would have happened without our handler.
+    /// Handles a signal that is not from one of our maps as the process would have without our
+    /// handler: calls the previous handler, ignores the signal, or ends the process.
     fn pass_on(signal: c_int, code: c_int, info: *mut siginfo_t, context: *mut c_void) {
-        let previous = PREVIOUS.load(Ordering::SeqCst);
+        let previous = PREVIOUS_HANDLER.load(Ordering::SeqCst);
         match previous {
             // A fault cannot be ignored, but a signal that another process sent can.
             libc::SIG_IGN if code <= 0 => {}
             libc::SIG_DFL | libc::SIG_IGN => {
-                // SAFETY: both calls are allowed in a signal handler. The process ends: a fault repeats when the
-                // handler returns, and a signal that was sent is raised again.
+                // SAFETY: both calls are allowed in a signal handler. The process ends: a fault
+                // repeats when the handler returns, and a signal that was sent is raised again.
                 unsafe {
                     libc::signal(signal, libc::SIG_DFL);
                     if !(libc::BUS_ADRALN..=libc::BUS_OBJERR).contains(&code) {
@@ -951,13 +1026,15 @@ mod guard {
                 }
             }
             handler if PREVIOUS_HAS_INFO.load(Ordering::SeqCst) != 0 => {
-                // SAFETY: `sigaction` returned this address with SA_SIGINFO set, so it is a function of this type.
+                // SAFETY: `sigaction` returned this address with SA_SIGINFO set, so it is a
+                // function of this type.
                 let handler: extern "C" fn(c_int, *mut siginfo_t, *mut c_void) =
                     unsafe { std::mem::transmute(handler as *const ()) };
                 handler(signal, info, context);
             }
             handler => {
-                // SAFETY: `sigaction` returned this address without SA_SIGINFO, so it is a function of this type.
+                // SAFETY: `sigaction` returned this address without SA_SIGINFO, so it is a function
+                // of this type.
                 let handler: extern "C" fn(c_int) =
                     unsafe { std::mem::transmute(handler as *const ()) };
                 handler(signal);
@@ -967,8 +1044,8 @@ mod guard {
 
     #[cfg(test)]
     mod tests {
-        //! These tests check that our handler does not swallow other faults. Each runs in its own process, which may
-        //! die.
+        //! These tests check that our handler does not swallow other faults. Each runs in its own
+        //! process, which may die.
 
         use super::*;
         use std::os::unix::process::ExitStatusExt;
@@ -1017,7 +1094,7 @@ mod guard {
                 let handler: extern "C" fn(c_int, *mut siginfo_t, *mut c_void) = theirs;
                 action.sa_sigaction = handler as usize;
                 action.sa_flags = libc::SA_SIGINFO;
-                exchange(Some(&action)).unwrap();
+                swap_sigbus_action(Some(&action)).unwrap();
                 FaultGuard::install().unwrap();
                 touch_a_cut_map_that_is_not_ours();
                 return;

@@ -6,7 +6,7 @@ use std::{fmt, io};
 use super::note_shortage;
 use crate::base::os::SystemFault;
 
-/// Why a source could not be read, or is no longer trustworthy.
+/// Explains why a source could not be read, or why its bytes cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -56,7 +56,8 @@ pub enum Error {
         /// The error of the system call.
         source: io::Error,
     },
-    /// The signal handler cannot watch more maps. [`Source::read`](super::Source::read) has no such limit.
+    /// The signal handler cannot watch more maps. [`Source::read`](super::Source::read) has no such
+    /// limit.
     #[error("cannot map {}: {limit} files are already mapped; read the file instead", path.display())]
     TooManyMaps {
         /// The file.
@@ -84,7 +85,8 @@ pub enum Error {
         /// The error of the system call.
         source: io::Error,
     },
-    /// A mapped page could not be read, because the disk failed or the file was truncated. Readers saw zeros instead.
+    /// A mapped page could not be read, because the disk failed or the file was truncated. Readers
+    /// saw zeros instead.
     #[error("{} could not be read at offset {offset:#x}: the disk failed or the file was truncated", path.display())]
     Fault {
         /// The file.
@@ -103,7 +105,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The problem of the machine that caused this error, if any.
+    /// Returns the problem of the machine that caused this error, if any.
     pub(crate) fn system_fault(&self) -> Option<SystemFault> {
         match self {
             Self::Fault { .. } => Some(SystemFault::DiskError),
@@ -125,7 +127,7 @@ impl Error {
         matches!(self, Self::Changed { change: Removed | Replaced | Status, .. })
     }
 
-    /// The file that the message names.
+    /// Returns the file that the message names.
     pub(crate) fn path(&self) -> Option<&Path> {
         match self {
             Self::Open { path, .. }
@@ -141,7 +143,7 @@ impl Error {
     }
 
     /// Reports this error to the current job if it is a lack of memory.
-    pub(super) fn noted(self) -> Self {
+    pub(super) fn note_if_shortage(self) -> Self {
         match &self {
             Self::Map { source, .. } if source.kind() != io::ErrorKind::OutOfMemory => {}
             Self::Map { path, len_bytes, .. } | Self::TooLarge { path, len_bytes, .. } => {
@@ -154,7 +156,7 @@ impl Error {
     }
 }
 
-/// Something that is neither a regular file nor a block device.
+/// Names the type of a file that is neither a regular file nor a block device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
@@ -182,7 +184,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// How a file differs from the one that was opened.
+/// Describes how a file differs from the one that was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {

@@ -2,28 +2,30 @@
 
 use std::{fs::File, path::Path};
 
-use super::{Error, Opened};
+use super::{Error, OpenFile};
 use crate::base::os::FileExt as _;
 
-/// A file that is opened as a [`Source`](super::Source) is, but read piece by piece.
+/// A file that is opened and checked like a [`Source`](super::Source), but read piece by piece.
 #[derive(Debug)]
-pub(crate) struct Pieces(Opened);
+pub(crate) struct Pieces(OpenFile);
 
 impl Pieces {
     pub fn open(path: &Path) -> Result<Self, Error> {
-        Opened::open(path).map(Self)
+        OpenFile::open(path).map(Self)
     }
 
     /// Reads a file that is already open. `label` names it in errors.
     pub fn of_file(file: &File, label: &Path) -> Result<Self, Error> {
-        Opened::handed_in(file, label).map(Self)
+        OpenFile::from_file(file, label).map(Self)
     }
 
     /// The length that the file had when it was opened.
     pub fn len_bytes(&self) -> u64 {
-        self.0.seen.len
+        self.0.stamp.len
     }
 
+    /// Fills `buffer` from `offset`. If that fails and the file has changed, the error reports the
+    /// change.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
         self.0.file.read_exact_at(buffer, offset).or_else(|source| {
             self.check()?;

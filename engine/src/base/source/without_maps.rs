@@ -1,10 +1,11 @@
-//! Takes the place of the maps on systems other than Linux. Nothing guards a map there, so files are read into memory.
+//! Takes the place of the maps on systems other than Linux. Nothing guards a map there, so files
+//! are read into memory.
 
 use std::{fs::File, io, path::Path};
 
 use super::Error;
 
-/// Proof that files may be mapped. No such value exists on this system.
+/// Proves that files may be mapped. No such value exists on this system.
 #[derive(Clone, Copy, Debug)]
 pub enum FaultGuard {}
 
@@ -70,7 +71,7 @@ impl Mapping {
         Err(unsupported())
     }
 
-    pub fn overlay(&self, _: usize) -> (usize, Vec<(u64, &[u8])>) {
+    pub fn overlay_parts(&self, _: usize) -> (usize, Vec<(u64, &[u8])>) {
         match *self {}
     }
 
